@@ -87,7 +87,7 @@ class Seekable(Protocol):
 
 @runtime_checkable
 class Playback(Seekable, Protocol):
-    """A recording that also provides the data for a seek bar (`core.client.replay.Replay`)."""
+    """A recording that also provides the data for a seek bar (`core.recorder.replay.Replay`)."""
 
     first_ns: int
     speed: float

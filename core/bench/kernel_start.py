@@ -15,8 +15,8 @@ from contextlib import closing
 from pathlib import Path
 
 from core.bench.rows import Row, row_of_pairs
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
 from core.runtime.module_command import module_command
 from core.runtime.session import Session
 from kernels import cache

@@ -16,7 +16,7 @@ from rich.console import Console
 from core.bench.rows import Row, table_of, write_rows
 from core.bench.swarm import trading_swarm
 from core.bench.throughput import COUNTING_PUSH_S, Throughput, throughput_of
-from core.client.recorder import recording_file
+from core.recorder.process import recording_file
 from core.runtime.module_command import module_command
 from core.runtime.process_care import processor_s
 from core.runtime.session import Session, SessionError

@@ -1,1 +1,1 @@
-"""The connection to a running swarm: for monitors, the recorder, replays and exports."""
+"""The connection to a running swarm: for monitors, commands, the recorder and exports."""

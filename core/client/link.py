@@ -24,8 +24,8 @@ from core.model.phase import RunState
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
 from core.runtime.endpoints import monitor_transport_settings, peer_name
+from core.runtime.hosts.service import MemberService, stop_this_process
 from core.runtime.push_schedule import LARGEST_INTERVAL_S, PUSH_INTERVAL_S
-from core.runtime.remote.service import MemberService, stop_this_process
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged

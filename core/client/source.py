@@ -22,7 +22,7 @@ class CycleSource(Protocol):
     """True if this command started the swarm or program, False if it attached to one."""
 
     seekable: bool
-    """True for a recording (`core.client.replay`)."""
+    """True for a recording (`core.recorder.replay`)."""
 
     read_only: bool
     """True if nothing can be changed."""

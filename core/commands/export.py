@@ -7,9 +7,9 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
 from core.commands.session_argument import named_session, newest_session
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_spec
 

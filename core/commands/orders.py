@@ -59,7 +59,7 @@ def _show_performance(arguments: argparse.Namespace, console: Console) -> int:
 
 def _verify(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.verify import verify
-    from core.runtime.remote.records import Part
+    from core.runtime.hosts.records import Part
 
     session = newest_session(arguments.session, console)
     with gathered(session, (Part.VENUE, Part.LOG, Part.JOURNAL), console, local=arguments.local) as records:

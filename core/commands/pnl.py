@@ -7,13 +7,13 @@ from math import floor, log10
 from rich.console import Console
 from rich.table import Table
 
-from core.client.recording import RecordingError
 from core.gateway.release import GatewayJournalError
 from core.market.live.live_bars import LiveBars
 from core.model.market_time import market_time, step_time_ns
+from core.recorder.recording import RecordingError
 from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.consoles import remarks
-from core.runtime.remote.records import Part
+from core.runtime.hosts.records import Part
 from core.runtime.session import Session, SessionError
 from core.runtime.session_market import market_data
 from core.venue.journal import JournalError

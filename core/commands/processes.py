@@ -59,7 +59,7 @@ def _add_listen_flag(parser: argparse.ArgumentParser) -> None:
 
 def _run_process(arguments: argparse.Namespace, console: Console) -> int:
     from core.launch.process import needs_repair
-    from core.runtime.service.systemd import EXIT_NEEDS_REPAIR, is_service, notify
+    from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, is_service, notify
 
     try:
         return _run_foreground(arguments)

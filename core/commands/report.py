@@ -54,15 +54,15 @@ def add_report_command(commands: Any) -> None:
 
 
 def _report(arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.recording import RecordingError
     from core.commands.pnl import trading_parts
     from core.market.errors import MarketDataError
+    from core.recorder.recording import RecordingError
     from core.report.document import document_of
     from core.report.evidence import read_evidence
     from core.report.plots import draw
     from core.report.profit import equity_curve
     from core.report.report import make_report, to_dict
-    from core.runtime.remote.records import Part
+    from core.runtime.hosts.records import Part
     from core.runtime.session import SessionError
 
     session = newest_session(arguments.session, console, ended=True, programs=True)

@@ -19,9 +19,9 @@ from core.model.orders import Order, OrderRequest
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
 from core.model.trade_changes import TradeChanges
+from core.runtime.hosts.systemd import journal
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
-from core.runtime.service.systemd import journal
 from core.state.machine import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.messages import Application, Channel

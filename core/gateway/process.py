@@ -40,11 +40,11 @@ from core.model.scale import scale_of
 from core.model.toggles import parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
+from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
+from core.runtime.hosts.service import MemberService
 from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
-from core.runtime.remote.service import MemberService
-from core.runtime.service.health import HEALTH
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings

@@ -10,8 +10,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
+from core.runtime.hosts.systemd import is_service
 from core.runtime.module_command import environment_of, module_command
-from core.runtime.service.systemd import is_service
 from core.runtime.session import Session
 
 
@@ -31,7 +31,7 @@ def _start(session: Session, stack: contextlib.ExitStack) -> None:
     if len(list((session.directory / "keys").glob("observer-*.key"))) != 1:
         print("on_alert is set, but only a recorder sends alerts; run `tradetui recorder` on a host", file=sys.stderr)
         return
-    from core.client.notify.files import try_lock
+    from core.recorder.notify.files import try_lock
 
     if (first := try_lock(session, "companion")) is None:
         return

@@ -22,11 +22,11 @@ from core.launch.stopping import stoppable
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.model.records import Severity
 from core.runtime.hosts.admission import admitted, stop_when_displaced
+from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import stored_listen_address
+from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
-from core.runtime.service.health import HEALTH
-from core.runtime.service.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session_use import in_use
 from core.runtime.settings import ConfigError
@@ -79,7 +79,7 @@ async def _run(
                 await _while_member(body(session, stopping, _ready), session, member, listen, stopping)
     except Exception as error:
         if name == "recorder":
-            from core.client.recorder import report_failure
+            from core.recorder.process import report_failure
 
             stopping.clear()  # A revocation sets it; from now on it means a signal.
             with contextlib.suppress(OSError):
@@ -173,7 +173,7 @@ def _body(
         gateway_id = GATEWAY_ID + int(name.partition("-")[2] or 0)
         return functools.partial(run_gateway_process, listen=listen, gateway_id=gateway_id)
     if name == "recorder":
-        from core.client.recorder import run_recorder_process
+        from core.recorder.process import run_recorder_process
 
         return functools.partial(run_recorder_process, mb_max=recording_mb_max)
     from core.node.node import run_node_process

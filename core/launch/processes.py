@@ -50,9 +50,9 @@ def preload() -> None:
     """Import the code and load the kernels that forked processes run. This needs no session."""
     if not _may_fork():
         return
-    import core.client.recorder
     import core.gateway.process
     import core.node.node
+    import core.recorder.process
     import core.venue.process  # noqa: F401
     from net.identity import quick_signature
 

@@ -57,7 +57,7 @@ class MarketTrouble:
     """Finds outages of a live market and refused requests, once per episode, as the recorder's alerts do."""
 
     def __init__(self) -> None:
-        from core.client.notify.watch import AlertWatch  # Imported late, so that it does not delay the swarm's start.
+        from core.recorder.notify.watch import AlertWatch  # Imported late, so that it does not delay the swarm's start.
 
         self._watch = AlertWatch()
         self._due_s = 0.0
@@ -91,7 +91,7 @@ async def run_cycles(
     started = start_swarm(settings, owned=True, session=session, live=live)
     # The swarm starts meanwhile.
     from core.client.client import SwarmClient
-    from core.client.recorder import complete_recording
+    from core.recorder.process import complete_recording
 
     interrupted = asyncio.Event()
     loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Ends a process for good when an operator stops the swarm from another host (`core.runtime.remote.service`)."""
+"""Ends a process for good when an operator stops the swarm from another host (`core.runtime.hosts.service`)."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import signal
 from collections.abc import AsyncIterator
 from typing import Final
 
+from core.runtime.hosts.service import STOP_SIGNAL
 from core.runtime.process_care import EXIT_STOPPED
-from core.runtime.remote.service import STOP_SIGNAL
 from core.runtime.session import Session
 
 VENUE_POLL_S: Final = 0.5

@@ -24,10 +24,10 @@ from core.launch.host import host_processes
 from core.model.phase import COMPILING, RunState
 from core.model.records import Severity
 from core.runtime.disk_trouble import explained, is_full, names_full_disk
+from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
-from core.runtime.service.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session_use import in_use
 from core.runtime.settings import Settings

@@ -17,10 +17,10 @@ import duckdb
 import numpy as np
 
 from core.analysis.designs import EffectEstimate, effects
-from core.client.recording import STORED_FOR_ALL
 from core.launch.sweep_run import Run, SweepSpec, execute, runs_of
 from core.market import sql
 from core.model.spans import ROOT
+from core.recorder.recording import STORED_FOR_ALL
 from core.runtime.session import SessionError
 
 FIGURES: dict[str, Callable[[dict[str, Any]], float]] = {

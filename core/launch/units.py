@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.module_command import ONE_THREAD
 from core.runtime.process_care import EXIT_STOPPED
-from core.runtime.service.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.settings import ConfigError
 
 WATCHDOG_S: Final = 30

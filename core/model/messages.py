@@ -117,7 +117,7 @@ class Control(IntEnum):
     PARAMETERS = 17
     """Body {"change": bytes}: parameters of the user's own strategy that an operator signed."""
     MEMBER = 50
-    """Request the {"version", "nonce"} of a node, gateway or recorder (`core.runtime.remote`). No body."""
+    """Request the {"version", "nonce"} of a node, gateway or recorder (`core.runtime.hosts.service`). No body."""
     STOP = 51
     """Body {"signature": bytes}: stop the process permanently. An operator signs the member's key and nonce."""
     FILES = 52

@@ -51,11 +51,11 @@ from core.node.resigner import resign_when_unfit
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
+from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
+from core.runtime.hosts.service import MemberService
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
-from core.runtime.remote.service import MemberService
-from core.runtime.service.health import HEALTH
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
 from core.runtime.session_market import live_market, market_data
 from core.runtime.settings import Settings

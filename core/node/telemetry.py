@@ -28,10 +28,10 @@ from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
 from core.node.resignation import ResignationPolicy
 from core.node.results import NodeResults
+from core.runtime.hosts.systemd import journal
 from core.runtime.kernel_compiling import KernelSwitch
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
-from core.runtime.service.systemd import journal
 from core.runtime.session import OPERATOR_ID, is_gateway
 from core.runtime.settings import Settings
 from core.state.machine import SwarmState

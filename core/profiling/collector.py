@@ -23,7 +23,6 @@ from typing import Any, Final
 import psutil
 
 from core.client.pushes import EVENTS_KEPT
-from core.client.recorder import RecordingKeeper
 from core.client.source import program_snapshot
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
@@ -36,6 +35,7 @@ from core.profiling.observation import Observation
 from core.profiling.plan import Plan
 from core.profiling.samples import profile_files
 from core.profiling.session import ProgramFile, log_file
+from core.recorder.process import RecordingKeeper
 from core.runtime.masking import mask_command, mask_text
 from core.runtime.session import Session, SessionError, SupervisorStatus
 from core.runtime.session_use import in_use

@@ -25,11 +25,11 @@ from numpy.typing import NDArray
 
 from core.analysis.bootstrap import drawn_indices
 from core.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
-from core.client.recorder import recording_file
 from core.model.loop import SWARM_SPANS, UNTIMED, Span, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import NAMES
 from core.model.toggles import Toggles, from_dict
+from core.recorder.process import recording_file
 from core.report.evidence import CYCLES_MIN, read_evidence
 from core.report.program.findings import read_run
 from core.runtime.masking import mask_values

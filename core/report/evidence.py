@@ -12,12 +12,12 @@ from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
 from core.model.order_ends import LATE_VETOES
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot, own_switches
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.masking import mask_values
 from core.runtime.session import Session, SessionError

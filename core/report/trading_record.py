@@ -12,11 +12,11 @@ from functools import partial
 import numpy as np
 from numpy.typing import NDArray
 
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
 from core.gateway.storage.rows import JOURNAL_NAME, cost_of
 from core.market.events import MarketData
 from core.market.feed import Feed
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
 from core.report.orders.sources import NODES, Report, complete_reports, order_sources
 from core.report.performance import Commission, EveryStep, Performance, Quote, performance
 from core.runtime.session import Session, SessionError

@@ -33,7 +33,7 @@ from core.runtime.home import home_directory, set_trust_marker, trust_marker, un
 from core.runtime.home import sessions_root as sessions_root
 from core.runtime.masking import mask_text
 from core.runtime.session_use import is_in_use
-from core.runtime.strategy.files import copy_files, files_beside
+from core.runtime.strategy_files import copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import Identity, IdentityError, Roster, RosterEntry

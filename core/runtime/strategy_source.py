@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
 
-from core.runtime.strategy.files import modules_beside
+from core.runtime.strategy_files import modules_beside
 
 FORMS = "a file such as my_strategy.py (or my_strategy.py:CLASS), or MODULE:CLASS of an installed module"
 

@@ -22,7 +22,7 @@ from core.model.toggles import SWITCH_OF_KEY
 from core.probe import probe
 from core.runtime.plain_text import without_controls
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy.files import CODE_BYTES_MAX, copy_files, files_beside
+from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.strategy import tradetui
 from core.strategy.tradetui import Parameter, Strategy, Switch

@@ -15,12 +15,12 @@ from rich.console import Console
 from textual.content import Content
 
 from core.client.alerts import alerts
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
-from core.client.replay import Replay
 from core.model.loop import Span, SpanTree
 from core.model.program import OpenSpan, ProgramState
 from core.model.toggles import BASELINE, OwnSwitch, pressed
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
+from core.recorder.replay import Replay
 from core.runtime.plain_text import duration
 from tests.support.program import ANALYZE, DIFFERING_TRY, INDICATORS, ORDERS, PROCESS, WMA, FakeProgram, steady
 from tests.support.tui.pilot import is_as_stored, settle, utc

@@ -23,7 +23,7 @@ print(*sorted({unneeded} & set(sys.modules)))
     [
         ("net.batch", {"core", "numba", "numpy", "aioquic"}),
         ("core.launch.supervisor", {"numba", "duckdb", "textual"}),
-        ("core.client.recorder", {"numba", "textual"}),
+        ("core.recorder.process", {"numba", "textual"}),
         ("core.gateway", {"numba", "kernels", "textual"}),
         ("core.venue", {"numba", "kernels", "textual"}),
         ("core", {"textual", "tui"}),

@@ -138,8 +138,8 @@ def main() -> None:
 
 def _refusals() -> tuple[type[Exception], ...]:
     """Return the exceptions that carry a message for the user. They are imported only once something is raised."""
-    from core.client.recording import RecordingError
     from core.market.errors import MarketDataError
+    from core.recorder.recording import RecordingError
     from core.runtime.session import SessionError
     from net.identity import IdentityError
 

@@ -20,7 +20,7 @@ from core.commands.session_argument import profiled_program, running_session, se
 from core.model.phase import RunState
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy.files import files_beside
+from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
 from tui.cli.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of

@@ -39,9 +39,9 @@ def add_replay_command(commands: Commands) -> None:
 
 
 def _replay(arguments: argparse.Namespace, console: Console) -> int:
-    from core.client.recording import SessionRecording
-    from core.client.replay import Replay, write_csv
     from core.commands.export import recording_to_open
+    from core.recorder.recording import SessionRecording
+    from core.recorder.replay import Replay, write_csv
 
     if arguments.speed < 0:
         raise ConfigError(f"--speed {arguments.speed:g}: must be 0 or more")
@@ -79,7 +79,7 @@ def add_export_command(commands: Commands) -> None:
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.export import export_recording, recording_to_open
-    from core.runtime.remote.records import Part
+    from core.runtime.hosts.records import Part
     from core.runtime.session import Session
 
     file = recording_to_open(arguments.session, console)

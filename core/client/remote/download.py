@@ -15,7 +15,7 @@ import msgspec
 
 from core.client.remote.contacts import Contact
 from core.model.messages import Control
-from core.runtime.remote.records import PAGE_BYTES, PAGES_MAX, Part, is_in_part, page_digest
+from core.runtime.hosts.records import PAGE_BYTES, PAGES_MAX, Part, is_in_part, page_digest
 from core.runtime.session import SessionError
 from net.bounded import shorten
 

@@ -10,7 +10,7 @@ from typing import Final
 from core.client.link import SwarmLink
 from core.client.remote.contacts import Contact, contact_members
 from core.model.messages import Control
-from core.runtime.remote.service import stop_order
+from core.runtime.hosts.service import stop_order
 from core.runtime.session import SessionError
 
 STOP_S: Final = 60.0

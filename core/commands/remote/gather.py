@@ -28,7 +28,7 @@ from core.runtime.plain_text import plain
 if TYPE_CHECKING:
     from core.client.link import SwarmLink
     from core.client.remote.download import Download
-    from core.runtime.remote.records import Part
+    from core.runtime.hosts.records import Part
     from core.runtime.session import Session
 
 CACHE_FOLDER: Final = "fetched"
@@ -126,10 +126,10 @@ def _without_members(session: Session, error: Exception) -> Gathered:
 
 async def _gather(session: Session, view: Session, parts: Collection[Part], console: Console) -> Gathered:
     from core.client.client import linked
-    from core.client.recorder import CYCLES_KEPT, complete_recording
     from core.client.remote.contacts import contact_members
     from core.client.remote.download import download
-    from core.runtime.remote.records import Part
+    from core.recorder.process import CYCLES_KEPT, complete_recording
+    from core.runtime.hosts.records import Part
 
     def announce(size_bytes: int) -> None:
         remarks(console).print(

@@ -7,12 +7,12 @@ import time
 
 from rich.console import Console
 
-from core.client.alerting import alert_body, deliver, is_web_address
-from core.client.notify.ledger import Entry
-from core.client.notify.webhooks import format_of
 from core.commands.session_argument import newest_session, session_directory
 from core.commands.trust import confirm_trust
 from core.model.records import Severity
+from core.recorder.notify.ledger import Entry
+from core.recorder.notify.sender import alert_body, deliver, is_web_address
+from core.recorder.notify.webhooks import format_of
 from core.runtime.consoles import print_error
 from core.runtime.session import sessions_root
 from core.runtime.settings import ConfigError, Settings, shown_value

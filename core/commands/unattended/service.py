@@ -41,7 +41,7 @@ def add_service_command(commands: Any) -> None:
 
 def _service(arguments: argparse.Namespace, console: Console) -> int:
     from core.launch.units import unit_name, unit_text
-    from core.runtime.service.health import health_address
+    from core.runtime.hosts.health import health_address
     from net.transport.loopback import host_port
 
     session = newest_session(arguments.session, console)

@@ -13,11 +13,11 @@ from core.analysis.experiment_log import ExperimentState
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.analysis.what_if import amdahl, is_sequential
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
 from core.report.evidence import CYCLES_MIN, CYCLES_READ
 from core.report.profile import RankedSpan, ranking
 from core.report.stored_experiments import read_valid_experiments

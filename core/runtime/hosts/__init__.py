@@ -1,1 +1,1 @@
-"""Support for a swarm on several hosts: a host's own keys, its invitation and its admission to the roster."""
+"""What a host of a swarm needs: keys and admission, requests from other hosts, health checks and systemd."""

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from core.runtime.strategy.files import modules_beside
+from core.runtime.strategy_files import modules_beside
 
 _folders: Final[list[str]] = []
 """The folders that this module added to `sys.path`, newest first."""

@@ -13,9 +13,9 @@ import urllib.request
 import pytest
 
 from core.client.client import attached
-from core.client.recorder import recording_file
 from core.commands.hosts.admitting import revoke
 from core.commands.hosts.founding import init_swarm
+from core.recorder.process import recording_file
 from core.runtime.session import stop_session
 from core.runtime.settings import load_settings
 from core.state.signed_changes import TradingState

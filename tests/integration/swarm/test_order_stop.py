@@ -11,10 +11,10 @@ import duckdb
 import pytest
 
 from core.client.client import SwarmClient
-from core.client.recorder import recording_file
 from core.gateway.journal import OrderJournal
 from core.launch.start import StartedSwarm, start_swarm
 from core.model.records import OrderState
+from core.recorder.process import recording_file
 from core.report.verify import Finding, verify
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from core.client.profile_snapshot import write_spans
-from core.client.recorder import recording_file
-from core.client.recording import SessionRecording
-from core.client.replay import Replay, write_csv
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
+from core.recorder.replay import Replay, write_csv
 from tests.support.processes.swarm import running_swarm, until
 
 pytestmark = pytest.mark.swarm

@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 
 from core.client.client import SwarmClient
-from core.client.recorder import run_recorder_process
 from core.gateway.process import run_gateway_process
 from core.model.messages import OrderKind, unpack
 from core.model.toggles import OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
 from core.node.node import run_node_process
 from core.node.opinions import OpinionKind, unwrapped
+from core.recorder.process import run_recorder_process
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, create_session
 from core.runtime.settings import load_settings
 from core.venue.process import run_venue_process
@@ -138,7 +138,7 @@ async def switch(monitor: SwarmClient, toggles: Toggles) -> None:
 
 @pytest.fixture
 def tap(monkeypatch: pytest.MonkeyPatch) -> Tap:
-    monkeypatch.setattr("core.client.recorder.give_way", lambda: None)  # it would lower the test run's priority
+    monkeypatch.setattr("core.recorder.process.give_way", lambda: None)  # it would lower the test run's priority
     return Tap(monkeypatch)
 
 

@@ -21,7 +21,7 @@ PRELOADED = (
     "tui.cli.commands",
     "core.launch.process",
     "core.client.client",
-    "core.client.recorder",
+    "core.recorder.process",
     "core.gateway.process",
     "core.gateway.adapters.binance.connector",
     "core.node.node",

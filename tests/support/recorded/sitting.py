@@ -14,11 +14,11 @@ from typing import Any
 
 import msgpack
 
-from core.client.recording import pack_snapshot, snapshot_from_dict
 from core.model.book_ladder import BookLadder
 from core.model.messages import cycle_from_dict, cycle_to_dict
 from core.model.price_chart import PriceChart
 from core.model.records import SwarmSnapshot
+from core.recorder.recording import pack_snapshot, snapshot_from_dict
 from tests.support.processes.swarm import running_swarm
 
 RECORDING = Path(__file__).with_name("sitting.msgpack.z")

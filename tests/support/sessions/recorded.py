@@ -8,11 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from core.client.recorder import recording_file
-from core.client.recording import Moment, SessionRecording
 from core.model.records import CycleRecord, OrderRow
 from core.model.spans import NAMES
 from core.model.toggles import Toggles
+from core.recorder.process import recording_file
+from core.recorder.recording import Moment, SessionRecording
 from core.runtime.session import Session, create_session
 from core.runtime.settings import Settings
 from tests.support.recorded.sitting import load

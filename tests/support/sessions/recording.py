@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from core.client.recorder import Recorder
-from core.client.recording import (
+from core.model.records import OrderRow, SwarmSnapshot
+from core.recorder.process import Recorder
+from core.recorder.recording import (
     SessionRecording,
 )
-from core.model.records import OrderRow, SwarmSnapshot
 from tests.support.tui.fixtures import FakeSession
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.model.messages import Control, Telemetry, application
-from core.runtime.remote.service import MemberService
+from core.runtime.hosts.service import MemberService
 from core.runtime.session import GATEWAY_ID, Session
 from net.identity import Identity
 from net.messages import Application, Channel, Message

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.recorder import recording_file
-from core.client.recording import Moment, SessionRecording
-from core.client.replay import Replay
 from core.model.records import EventRow, Severity
 from core.model.toggles import OPTIMISED
+from core.recorder.process import recording_file
+from core.recorder.recording import Moment, SessionRecording
+from core.recorder.replay import Replay
 from tests.support.recorded.sitting import load
 from tests.support.sessions.recorded import recorded_session
 from tests.support.tui.pilot import SIZES, settle

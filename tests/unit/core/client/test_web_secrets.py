@@ -12,9 +12,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from core.client.alerting import Alerter
 from core.client.otlp_export import Collector
 from core.model.records import OrderState
+from core.recorder.notify.sender import Alerter
 from core.runtime.consoles import PlainConsole, print_error
 from core.runtime.plain_text import write_plain_errors
 from core.strategy.news import RssHeadlines

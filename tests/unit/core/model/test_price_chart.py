@@ -11,13 +11,13 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.client.recorder import Recorder
-from core.client.recording import RecordingError, SessionRecording
-from core.client.replay import Replay
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import LiveMarket
 from core.model.price_chart import STEPS_MAX, ChartFill, PriceChart
 from core.node.chart import ChartHistory
+from core.recorder.process import Recorder
+from core.recorder.recording import RecordingError, SessionRecording
+from core.recorder.replay import Replay
 from tests.support.market.live_bars import MARKET, ROWS, TRADED, history
 from tests.support.tui.fixtures import FakeSession
 from tui.widgets.price_chart import Window, braille_line, price_lines

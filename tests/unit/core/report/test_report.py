@@ -13,12 +13,12 @@ import pytest
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
 from core.client.place import LocalPlace
-from core.client.recorder import recording_file
-from core.client.recording import Moment, SessionRecording
 from core.commands.report import parse_days
 from core.model.records import CoordinationSample
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, pressed
+from core.recorder.process import recording_file
+from core.recorder.recording import Moment, SessionRecording
 from core.report.comparison import load_series
 from core.report.document import document_of
 from core.report.evidence import read_evidence, warmed_up

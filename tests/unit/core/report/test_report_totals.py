@@ -11,14 +11,14 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from core.client.recorder import recording_file
-from core.client.recording import Moment, SessionRecording
 from core.commands.pnl import show_performance
 from core.model.order_ends import LATE_VETO_REASONS
 from core.model.proposals import Veto
 from core.model.records import OrderState, StrategyStatus
 from core.model.toggles import BASELINE, pressed
 from core.model.trade_changes import ChangeCount
+from core.recorder.process import recording_file
+from core.recorder.recording import Moment, SessionRecording
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown

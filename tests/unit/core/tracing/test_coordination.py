@@ -8,10 +8,10 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from core.client.coordination_samples import CoordinationSampler
-from core.client.recording import pack_snapshot, snapshot_from_dict
 from core.model.records import CoordinationSample
 from core.model.spans import INDEX
+from core.recorder.coordination_samples import CoordinationSampler
+from core.recorder.recording import pack_snapshot, snapshot_from_dict
 from core.tracing.coordination import split_coordination, with_steps_timed
 from core.tracing.cycle_trace import WORK_KEPT, CycleTrace, SwarmTrace, TraceBuffer, gathered
 from net.transport.settings import HANDLING, RECEIVING, SENDING

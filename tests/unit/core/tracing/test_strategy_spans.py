@@ -15,11 +15,11 @@ from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.percentiles import SpanHistograms
 from core.analysis.statistics import exclusive_times, own_span_names, span_summary, span_table
 from core.analysis.what_if import family, what_if
-from core.client.recording import Moment, SessionRecording
 from core.model.messages import cycle_from_dict, cycle_to_dict, pack, unpack
 from core.model.records import CycleRecord, OwnSpan
 from core.model.spans import INDEX, NAMES
 from core.model.toggles import BASELINE, parse_toggles
+from core.recorder.recording import Moment, SessionRecording
 from core.report.comparison import ROWS, ProfileSeries, load_series, save_series, side_by_side, strategy_times
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, chrome_trace, gathered
 from core.tracing.tracer import CycleTracer

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from core.runtime import strategy_files
 from core.runtime.session import create_session
 from core.runtime.settings import ConfigError, load_settings
-from core.runtime.strategy import files as strategy_files
-from core.runtime.strategy.files import files_beside
+from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_source
 from core.runtime.trust import remember_consent, untrusted_actions
 from core.strategy.load import check_strategies

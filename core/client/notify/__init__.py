@@ -1,1 +1,0 @@
-"""The parts of `core.client.alerting`: what to report, the queue, the other recorders, and webhooks."""

@@ -1,0 +1,88 @@
+"""The recorder's folder `alerts/`: the queue, the last valid settings, and the lock against a second recorder."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import io
+import time
+import zlib
+from pathlib import Path
+from typing import IO, Final
+
+import msgspec
+
+from core.recorder.notify.ledger import LedgerState
+from core.runtime.private_file import write_private
+from core.runtime.session import Session
+from core.runtime.settings import ConfigError, Settings, read_settings, read_text, read_toml
+from net.bounded import MIB, read_bytes
+from net.storage.files import replace_file
+
+FOLDER: Final = "alerts"
+
+
+def queue_file(session: Session) -> Path:
+    return session.directory / FOLDER / "queue"
+
+
+def save_queue(path: Path, state: LedgerState) -> None:
+    """Write a checksum and the queue as JSON. Raises OSError."""
+    data = msgspec.json.encode(state)
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    replace_file(path, b"%08x\n%b" % (zlib.crc32(data), data), durable=True)
+
+
+def load_queue(path: Path) -> tuple[LedgerState, float]:
+    """Return the stored queue and its age in seconds. Raises OSError, or ValueError if it is damaged."""
+    checksum, _, data = read_bytes(path, MIB, "the alert queue").partition(b"\n")
+    if checksum != b"%08x" % zlib.crc32(data):
+        raise ValueError("its checksum is wrong")
+    try:
+        return msgspec.json.decode(data, type=LedgerState), abs(time.time() - path.stat().st_mtime)
+    except msgspec.DecodeError as error:
+        raise ValueError(str(error)) from None
+
+
+def _settings_copy(session: Session) -> Path:
+    return session.directory / FOLDER / "last-valid.toml"
+
+
+def current_settings(session: Session) -> Settings:
+    """Read `session.toml`, and keep a copy of it if it sets `on_alert` or `heartbeat_url`. Raises ConfigError."""
+    settings, copy = read_settings(session.settings_file, to_run=False), _settings_copy(session)
+    if copy.exists() and "on_alert" not in read_toml(session.settings_file):
+        raise ConfigError(f'{session.settings_file} no longer has on_alert; to turn alerts off, write on_alert = ""')
+    with contextlib.suppress(OSError):  # On a full disk the earlier copy remains.
+        if settings.on_alert or settings.heartbeat_url:
+            copy.parent.mkdir(mode=0o700, exist_ok=True)
+            write_private(copy, read_text(session.settings_file))
+        else:
+            copy.unlink(missing_ok=True)
+    return settings
+
+
+class ForgivingSession(Session):
+    """A session that falls back on its last valid settings, so that a recorder can start and report the mistake."""
+
+    def settings(self, *, to_run: bool = False) -> Settings:
+        try:
+            return current_settings(self)
+        except ConfigError:
+            if not _settings_copy(self).exists():
+                raise
+            return read_settings(_settings_copy(self), to_run=False)
+
+
+def try_lock(session: Session, name: str = "recorder") -> IO[str] | None:
+    """Return an open file that holds the lock of this name until it is closed; None if another process holds it."""
+    try:
+        lock = (session.folder(FOLDER) / f"{name}.lock").open("w", encoding="utf-8")
+    except OSError:  # A full disk must be reported, even without the lock.
+        return io.StringIO()
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        lock.close()
+        return None
+    return lock

@@ -1,0 +1,280 @@
+"""Decides from one snapshot per second which alerts are new, and whether the swarm really trades. No I/O.
+
+Durations are counted in snapshots ("looks"), so neither a clock jump nor a frozen recorder raises an alert.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, deque
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from core.analysis.drift import DriftTracker
+from core.client.alerts import (
+    ALL_HALTED,
+    FAILED,
+    HALTED,
+    NO_PRICES,
+    UNHEARD_S,
+    Alert,
+    alerts,
+    instrument_kind,
+    market_of,
+    quorum,
+    rule_notices_of,
+    voters,
+)
+from core.client.pushes import LAG_ENTRIES_MAX
+from core.market.pace import parse_pace
+from core.model.order_ends import LATE_VETOES, may_follow_rule_change
+from core.model.phase import RunState
+from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot, why_no_signals
+from core.recorder.notify.instruments import InstrumentWatch
+from core.runtime.plain_text import plain
+from net.identity import RosterEntry
+from net.transport.loopback import host_port
+
+STANDS_LOOKS: Final = 3
+"""Seconds that a condition must last before it raises an alert. A killed node is back within a second or two."""
+AT_ONCE: Final = frozenset({FAILED, HALTED})
+REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
+AS_ORDERED: Final = ("trading is halted", "trading is reducing")
+"""Refusal reasons that have their own alert, and so are not reported again for each order."""
+ORDERS_KNOWN: Final = 8_192
+"""Number of refused orders remembered: twice as many as a gateway resends after a reconnect."""
+IDLE_LOOKS: Final = 30
+"""A swarm that completes no cycle for this many seconds, plus two market steps, is not trading."""
+REFUSED_LOOKS: Final = 10
+"""Number of snapshots with refused orders, and no placed order in between, that raises the alert "not trading"."""
+RULES_LOOKS: Final = 15
+"""Seconds to delay an alert about a refusal that outdated order rules could explain, while the gateway rereads them."""
+MISSED_LOOKS: Final = 60
+"""Missed steps raise one alert if they are less than this many seconds, or ten steps, apart."""
+REPEAT_LOOKS: Final = 60
+"""An instrument's refusals for one reason raise one alert if less than this many seconds, plus ten steps, apart."""
+
+_PLACED: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.FILLED, OrderState.EXPIRED})
+_PAUSES: Final = frozenset({HALTED, "silence", "venue", "gateway", "no leader"})
+"""Kinds of alert that explain why no cycle runs."""
+_NO_SPARE: Final = "the swarm can lose no further voter"
+
+
+class AlertWatch:
+    """Compares successive snapshots to find the alerts that are new."""
+
+    def __init__(self) -> None:
+        self._drift = DriftTracker()
+        self._instruments = InstrumentWatch()
+        self._stood: Counter[str] = Counter()
+        """Number of consecutive snapshots in which each kind of alert was present."""
+        self._refused: dict[str, None] | None = None
+        self._refused_looks = 0
+        self._looks = 0
+        self._unexplained: deque[tuple[int, OrderRow]] = deque(maxlen=ORDERS_KNOWN)
+        """Refusals that a change of order rules may yet explain, each with the number of its snapshot."""
+        self._causes: dict[tuple[str, str], int] = {}
+        """The snapshot number of the latest refusal, keyed by instrument and by the reason without its digits."""
+        self._cycles: int | None = None
+        self._idle_looks = 0
+        self._has_advanced = False
+        self._missed: int | None = None
+        self._missed_looks = 0
+        self.is_trading = False
+        """Whether cycles complete and orders can reach the venue."""
+
+    @property
+    def standing(self) -> set[str]:
+        """The kinds of alert that were raised and whose cause persists."""
+        return {kind for kind, looks in self._stood.items() if looks >= _looks_needed(kind)}
+
+    def look(
+        self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow], now_ns: int, more: Iterable[Alert] = ()
+    ) -> list[Alert]:
+        """Return the alerts to send now.
+
+        `changed` holds the orders that changed since the last call, or all known orders on the first call. `more` holds
+        conditions that the snapshot does not show.
+        """
+        refused = self._look_at_orders(snapshot, changed) if snapshot.gateway_connected or changed else []
+        if snapshot.run_state in (RunState.STOPPING, RunState.STOPPED):  # Whoever stops the swarm needs no alert.
+            self._stood.clear()
+            self.is_trading = False
+            return []
+        found = {each.kind: each for each in alerts(snapshot, now_ns, self._drift.update(snapshot.cycles)) if each.kind}
+        found |= _spare_voters(snapshot, found)
+        found |= {each.kind: each for each in (*self._look_at_progress(snapshot, found), *more)}
+        found, ended = self._instruments.look(market_of(snapshot), found, self.standing)
+        if FAILED in found and snapshot.leader is None:  # Everything else follows from the failure.
+            found = {kind: each for kind, each in found.items() if kind in AT_ONCE}
+        self._stood = Counter({kind: self._stood[kind] + 1 for kind in found})
+        return [*(each for kind, each in found.items() if self._stood[kind] == _looks_needed(kind)), *refused, *ended]
+
+    def _look_at_orders(self, snapshot: SwarmSnapshot, changed: Sequence[OrderRow]) -> list[Alert]:
+        refused = {
+            order.client_order_id: order
+            for order in changed
+            if order.state in REFUSED and not order.reason.startswith(AS_ORDERED)
+        }
+        if self._refused is None:  # These were refused before the recorder started.
+            self._refused = dict.fromkeys(refused)
+            return []
+        fresh = [order for name, order in refused.items() if name not in self._refused]
+        self._refused |= dict.fromkeys(refused)
+        for name in list(self._refused)[: max(0, len(self._refused) - ORDERS_KNOWN)]:
+            del self._refused[name]
+        fresh = self._without_rule_changes(snapshot, fresh)
+        is_placed = any(order.state in _PLACED for order in changed)
+        self._refused_looks = 0 if is_placed else self._refused_looks + bool(fresh)
+        # A veto is routine, also when it comes after the commit and so leaves a denied order.
+        fresh = self._without_repeats(snapshot, [order for order in fresh if order.reason not in LATE_VETOES])
+        if not fresh:
+            return []
+        last = fresh[-1]
+        count = "an order was" if len(fresh) == 1 else f"{len(fresh):,} orders were"
+        terms = f"{last.side} {last.quantity:,g} {last.instrument}"
+        text = f"{count} refused: {plain(terms)}: {plain(last.reason) or 'no reason given'}"
+        return [Alert(Severity.WARNING, text, "refused orders")]
+
+    def _without_repeats(self, snapshot: SwarmSnapshot, fresh: list[OrderRow]) -> list[OrderRow]:
+        """Return the refusals whose cause is new. A lasting cause must not use up the alerts allowed per minute."""
+        if not fresh:
+            return []
+        since = self._looks - REPEAT_LOOKS - 10 * _step_s(snapshot)
+        known = {cause: look for cause, look in list(self._causes.items())[-ORDERS_KNOWN:] if look > since}
+        causes = [(order.instrument, re.sub(r"\d[\d,.]*", "", order.reason)) for order in fresh]
+        self._causes = known | dict.fromkeys(causes, self._looks)
+        return [order for order, cause in zip(fresh, causes, strict=True) if cause not in known]
+
+    def _without_rule_changes(self, snapshot: SwarmSnapshot, fresh: list[OrderRow]) -> list[OrderRow]:
+        """Return the refusals to report now.
+
+        A change of the venue's order rules or of an instrument's state has its own alert, which covers the refusals
+        that it caused.
+        """
+        self._looks += 1
+        notices, market = rule_notices_of(snapshot), market_of(snapshot)
+        if notices is None and market is None:
+            return fresh
+        self._unexplained += [(self._looks, order) for order in fresh if may_follow_rule_change(order.reason)]
+        due = [order for order in fresh if not may_follow_rule_change(order.reason)]
+        changed = {notice.instrument for notice in notices or () if notice.is_change}
+        changed |= {each.symbol for each in market.instruments} if market is not None else set()
+        for _ in range(len(self._unexplained)):
+            look, order = self._unexplained.popleft()
+            if order.instrument in changed:
+                continue
+            if self._looks - look >= RULES_LOOKS:
+                due.append(order)
+            else:
+                self._unexplained.append((look, order))
+        return due
+
+    def _look_at_progress(self, snapshot: SwarmSnapshot, found: dict[str, Alert]) -> list[Alert]:
+        """Update `is_trading`, and return alerts about a swarm that runs but misses steps or sends no order."""
+        leader = _leader(snapshot)
+        activity = leader.activity if leader is not None else ""
+        market = market_of(snapshot)
+        is_all_out = market is not None and market.is_all_out
+        is_paused = bool(_PAUSES & found.keys()) or activity.startswith("done") or is_all_out
+        step_s = _step_s(snapshot) if activity.startswith("leading") else 0.0
+        has_advanced = self._cycles is not None and snapshot.cycles_total > self._cycles
+        self._cycles = snapshot.cycles_total if snapshot.nodes else None
+        self._idle_looks = 0 if has_advanced or is_paused else self._idle_looks + 1
+        self._has_advanced = (self._has_advanced or has_advanced) and not is_paused
+        is_halted, raised = HALTED in found, []
+        if market is not None and (is_all_out or NO_PRICES in found):
+            # A reported outage explains the missed steps. Those of a shorter, unreported one still raise an alert.
+            kinds = {NO_PRICES, ALL_HALTED, *(instrument_kind(each.symbol, each.state) for each in market.instruments)}
+            is_halted = is_halted or bool(kinds & found.keys() & self.standing)
+        if is_halted or not (is_all_out or NO_PRICES in found):
+            raised = self._look_at_steps(snapshot, is_halted=is_halted, has_advanced=has_advanced)
+        cause = ""
+        if self._idle_looks > IDLE_LOOKS + 2 * step_s:
+            cause = f"no cycle completes; the leader's state is: {plain(activity)}"
+            if leader is None:
+                cause = "there is no leader" if snapshot.nodes else "no node has responded since this recorder started"
+        elif self._refused_looks >= REFUSED_LOOKS and not is_paused:
+            cause = "every recent order was refused by the gateway or the venue"
+        # With long steps, a recorder that has just started must not wait for the next cycle.
+        is_moving = self._has_advanced or step_s >= IDLE_LOOKS
+        has_no_signals = leader is not None and why_no_signals(leader)
+        self.is_trading = is_moving and not (cause or is_paused or has_no_signals or "denied cycles" in found)
+        return [*raised, Alert(Severity.ERROR, f"no order can leave: {cause}", "not trading")] if cause else raised
+
+    def _look_at_steps(self, snapshot: SwarmSnapshot, *, is_halted: bool, has_advanced: bool) -> list[Alert]:
+        market = market_of(snapshot)
+        self._missed_looks = max(0, self._missed_looks - 1)
+        if is_halted or market is None:  # Steps that pass during a halt are counted with the first cycle after it.
+            self._missed = None
+            return []
+        if self._missed is not None and market.steps_missed > self._missed:
+            self._missed_looks = max(MISSED_LOOKS + 2 * market.step_ms // 1_000, 10 * market.step_ms // 1_000)
+        if self._missed is not None or has_advanced:
+            self._missed = max(market.steps_missed, self._missed or 0)
+        text = f"market steps passed without a decision; {market.steps_missed:,} were missed since trading began"
+        return [Alert(Severity.WARNING, text, "missed steps")] if self._missed_looks else []
+
+
+class MemberWatch:
+    """Reports members that were admitted, revoked or moved, and changes of the voters."""
+
+    def __init__(self) -> None:
+        self._members: dict[bytes, RosterEntry] | None = None
+        self._voters: tuple[int, ...] = ()
+
+    def look(self, roster: Iterable[RosterEntry], snapshot: SwarmSnapshot) -> list[Alert]:
+        members, before = {entry.public_key: entry for entry in roster}, self._members
+        self._members = members
+        changes = []
+        for key, entry in (before | members).items() if before is not None else ():
+            assert before is not None
+            where = f" at {host_port(*entry.address)}" if entry.address else ""
+            if key not in members:
+                changes.append((f"{entry.name} was revoked", ""))
+            elif key not in before:
+                changes.append((f"{entry.name} was admitted", where))
+            elif entry.address != before[key].address:
+                changes.append((f"{entry.name} was moved", f", and is now{where or ' without an address'}"))
+        if snapshot.leader is not None:  # Without a leader, the node that is furthest ahead may be out of date.
+            if self._voters not in ((), voting := tuple(sorted(voters(snapshot)))):
+                changes.append(("the voters changed", f" to nodes {', '.join(map(str, voting))}"))
+            self._voters = voting
+        return [Alert(Severity.WARNING, plain(what + detail), what) for what, detail in changes]
+
+
+def _looks_needed(kind: str) -> int:
+    return 1 if kind in AT_ONCE else STANDS_LOOKS
+
+
+def _leader(snapshot: SwarmSnapshot) -> NodeStatus | None:
+    return next((node for node in snapshot.nodes if node.node == snapshot.leader), None)
+
+
+def _step_s(snapshot: SwarmSnapshot) -> float:
+    market = market_of(snapshot)
+    return market.step_ms / 1e3 if market else parse_pace(str(snapshot.settings.get("pace", "max"))).seconds_per_step
+
+
+def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str, Alert]:
+    """Return an alert, keyed by its kind, if the working voters are exactly a quorum, with none to spare."""
+    leader, voting = _leader(snapshot), voters(snapshot)
+    if leader is None or not snapshot.cycles_total:
+        return {}
+    unheard = {news.node for news in leader.news if news.age_s > UNHEARD_S}
+    working = [
+        node.node
+        for node in snapshot.nodes
+        if node.node in voting
+        and node.reachable
+        and node.node not in unheard
+        and (node.lag_entries or 0) <= LAG_ENTRIES_MAX
+    ]
+    if len(working) != quorum(len(voting), snapshot.toggles.consensus):
+        return {}
+    away = next((each for kind, each in found.items() if kind.startswith("away")), None)
+    if away is not None and len(working) == sum(node.reachable and node.node in voting for node in snapshot.nodes):
+        return {away.kind: replace(away, severity=Severity.ERROR, text=f"{away.text}; {_NO_SPARE}")}
+    text = f"{_NO_SPARE}: only nodes {', '.join(map(str, working))} keep up, and all of them are needed to agree"
+    return {"no spare voter": Alert(Severity.ERROR, text, "no spare voter")}

@@ -1,1 +1,0 @@
-"""The service that every node, gateway and recorder offers to commands that run on another host."""

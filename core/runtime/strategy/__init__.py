@@ -1,1 +1,0 @@
-"""The files of a user's strategy, which a session copies."""

@@ -1,0 +1,23 @@
+"""The recorder does not keep in memory what it has written to disk."""
+
+from __future__ import annotations
+
+import random
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.recorder.recording import Moment, SessionRecording
+from tests.support.tui.fixtures import FakeSession
+
+
+@pytest.mark.slow
+def test_blocks_that_are_in_the_file_are_not_cached(tmp_path: Path) -> None:
+    snapshot, source = FakeSession(cycles=3).snapshot(), random.Random(0)
+    with closing(SessionRecording(tmp_path / "recording.duckdb")) as recording:
+        while recording.path.stat().st_size < 8_000_000:
+            orders = tuple(replace(snapshot.orders[0], reason=source.randbytes(1_000).hex()) for _ in range(2_000))
+            recording.append([Moment(snapshot, orders=orders)])
+        assert recording._one("SELECT sum(memory_usage_bytes) FROM duckdb_memory()") < 4_000_000
