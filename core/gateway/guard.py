@@ -172,6 +172,13 @@ class OrderGuard:
                 f"{mode.name.lower()}, epoch {epoch} is of mode {known.name.lower()}"
             )
 
+    def refuse_unknown_epoch(self, epoch: int) -> None:
+        """Raise UnknownEpochError if `epoch` is later than every epoch that f + 1 nodes have reported."""
+        if epoch > max(self._modes):
+            raise UnknownEpochError(
+                f"cannot verify an entry of epoch {epoch}: too few nodes have reported that epoch to the gateway so far"
+            )
+
     def _refuse_unknown_rules(self, committed: Committed) -> None:
         """Raise GuardError for an unsupported log version, under which this release might misread the decisions.
 
@@ -179,10 +186,7 @@ class OrderGuard:
         Byzantine mode too.
         """
         epoch, running = committed.epoch, max(self._modes)
-        if epoch > running:
-            raise UnknownEpochError(
-                f"cannot verify an entry of epoch {epoch}: too few nodes have reported that epoch to the gateway so far"
-            )
+        self.refuse_unknown_epoch(epoch)
         try:
             check_known(self._rules.get(epoch, self._rules.get(running, FIRST_RULES)))
         except UnknownRulesError as error:

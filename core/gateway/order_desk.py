@@ -202,7 +202,11 @@ class OrderDesk:
         vetoed: dict[str, str] = {}
         if not batch.opinions:
             opinions = bytes(values.get("opinions", b""))
-            vetoed = veto_denials(batch, fresh, opinions, self._guard.verifiers(committed.epoch))
+            try:
+                vetoed = veto_denials(batch, fresh, opinions, self._guard.verifiers(committed.epoch))
+            except ValueError:  # The leader may have gathered them from the voters of its own, later epoch.
+                self._guard.refuse_unknown_epoch(office[0])
+                raise
         passed = [request for request in fresh if request.client_order_id not in vetoed]
         denials = (self._guard.check(committed, passed, part) if passed else {}) | vetoed
         if self._guard.generation:

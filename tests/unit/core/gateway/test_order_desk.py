@@ -17,13 +17,14 @@ from core.model.proposals import Side
 from core.model.records import OrderState as S
 from core.model.records import Severity
 from core.model.toggles import Serialization
-from core.state.entries import encode_decisions
+from core.runtime.session import GATEWAY_ID
+from core.state.entries import LateOpinions, encode_decisions, encode_late_opinions
 from net.consensus.membership import all_voters
 from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Committed, CommittedEntries, Mode
 from net.wire.codec import encode
 from net.wire.kinds import CodecKind
-from tests.support.gateway.guard import NODES, at_step, led, payload_of
+from tests.support.gateway.guard import NODES, at_step, byzantine, led, payload_of
 from tests.support.gateway.order_desk import LEADER, OTHER, PAYLOAD, STEP, Desk, run
 from tests.support.state.machine import KEYS, batch, proposals
 
@@ -137,6 +138,29 @@ def test_orders_that_come_ahead_of_the_word_on_their_epoch_wait_for_it(
         assert [each.client_order_id for each in desk.connector.placed] == values["ids"]
         desk.desk.epoch_known()
         assert len(desk.connector.placed) == 1
+
+    run(tmp_path, work)
+
+
+def test_opinions_of_voters_that_the_gateway_does_not_know_yet_wait_for_their_epoch(tmp_path: Path) -> None:
+    """Five voters decided the entry. One was then removed, so the leader needed only two other opinions."""
+
+    async def work(desk: Desk) -> None:
+        desk.guard.set_members(
+            all_voters({**VOTERS.voter_keys, 4: KEYS[GATEWAY_ID].verify_key.encode()}), {1: Mode.BFT}
+        )
+        judged = batch(proposals(0, (0, Side.BUY, 10, 5_000)))
+        entry = byzantine(encode_decisions(replace(judged, opinions=()), Serialization.CAPNP), NODES)
+        opinions = encode_late_opinions(LateOpinions(1, 0, judged.opinions), Serialization.CAPNP)
+        desk.desk.execute(LEADER, desk.message(entry, opinions=opinions), STEP)
+        assert "too few of the opinions" in desk.answer()[1]["reason"]
+        desk.wire.sent.clear()
+        values = desk.message(entry, opinions=opinions, epoch=2)
+        desk.desk.execute(LEADER, values, STEP)
+        assert (desk.wire.sent, desk.connector.placed) == ([], [])
+        desk.guard.set_members(VOTERS, {1: Mode.BFT, 2: Mode.BFT})
+        desk.desk.epoch_known()
+        assert [each.client_order_id for each in desk.connector.placed] == values["ids"]
 
     run(tmp_path, work)
 
