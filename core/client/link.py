@@ -69,6 +69,10 @@ class Questions:
         self._replies: dict[int, tuple[int, asyncio.Future[Any]]] = {}
         self._numbers = itertools.count(1)
 
+    def awaits(self, sender: int, message: Application) -> bool:
+        """Return whether `sender` was asked. A faulty node could otherwise confirm a halt in a gateway's place."""
+        return message.request_id in self._replies and self._replies[message.request_id][0] == sender
+
     def answered(self, message: Application) -> None:
         """Resolve the request that a `Control.REPLY` belongs to."""
         _, future = self._replies.get(message.request_id, (0, None))
@@ -521,7 +525,8 @@ class SwarmLink:
         if not isinstance(message, Application) or (self._service is not None and self._service.take(sender, message)):
             return
         if message.channel is Channel.CONTROL and message.kind == Control.REPLY:
-            self._questions.answered(message)
+            if self._questions.awaits(sender, message):
+                self._questions.answered(message)
         elif message.channel is Channel.TELEMETRY:
             report = self._news.hear(sender, message.kind, message.body)
             if report is not None and report.status.replica is not None:

@@ -9,7 +9,7 @@ import pytest
 
 from core.client.link import LinkLost, Questions, is_to_be_repeated, obeyed
 from core.model.messages import Control, application
-from core.runtime.session import SessionError
+from core.runtime.session import GATEWAY_ID, SessionError
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
@@ -66,3 +66,17 @@ def test_who_cannot_be_reached_or_is_silent_says_so() -> None:
     assert not is_to_be_repeated(Control.TRADING, silent)
     assert is_to_be_repeated(Control.SET_TOGGLES, {"text": "node 1 does not lead", "again": True})
     assert not isinstance(silent, LinkLost)
+
+
+def test_only_the_peer_that_was_asked_may_respond() -> None:
+    async def ask() -> list[bool]:
+        questions, sent = asked()
+        request = asyncio.create_task(questions.ask(GATEWAY_ID, Control.TRADING, {}))
+        await asyncio.sleep(0)
+        reply = application(Channel.CONTROL, Control.REPLY, {}, request_id=sent.messages[0][1].request_id)
+        awaited = [questions.awaits(sender, reply) for sender in (2, GATEWAY_ID)]
+        questions.answered(reply)
+        await request
+        return [*awaited, questions.awaits(GATEWAY_ID, reply)]
+
+    assert asyncio.run(ask()) == [False, True, False]
