@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
 
+from core.probe import probe
 from core.strategy import tradetui
 
 INTRODUCTION = """# The `tradetui` package
@@ -16,7 +17,12 @@ INTRODUCTION = """# The `tradetui` package
 This page lists what a strategy can import from `tradetui`; [Your own strategy](strategy.md) shows examples. In array
 shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
 
-`make docs` generates this page from `core/strategy/tradetui.py`."""
+`make docs` generates this page from `core/strategy/tradetui.py` and `core/probe/probe.py`."""
+
+PROBE_INTRODUCTION = """## `tradetui.probe`
+
+These functions [mark the loop of any program](profile.md#your-own-loop) for `tradetui profile`, and do nothing without
+it. A `Mark` is a context manager and a decorator. This module's `Switch` is true while its key is on."""
 
 
 def api_page() -> str:
@@ -27,6 +33,11 @@ def api_page() -> str:
     for name in tradetui.__all__:
         node = defined[name]
         blocks += [f"## `{name}`", *(_function(node, name) if isinstance(node, ast.FunctionDef) else _class(node))]
+    blocks.append(PROBE_INTRODUCTION)
+    for name in probe.__all__:
+        (function,) = ast.parse(inspect.getsource(getattr(probe, name))).body
+        assert isinstance(function, ast.FunctionDef)
+        blocks += [f"### `tradetui.probe.{name}`", *_function(function, name)]
     return "\n\n".join(block for block in blocks if block) + "\n"
 
 

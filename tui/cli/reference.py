@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from core.model.spans import DEPTH, MEANING, NAMES
@@ -24,7 +24,7 @@ from tui.widgets.toggles import value_word
 def reference() -> str:
     """Markdown: every command with its arguments, as the parsers have them."""
     parsers = list(_parsers(build_parser()))
-    lines = ["# Commands and settings", "", GENERATED]
+    lines = ["# Commands and settings", "", GENERATED, "", _SESSION]
     for heading, names in GROUPS.items():
         lines += ["", f"| {heading} | |", "|---|---|"]
         lines += [
@@ -34,11 +34,11 @@ def reference() -> str:
         lines += ["", f"## {parser.prog}", ""]
         description = parser.description or _help_of(parser)
         if description:
-            lines += [f"`{parser.prog}`: {_sentence(description)}", ""]
+            lines += [_sentence(description), ""]
         lines += _arguments(parser)
     flags = argparse.ArgumentParser(add_help=False)
     add_settings_flags(flags)
-    lines += ["", "## Flags for settings", "", _SETTINGS_FLAGS, "", *_ARGUMENTS_HEADER, *map(_row, flags._actions)]
+    lines += ["", "## Flags for settings", "", _SETTINGS_FLAGS, "", _flag_list(flags._actions)]
     lines += ["", "## Settings", "", _SETTINGS, "", "| setting | default | |", "|---|---|---|"]
     for name, field in Settings.model_fields.items():
         default = "empty" if field.default == "" else f"`{field.default!s}`"
@@ -86,9 +86,10 @@ _SETTINGS = (
     f" `{ENVIRONMENT_PREFIX}NODES`. Flags override the environment, which overrides the file."
 )
 _SETTINGS_FLAGS = (
-    "The commands that start or check a swarm share a set of flags for settings. Except for `--config`, each flag "
-    "overrides the [setting](#settings) of the same name."
+    "The commands that start or check a swarm share these flags. `--config FILE` reads settings from a TOML file. Each "
+    "other flag overrides the [setting](#settings) of the same name, and takes its value; `--fast-path` takes none."
 )
+_SESSION = "Wherever a command takes the argument `[SESSION]`, you can write `--session SESSION` instead."
 _ARGUMENTS_HEADER = ("| argument | |", "|---|---|")
 _OWN_KEYS = (
     "The setting `keys` binds the monitor's actions to other keys: `inject_fault=F,next_row=down n`. Bindings saved "
@@ -131,9 +132,12 @@ def _row(action: argparse.Action) -> str:
 def _arguments(parser: argparse.ArgumentParser) -> list[str]:
     """Return the table of a command's arguments, with one link in place of the settings flags."""
     shared = [each for group in parser._action_groups if group.title == SETTINGS_GROUP for each in group._group_actions]
+    has_session_argument = any(each.dest == "session" and not each.option_strings for each in parser._actions)
     rows = []
     for action in parser._actions:
         if isinstance(action, argparse._HelpAction) or action in shared:
+            continue
+        if has_session_argument and "--session" in action.option_strings:
             continue
         if isinstance(action, argparse._SubParsersAction):
             for heading, names in (getattr(parser, "groups", None) or {"one of": tuple(action.choices)}).items():
@@ -143,9 +147,13 @@ def _arguments(parser: argparse.ArgumentParser) -> list[str]:
     if {each.dest for each in shared} >= set(SETTINGS_FLAGS):
         rows.append("| `--config FILE`, … | all [flags for settings](#flags-for-settings) |")
     elif shared:
-        flags = ", ".join(f"`{each.option_strings[-1]}`" for each in shared)
-        rows.append(f"| {flags} | only these [flags for settings](#flags-for-settings) |")
+        rows.append(f"| {_flag_list(shared)} | only these [flags for settings](#flags-for-settings) |")
     return [*_ARGUMENTS_HEADER, *rows] if rows else []
+
+
+def _flag_list(actions: Iterable[argparse.Action]) -> str:
+    """List the flags of `actions`, with all their spellings."""
+    return ", ".join(" or ".join(f"`{flag}`" for flag in each.option_strings) for each in actions)
 
 
 def _usage(action: argparse.Action) -> str:
@@ -153,14 +161,14 @@ def _usage(action: argparse.Action) -> str:
     if not action.option_strings:
         name = str(value or action.dest)
         return f"{name}..." if action.nargs == "+" else f"[{name}]" if action.nargs == "?" else name
-    flag = action.option_strings[-1]
+    flag = ", ".join(action.option_strings)
     if action.nargs == 0:
         return flag
     return f"{flag} {value or action.dest.upper()}{'...' if action.nargs == '+' else ''}"
 
 
 def _default(action: argparse.Action) -> str:
-    if action.default in (None, "", argparse.SUPPRESS) or action.nargs == 0 or "default" in (action.help or ""):
+    if action.default in (None, "", [], argparse.SUPPRESS) or action.nargs == 0 or "default" in (action.help or ""):
         return ""
     # The number of processors is that of the machine which writes the page.
     if action.dest in ("jobs", "processes"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import tui
+from core.probe import probe
 from core.strategy import tradetui
 from tui.cli.api_reference import api_page
 
@@ -19,3 +20,8 @@ def test_every_public_name_and_member_is_listed() -> None:
     members = [*dir(tradetui.Market([[1.0]])), *dir(tradetui.Strategy), *tradetui.Indicators._fields]
     names = [*tradetui.__all__, *(name for name in members if not name.startswith("_"))]
     assert [name for name in names if f"`{name}`" not in page and f".{name}`" not in page] == []
+
+
+def test_the_marks_of_the_probe_are_listed() -> None:
+    page = api_page()
+    assert [name for name in probe.__all__ if f"### `tradetui.probe.{name}`\n\n`{name}(name: str" not in page] == []

@@ -6,7 +6,7 @@ from core.runtime.settings import Settings
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
 from tui.cli.reference import monitor_page, reference
-from tui.cli.settings_flags import SETTINGS_FLAGS
+from tui.cli.settings_flags import SETTINGS_FLAGS, flags_of
 
 DOCS = REPOSITORY / "docs"
 
@@ -37,8 +37,8 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     text = reference()
     sections = {section.partition("\n")[0]: section for section in text.split("\n## ")}
     for name in SETTINGS_FLAGS:
-        assert f"| `--{name.replace('_', '-')}" in sections["Flags for settings"]
-    assert text.count("`--venue-keys VENUE_KEYS") == 1  # `join` has a flag of its own with this name
+        assert all(f"`{flag}`" in sections["Flags for settings"] for flag in flags_of(name))
+    assert text.count("`--venue-keys`") == 1  # `join` has a flag of its own, `--venue-keys FILE`
     assert {title for title, section in sections.items() if "(#flags-for-settings)" in section} == {
         "tradetui",
         "tradetui monitor",
@@ -52,3 +52,15 @@ def test_the_settings_flags_are_listed_once_and_linked_from_the_commands_that_ta
     }
     assert "only these [flags" in sections["tradetui backtest"]
     assert "--nodes" not in sections["tradetui backtest"]
+    assert "`--fee-bps` or `--venue-fee-bps`" in sections["tradetui backtest"]
+
+
+def test_no_empty_default_is_printed():
+    assert "(default: ``)" not in reference()
+
+
+def test_the_session_flag_is_listed_only_where_there_is_no_session_argument():
+    sections = {section.partition("\n")[0]: section for section in reference().split("\n## ")}
+    assert "`--session SESSION`" in sections["# Commands and settings"]
+    assert "`--session SESSION`" in sections["tradetui limits"]
+    assert [title for title, text in sections.items() if "| `[SESSION]`" in text and "| `--session" in text] == []
