@@ -2,7 +2,7 @@
 
 An exchange here holds one order, which it knows by the id that it was sent in a field that it reads, and answers in the
 exchange's own words.
-`python -m tests.support.gateway.ccxt_offline` writes the table of requests in `docs/ccxt.md`.
+`python -m tests.support.gateway.ccxt_offline` writes the table of requests in `docs/venues.md`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from core.protocols.credentials import Credentials
 from tests.support.paths import REPOSITORY
 
 SCALE = MarketScale.of(["BTCUSDT"], "0.01", "0.00001", "USDT")
-PAGE = REPOSITORY / "docs" / "ccxt.md"
+PAGE = REPOSITORY / "docs" / "venues.md"
 KEYS = Credentials("key", "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0", "passphrase")
 ORDER_ID = "7001"
 MS = 1_700_000_000_000
@@ -368,7 +368,7 @@ async def requests_of(name: str) -> dict[str, str]:
 
 
 async def table() -> str:
-    """The table of `docs/ccxt.md`."""
+    """The table of `docs/venues.md`."""
     rows = ["| exchange | client order id in an order | in a query | in a cancel |", "|---|---|---|---|"]
     for name in EXCHANGES:
         found = await requests_of(name)
