@@ -107,7 +107,7 @@ class Settings(BaseSettings):
     cycles: Annotated[int, Field(ge=0, le=_INT64_MAX)] = 0
     """Number of cycles to trade before the swarm pauses; 0: no limit."""
     data_reading: str = ""
-    """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/market-data.md."""
+    """Options for reading your own data: `gaps=carry,without=NVDA`; see docs/markets.md."""
     lot_sizes: str = ""
     """Order quantities are multiples of this: `0.001`, or per instrument `BTCUSDT=0.00001,PEPEUSDT=1`; empty: derived
     from prices and cash."""
@@ -233,7 +233,7 @@ class Settings(BaseSettings):
     """Delay before the supervisor restarts a process that died."""
     on_alert: Annotated[str, Field(exclude=True, repr=False)] = ""
     """Where alerts go: a command, run without a shell, that receives the alert as JSON on standard input, or a webhook
-    URL to which it is posted; see docs/alerts.md."""
+    URL to which it is posted; see docs/operations.md."""
     alert_rate_max_minute: Annotated[int, Field(ge=1, le=60)] = 6
     """Maximum number of alerts per minute sent to `on_alert`; the rest wait. Halts and failures never wait."""
     keys: Annotated[str, Field(exclude=True)] = ""
@@ -243,7 +243,7 @@ class Settings(BaseSettings):
     Sessions that traded at an outside venue are never removed this way."""
     serve_proxies: Annotated[str, Field(exclude=True)] = ""
     """Public names under which `tradetui serve` may be opened, such as a reverse proxy's:
-    `https://monitor.example.org,desk.lan:8443`; see docs/serve.md."""
+    `https://monitor.example.org,desk.lan:8443`; see docs/operations.md."""
     venue_fee_bps: Annotated[float, Field(ge=-1, le=1_000)] = -1.0
     """Fee of the embedded venue, in basis points of the traded value; -1: 10 for takers and 5 for makers on a
     recording, the exchange's own fees on a live market."""

@@ -62,7 +62,7 @@ class Recording:
         try:
             return units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
         except ValueError as error:
-            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/market-data.md") from error
+            raise MarketDataError(self.source, str(error), "See lot_sizes in docs/markets.md") from error
 
 
 def finish(

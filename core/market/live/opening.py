@@ -23,7 +23,7 @@ from core.market.units import chosen_lots, units_for
 Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000
 """Step 0 begins at least this long ago, so that every bar before it is final."""
-_REMEDY: Final = "See docs/live.md"
+_REMEDY: Final = "See docs/markets.md"
 
 
 @dataclass(frozen=True, slots=True, eq=False)

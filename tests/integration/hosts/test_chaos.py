@@ -1,4 +1,4 @@
-"""Seeded faults on real processes, judged by the exchange's record (docs/chaos.md)."""
+"""Seeded faults on real processes, judged by the exchange's record (docs/testing.md)."""
 
 from __future__ import annotations
 
