@@ -72,7 +72,7 @@ def _own_ports():
     with pytest.MonkeyPatch.context() as patch:
         if worker := os.environ.get("PYTEST_XDIST_WORKER"):
             first = 10_000 + 1_000 * (int(worker.removeprefix("gw")) % 10)
-            patch.setattr("core.runtime.session._SESSION_PORTS", range(first, first + 1_000))
+            patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(first, first + 1_000))
         yield
 
 

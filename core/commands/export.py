@@ -11,7 +11,7 @@ from core.commands.session_argument import named_session, newest_session
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.runtime.session import Session, SessionError
-from core.runtime.session_market import market_spec
+from core.runtime.session.market import market_spec
 
 
 def recording_of(path: Path) -> Path:

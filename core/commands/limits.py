@@ -10,7 +10,7 @@ from rich.table import Table
 
 from core.client.client import attached
 from core.runtime.session import Session, SessionError
-from core.runtime.session_market import market_spec
+from core.runtime.session.market import market_spec
 from core.state.limits import Limits
 
 TIMEOUT_S = 10.0

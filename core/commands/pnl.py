@@ -15,7 +15,7 @@ from core.report.trading_record import last_recorded_step, performance_of
 from core.runtime.consoles import remarks
 from core.runtime.hosts.records import Part
 from core.runtime.session import Session, SessionError
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 from core.venue.journal import JournalError
 from core.venue.process import journal_path
 

@@ -46,7 +46,7 @@ from core.runtime.hosts.service import MemberService
 from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
-from core.runtime.session_market import live_market, market_data
+from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state

@@ -28,7 +28,7 @@ from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.session import GATEWAY_ID, Session, SessionError
-from core.runtime.session_use import in_use
+from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
 from net.identity import IdentityError
 

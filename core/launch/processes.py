@@ -63,7 +63,7 @@ def preload() -> None:
 
 def _load_market(session: Session) -> None:
     """Load the market for the forks. A request to stop waits for that, so that unpacked copies are removed."""
-    from core.runtime.session_market import share_market
+    from core.runtime.session.market import share_market
 
     stops: list[int] = []
     previous = signal.signal(signal.SIGTERM, lambda number, _: stops.append(number))

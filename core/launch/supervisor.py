@@ -29,7 +29,7 @@ from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_i
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
-from core.runtime.session_use import in_use
+from core.runtime.session.use import in_use
 from core.runtime.settings import Settings
 from net.storage.rotation import rotate_logs
 

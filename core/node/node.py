@@ -57,7 +57,7 @@ from core.runtime.hosts.service import MemberService
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
-from core.runtime.session_market import live_market, market_data
+from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
 from core.state.late_opinions import portfolio_before

@@ -38,7 +38,7 @@ from core.profiling.session import ProgramFile, log_file
 from core.recorder.process import RecordingKeeper
 from core.runtime.masking import mask_command, mask_text
 from core.runtime.session import Session, SessionError, SupervisorStatus
-from core.runtime.session_use import in_use
+from core.runtime.session.use import in_use
 from core.tracing.cycle_trace import SwarmTrace
 
 POLL_S: Final = 0.02

@@ -20,7 +20,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.records import Severity
 from core.runtime.disk_trouble import explained
 from core.runtime.session import Session
-from core.runtime.session_market import live_market
+from core.runtime.session.market import live_market
 
 WRITE_EVERY_S = 1.0
 REPORT_AGAIN_STEPS = 600

@@ -12,7 +12,7 @@ from core.model.toggles import parse_toggles
 from core.node.gossip import HASH_EVERY_ENTRIES
 from core.node.history import EntryOrders, entry_orders
 from core.runtime.session import Session
-from core.runtime.session_market import market_spec
+from core.runtime.session.market import market_spec
 from core.state.entries import OpenDecision
 from core.state.machine import SwarmState
 from core.state.signed_changes import MODE_OF

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from core.analysis.bootstrap import quotient_intervals
 from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
 from core.runtime.session import Session, SessionError
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 
 STEPS_MIN = 30
 SEED = 1

@@ -31,8 +31,8 @@ from core.report.orders.checks import STATE_OF as STATE_OF
 from core.report.orders.checks import OrderChecks
 from core.report.orders.sources import NEWEST, NODES, OrderSources, Report, order_sources
 from core.runtime.session import Session, SessionError
-from core.runtime.session_market import market_spec
-from core.runtime.session_use import is_in_use
+from core.runtime.session.market import market_spec
+from core.runtime.session.use import is_in_use
 from core.state.portfolio import Portfolio
 from core.state.snapshot import genesis_state, starting_portfolio
 from core.venue.journal import read_events

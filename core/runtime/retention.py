@@ -16,7 +16,7 @@ from typing import Literal
 
 from core.model.phase import RunState
 from core.runtime.session import Session, SessionError, sessions_root
-from core.runtime.session_use import OtherProcesses, exclusive
+from core.runtime.session.use import OtherProcesses, exclusive
 from core.runtime.settings import ConfigError, read_toml
 
 State = Literal["running", "in use", "stopped", "failed"]

@@ -17,7 +17,7 @@ from pathlib import Path
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_url
 from core.runtime.session import Session
-from core.runtime.session_market import live_market
+from core.runtime.session.market import live_market
 from core.runtime.settings import Settings
 from net.identity import Roster
 

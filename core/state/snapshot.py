@@ -29,7 +29,7 @@ from core.model.rules import (
 )
 from core.model.toggles import from_dict, parse_toggles
 from core.runtime.session import GATEWAY_ID
-from core.runtime.session_market import starting_holdings
+from core.runtime.session.market import starting_holdings
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import parse_parameters
 from core.state.agreed_bars import AgreedBars

@@ -24,7 +24,7 @@ from core.model.records import Severity
 from core.model.scale import MarketScale, scale_of
 from core.protocols.credentials import load_or_create_credentials
 from core.runtime.session import Session
-from core.runtime.session_market import live_market, market_data, starting_holdings
+from core.runtime.session.market import live_market, market_data, starting_holdings
 from core.runtime.settings import Settings
 from core.venue.archive import ARCHIVE_NAME, OrderArchive
 from core.venue.binance.api import SpotApi

@@ -22,7 +22,7 @@ from core.model.scale import scale_of
 from core.model.toggles import parse_toggles
 from core.node.history import FILE_BYTES, HISTORY_FOLDER, EntryOrders, OrderHistoryWriter
 from core.runtime.session import Session
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 from core.state.entries import REPORT_STATES
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill

@@ -117,7 +117,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
     from core.runtime.hosts.own_keys import store_listen_address
     from core.runtime.session import Session, sessions_root
-    from core.runtime.session_use import is_in_use
+    from core.runtime.session.use import is_in_use
 
     role, address = arguments.role, arguments.address
     if arguments.file == "-" and sys.stdin.isatty():

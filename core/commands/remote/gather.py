@@ -89,7 +89,7 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
     from core.client.seats import take_seat
     from core.runtime.session import Session, SessionError
-    from core.runtime.session_use import in_use
+    from core.runtime.session.use import in_use
     from core.runtime.trust import untrusted_actions
 
     if untrusted_actions(session):

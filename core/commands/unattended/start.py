@@ -88,7 +88,7 @@ def _refuse_second_copies(session: Session) -> None:
     """Raise SessionError if the session's processes run without a supervisor."""
     from core.launch.taken_ports import LET_GO_S
     from core.runtime.session import SessionError
-    from core.runtime.session_use import is_in_use
+    from core.runtime.session.use import is_in_use
 
     deadline_s = time.monotonic() + LET_GO_S
     while is_in_use(session.directory):

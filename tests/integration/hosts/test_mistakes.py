@@ -27,7 +27,7 @@ from core.runtime.hosts.invitation import decode_invitation
 from core.runtime.hosts.own_keys import own_identities
 from core.runtime.hosts.request import JoinRequest
 from core.runtime.session import GATEWAY_ID, ProcessState, Session, SessionError, SupervisorStatus
-from core.runtime.session_use import in_use
+from core.runtime.session.use import in_use
 from core.runtime.settings import load_settings
 from net.storage.log import LogDamaged
 from net.transport.roster.chain import WitnessedChange, witness

@@ -30,7 +30,7 @@ from core.market.live.market_file import NAME
 from core.report.node_book import replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
-from core.runtime.session_market import live_market
+from core.runtime.session.market import live_market
 from core.state.entries import DecisionBatch, decode
 from core.venue.control_client import control_request
 from net.consensus.payload_batch import PayloadBatchError, payloads_of

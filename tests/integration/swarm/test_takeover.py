@@ -28,7 +28,7 @@ from core.report.trading_record import performance_of
 from core.report.verify import verify
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
 from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, SYMBOLS, flat_market

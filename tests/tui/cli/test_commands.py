@@ -286,7 +286,7 @@ def test_the_version_is_that_of_the_installed_package(
 def test_of_several_swarms_the_one_that_is_taken_is_named(
     sessions: list[Session], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("core.runtime.session.running_sessions", lambda: sessions[::-1])
+    monkeypatch.setattr("core.runtime.session.finding.running_sessions", lambda: sessions[::-1])
     assert running_session(None) == sessions[1]
     assert f"session {sessions[1].directory.name}, the newest of 2" in capsys.readouterr().err
 

@@ -113,7 +113,7 @@ def test_who_leaves_is_told_how_to_come_back(
     shown.command("--session", elsewhere.directory)
     place = f"'{elsewhere.directory}'"
     assert f"`tradetui attach {place}` shows it again, `tradetui stop {place}` ends it" in shown.said.getvalue()
-    monkeypatch.setattr("core.runtime.session.is_alive", lambda *_: False)
+    monkeypatch.setattr("core.runtime.session.directory.is_alive", lambda *_: False)
     shown.command("attach", elsewhere.directory)
     assert shown.said.getvalue().endswith(f"a place is no longer running; `tradetui attach {place}` starts it again\n")
 

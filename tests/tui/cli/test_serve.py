@@ -17,7 +17,7 @@ from textual_serve.server import Server
 from core.client.place import LocalPlace
 from core.runtime.session import Session, create_session
 from core.runtime.settings import ConfigError, load_settings
-from core.runtime.settings_file import write_changes
+from core.runtime.settings.editing import write_changes
 from tests.support.sessions.running import session_that_runs
 from tui.cli.commands import build_parser
 from tui.cli.serve import serve

@@ -11,7 +11,7 @@ from textual import events
 from textual.widgets import Input
 
 from core.runtime.settings import Settings, load_settings, read_settings, write_settings
-from core.runtime.settings_file import settings_of
+from core.runtime.settings.editing import settings_of
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.app import MonitorApp

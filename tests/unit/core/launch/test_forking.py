@@ -74,7 +74,7 @@ STOPPED_WHILE_LOADING = """
 import signal, sys
 from pathlib import Path
 from core.launch import processes
-from core.runtime import session_market
+from core.runtime.session import market as session_market
 from core.runtime.session import Session
 
 session_market.share_market = lambda session: (signal.raise_signal(signal.SIGTERM), print("loaded", flush=True))

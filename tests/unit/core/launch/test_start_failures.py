@@ -20,7 +20,7 @@ from core.runtime.disk_trouble import explained
 from core.runtime.module_command import module_command
 from core.runtime.session import Session, SessionError, create_session, running_sessions
 from core.runtime.settings import ConfigError, load_settings, read_settings
-from core.runtime.settings_file import write_changes
+from core.runtime.settings.editing import write_changes
 
 TEXT = 'data = "données.csv"\nnodes = 5\n'
 
@@ -106,7 +106,7 @@ def test_a_port_that_another_program_has_is_named_before_anything_starts(
             held.listen()
             settings, said = load_settings(http_port=port - 2), f"uses port {port}; choose another http_port"
         else:
-            monkeypatch.setattr("core.runtime.session.free_udp_ports", lambda count: [port, *range(1, count)])
+            monkeypatch.setattr("core.runtime.session.creation.free_udp_ports", lambda count: [port, *range(1, count)])
             settings, said = (
                 load_settings(),
                 f"uses UDP port {port}, which node-0 needs; stop that program, or start a new session",

@@ -189,7 +189,7 @@ def test_new_sessions_have_the_newest_rules_and_old_ones_the_first(
     class LaterSettings(Settings):
         rules: int = 4
 
-    monkeypatch.setattr("core.runtime.settings.Settings", LaterSettings)
+    monkeypatch.setattr("core.runtime.settings.sources.Settings", LaterSettings)
     assert load_settings().rules == 4
     assert read_settings(file).rules == 1
     monkeypatch.setenv("TRADETUI_RULES", "4")

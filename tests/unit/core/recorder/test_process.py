@@ -24,7 +24,7 @@ from core.recorder.recording import SessionRecording
 from core.runtime.hosts.service import NoteBoard
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import load_settings, write_settings
-from core.runtime.settings_file import write_changes
+from core.runtime.settings.editing import write_changes
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.processes.supervised import until
 from tests.support.processes.webhook import Response, webhook

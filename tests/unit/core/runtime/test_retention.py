@@ -15,7 +15,7 @@ from core.launch.start import new_session
 from core.profiling.session import create_program_session
 from core.runtime.retention import prune_sessions
 from core.runtime.session import SessionError, sessions_root
-from core.runtime.session_use import in_use
+from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError, load_settings, write_settings
 from tui.cli.commands import build_parser
 

@@ -12,7 +12,7 @@ from core.model.scale import scale_of
 from core.report.orders.by_order import VenueAccount
 from core.report.trading_record import performance_of
 from core.runtime.session import create_session
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 from core.runtime.settings import load_settings
 from core.venue.exchange import NewOrder
 from core.venue.journal import read_events

@@ -26,7 +26,7 @@ FAR = "wss://venue.invalid/ws"
 def session(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     monkeypatch.setattr(live_venue, "SANDBOX_HOSTS", ("venue.invalid", "other.invalid"))
-    monkeypatch.setattr("core.runtime.session._market_of", lambda settings: None)
+    monkeypatch.setattr("core.runtime.session.creation._market_of", lambda settings: None)
     return create_session(load_settings(venue_address=FAR))
 
 

@@ -22,7 +22,7 @@ from core.model.records import OrderState, Severity
 from core.recorder.notify.sender import STANDS_LOOKS, Alerter, AlertWatch, Allowance, SessionAlerter, post, run
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings, load_settings, read_settings, write_settings
-from core.runtime.settings_file import with_text, write_changes
+from core.runtime.settings.editing import with_text, write_changes
 from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
 

@@ -16,7 +16,7 @@ from core.report.orders.export import export_settled_orders
 from core.report.orders.sources import order_sources
 from core.report.trading_record import performance_of
 from core.runtime.session import Session
-from core.runtime.session_market import market_data
+from core.runtime.session.market import market_data
 from tests.support.sessions.past import ORDERS, flip_a_bit, session_with_past
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from core.model.records import Severity
-from core.runtime import session as session_module
 from core.runtime.session import Session
+from core.runtime.session import directory as session_module
 
 
 def test_a_torn_line_of_the_events_costs_that_line_alone(tmp_path: Path) -> None:

@@ -1,31 +1,12 @@
-"""The settings of a swarm, from flags, the environment (`TRADETUI_…`) or a TOML file. Bad values are refused by name.
-
-Flags take precedence over the environment, the environment over the file, and the file over the defaults. A session
-stores the resulting values in its `session.toml`, so every process of the swarm reads the same ones.
-"""
+"""Every setting of a swarm, with its default, its description and its checks."""
 
 from __future__ import annotations
 
-import codecs
-import functools
-import json
-import logging
-import math
-import os
 import re
-import shlex
-import tomllib
-from collections.abc import Mapping
-from decimal import Decimal
-from difflib import get_close_matches
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
-from urllib.parse import urlsplit
 
 from pydantic import (
-    BaseModel,
     Field,
-    ValidationError,
     ValidationInfo,
     field_serializer,
     field_validator,
@@ -33,15 +14,13 @@ from pydantic import (
 )
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
-from core.market.choices import EXACT, Wanted, parse_choices, parse_lots
+from core.market.choices import EXACT, Wanted, parse_lots
 from core.market.shipped import SHIPPED_MARKETS
-from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, check_known
+from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
 from core.model.toggles import parse_toggles, with_keys
-from core.runtime.disk_trouble import explained
-from core.runtime.masking import MASK, mask_text, mask_url
-from core.runtime.private_file import write_private
-from core.runtime.strategy_source import absolute_path, parse_parameters, strategy_sources
-from core.runtime.web_origin import parse_proxies
+from core.runtime.masking import mask_url
+from core.runtime.settings.values import as_text, is_webhook, parse_alert_target, parse_holdings, parsers
+from core.runtime.strategy_source import absolute_path, strategy_sources
 from net import bounded
 from net.consensus.batch import BatchPolicy
 from net.consensus.membership import fast_path_possible
@@ -52,30 +31,12 @@ if TYPE_CHECKING:
 
 ENVIRONMENT_PREFIX = "TRADETUI_"
 
-FILE_BYTES_MAX: Final = bounded.MIB
 VALUE_CHARACTERS_MAX: Final = 128 * bounded.KIB
 """Longest value of a setting. Enough for 5,000 lot sizes, and for any flag or variable that Linux accepts."""
-NAMES_MAX: Final = 1_000
-PROBLEMS_SHOWN: Final = 10
 _INT64_MAX: Final = 2**63 - 1
 
 URL_SETTINGS: Final = ("headlines", "market_address", "venue_address")
 """Settings that can hold a URL with secrets. `model_dump` masks them and omits `on_alert`."""
-
-_SEPARATORS: Final = {"link": ";"} | dict.fromkeys(
-    (
-        "data_reading", "lot_sizes", "toggles", "strategy", "strategy_parameters", "starting_holdings",
-        "fix_questions", "fix_order_fields", "venue_halts", "keys", "serve_proxies",
-    ),
-    ",",
-)  # fmt: skip
-"""Settings whose text is a list, with the separator of its items."""
-_PAIRS: Final = ("data_reading", "lot_sizes", "strategy_parameters", "starting_holdings", "fix_order_fields", "keys")
-"""Settings whose items are NAME=VALUE, so that a TOML table can give them."""
-
-
-class ConfigError(ValueError):
-    """A setting is invalid; the message names the setting, its value and what is allowed."""
 
 
 class Settings(BaseSettings):
@@ -291,12 +252,6 @@ class Settings(BaseSettings):
             raise ValueError("venue_fee_bps cannot be used with venue_address: an outside venue charges its own fees")
         return self
 
-    @field_validator("serve_proxies")
-    @classmethod
-    def _proxies_parse(cls, value: str) -> str:
-        parse_proxies(value)
-        return value
-
     @field_validator("*", mode="before")
     @classmethod
     def _normalise(cls, value: Any, info: ValidationInfo) -> Any:
@@ -310,6 +265,13 @@ class Settings(BaseSettings):
                 )
             if re.search(r"[\0\ud800-\udfff]", value):
                 raise ValueError("the value contains a NUL character or bytes that are not UTF-8")
+        return value
+
+    @field_validator("*")
+    @classmethod
+    def _parses(cls, value: Any, info: ValidationInfo) -> Any:
+        if parse := parsers().get(info.field_name or ""):
+            parse(value)
         return value
 
     @field_serializer(*URL_SETTINGS)
@@ -332,50 +294,24 @@ class Settings(BaseSettings):
         return self
 
     @model_validator(mode="after")
-    def _rules_have_lots(self) -> Settings:
-        if self.lot_sizes and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(
-                f"the setting lot_sizes needs rules version {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise "
-                "the setting `rules`, or remove lot_sizes"
-            )
+    def _rules_suffice(self) -> Settings:
+        for is_used, feature, needed, remedy in (
+            (bool(self.lot_sizes), "the setting lot_sizes", RULES_OF_OWN_UNITS, "remove lot_sizes"),
+            (self.gateways > 1, "a standby gateway", RULES_OF_GENERATIONS, "set gateways = 1"),
+            (bool(self.market), "the setting `market`", RULES_OF_OWN_UNITS, "remove `market`"),
+        ):
+            if is_used and self.rules < needed:
+                raise ValueError(
+                    f"{feature} needs rules version {needed} or later, not {self.rules}: raise the setting `rules`, "
+                    f"or {remedy}"
+                )
         return self
-
-    @model_validator(mode="after")
-    def _rules_have_standby(self) -> Settings:
-        if self.gateways > 1 and self.rules < RULES_OF_GENERATIONS:
-            raise ValueError(
-                f"a standby gateway needs rules version {RULES_OF_GENERATIONS} or later, not {self.rules}: raise the "
-                "setting `rules`, or set gateways = 1"
-            )
-        return self
-
-    @field_validator("rules")
-    @classmethod
-    def _rules_known(cls, value: int) -> int:
-        check_known(value)
-        return value
 
     @model_validator(mode="after")
     def _one_market(self) -> Settings:
-        if self.market and self.rules < RULES_OF_OWN_UNITS:
-            raise ValueError(
-                f"the setting `market` needs rules version {RULES_OF_OWN_UNITS} or later, not {self.rules}: raise the "
-                "setting `rules`, or remove `market`"
-            )
         if self.market and self.data != type(self).model_fields["data"].default:
             raise ValueError(f"market = {self.market!r} and data = {self.data!r}: set only one of them")
         return self
-
-    @field_validator("market", "step")
-    @classmethod
-    def _market_parses(cls, value: str, info: ValidationInfo) -> str:
-        from core.market.live.live_market import parse_market, parse_step
-
-        if info.field_name == "step":
-            parse_step(value)
-        elif value:
-            parse_market(value)
-        return value
 
     @field_validator("market_address")
     @classmethod
@@ -384,32 +320,6 @@ class Settings(BaseSettings):
             from core.market.live.exchange_address import parse_address
 
             parse_address(value)
-        return value
-
-    @field_validator("pace")
-    @classmethod
-    def _pace_parses(cls, value: str) -> str:
-        from core.market.pace import parse_pace
-
-        parse_pace(value)
-        return value
-
-    @field_validator("data_reading")
-    @classmethod
-    def _reading_parses(cls, value: str) -> str:
-        parse_choices(value)
-        return value
-
-    @field_validator("lot_sizes")
-    @classmethod
-    def _lots_parse(cls, value: str) -> str:
-        parse_lots(value)
-        return value
-
-    @field_validator("starting_holdings")
-    @classmethod
-    def _holdings_parse(cls, value: str) -> str:
-        parse_holdings(value)
         return value
 
     @field_validator("data", "patterns", "venue_keys")
@@ -421,7 +331,7 @@ class Settings(BaseSettings):
     @field_validator("heartbeat_url")
     @classmethod
     def _heartbeat_is_url(cls, value: str) -> str:
-        if value and not _is_webhook(value):
+        if value and not is_webhook(value):
             raise ValueError("expected https://HOST/PATH, the address that your monitoring service gave you")
         return value
 
@@ -445,40 +355,6 @@ class Settings(BaseSettings):
     @classmethod
     def _strategy_is_named(cls, value: str) -> str:
         return ",".join(source.text for source in strategy_sources(value))
-
-    @field_validator("strategy_parameters")
-    @classmethod
-    def _parameters_parse(cls, value: str) -> str:
-        parse_parameters(value)
-        return value
-
-    @field_validator("link")
-    @classmethod
-    def _link_parses(cls, value: str) -> str:
-        parse_links(value)
-        return value
-
-    @field_validator("fix_questions")
-    @classmethod
-    def _questions_parse(cls, value: str) -> str:
-        from core.protocols.fix_party import parse_questions
-
-        parse_questions(value)
-        return value
-
-    @field_validator("fix_order_fields")
-    @classmethod
-    def _fields_parse(cls, value: str) -> str:
-        from core.protocols.fix_party import parse_fields
-
-        parse_fields(value)
-        return value
-
-    @field_validator("venue_halts")
-    @classmethod
-    def _halts_parse(cls, value: str) -> str:
-        parse_halts(value)
-        return value
 
     def all_values(self) -> dict[str, Any]:
         """Return every setting by name, secrets included. Use `model_dump` for anything that is shown or recorded."""
@@ -559,281 +435,3 @@ class Settings(BaseSettings):
         if self.data_reading not in ("", EXACT):
             found.append(f"data read by {self.data_reading}")
         return tuple(found)
-
-
-def as_text(name: str, value: Any) -> Any:
-    """Convert a TOML number, list or table to the text that a flag would give. Other values are returned unchanged."""
-    if name in _PAIRS and isinstance(value, dict):
-        value = [f"{key}={_item(each)}" for key, each in _flattened(value)]
-    if name in _SEPARATORS and isinstance(value, list | tuple):
-        return _SEPARATORS[name].join(map(_item, value))
-    if name == "on_alert" and isinstance(value, list | tuple):
-        return shlex.join(map(_item, value))
-    if isinstance(value, os.PathLike):
-        return os.fspath(value)
-    if type(value) in (int, float):
-        return f"{_item(value)}/s" if name == "pace" else _item(value)
-    return value
-
-
-def _flattened(table: dict[str, Any]) -> list[tuple[str, Any]]:
-    """Undo TOML's reading of `BRK.B = 1` and `my_strategy.fast = 20` as nested tables."""
-    pairs = []
-    for key, value in table.items():
-        inner = value if isinstance(value, dict) else None
-        pairs += [(key, value)] if inner is None else [(f"{key}.{name}", each) for name, each in inner.items()]
-    return pairs
-
-
-def _item(value: Any) -> str:
-    if type(value) in (int, float):
-        return format(Decimal(repr(value)), "f")
-    if isinstance(value, str | os.PathLike):
-        return str(value)
-    raise ValueError("expected only strings and numbers in the list or table")
-
-
-def shown_value(name: str, value: Any) -> Any:
-    """Return the value of setting `name` with its secrets masked. An alert command is masked entirely."""
-    if name in ("on_alert", "heartbeat_url") and value:
-        is_url = isinstance(value, str) and re.match(r"https?://", value)
-        return mask_url(value, whole_path=True) if is_url else MASK
-    return mask_url(value) if isinstance(value, str) else value
-
-
-def parse_holdings(text: str) -> tuple[tuple[str, float, float], ...]:
-    """Parse `BTCUSDT=0.5@60000,ETHUSDT=2@3000` as (symbol, amount, price). Raises ValueError naming the bad part."""
-    found = []
-    for part in filter(None, text.split(",")):
-        symbol, _, held = part.strip().rpartition("=")
-        amount, _, price = held.partition("@")
-        try:
-            numbers = float(amount), float(price)
-        except ValueError:
-            numbers = 0.0, 0.0
-        if not symbol or not all(0 < number < math.inf for number in numbers):
-            raise ValueError(f"invalid holding {part!r}: expected SYMBOL=AMOUNT@PRICE")
-        found.append((symbol, *numbers))
-    return tuple(found)
-
-
-def parse_alert_target(text: str) -> str:
-    """Return a webhook URL, or a command whose program is found from any folder.
-
-    Raises ValueError, whose message never quotes `text`.
-    """
-    text = text.strip()
-    if re.match(r"(?i)https?:|\w+://", text):
-        scheme, _, rest = text.partition(":")
-        text = f"{scheme.lower()}:{rest}"
-        if not _is_webhook(text):
-            raise ValueError("expected a command, or https://HOST/PATH, to send alerts to")
-        return text
-    words = shlex.split(text)
-    if any(re.match(r"\d?>|<|\|\|?$|&&$|;$", word) for word in shlex.split(text, posix=False)):
-        raise ValueError("the alert command runs without a shell; to use one, write: sh -c 'COMMAND'")
-    if "/" in "".join(words[:1]):
-        words[0] = str(absolute_path(words[0]))
-        return shlex.join(words)
-    return text
-
-
-def _is_webhook(text: str) -> bool:
-    try:
-        parts = urlsplit(text)
-    except ValueError:
-        return False
-    return parts.scheme in ("http", "https") and bool(parts.hostname) and bool(re.fullmatch(r"[!-~]+", text))
-
-
-def parse_halts(text: str) -> tuple[tuple[str, int, int], ...]:
-    """Parse `AAPL:100-120,MSFT:300-310` as (symbol, first step, last step). Raises ValueError naming the bad part."""
-    found = []
-    for part in filter(None, text.split(",")):
-        symbol, _, steps = part.strip().rpartition(":")
-        first, _, last = steps.partition("-")
-        if not (symbol and first.isdecimal() and last.isdecimal() and int(first) <= int(last)):
-            raise ValueError(
-                f"invalid trading halt {part!r}: expected SYMBOL:FIRST-LAST, where FIRST and LAST are market steps"
-            )
-        found.append((symbol, int(first), int(last)))
-    return tuple(found)
-
-
-def read_text(path: Path) -> str:
-    """Read a settings file: UTF-8, or UTF-16 with a byte order mark, as some editors save it.
-
-    Raises ConfigError with the cause and the remedy.
-    """
-    try:
-        data = bounded.read_bytes(path, FILE_BYTES_MAX, "a settings file")
-    except bounded.LimitError as error:
-        raise ConfigError(str(error)) from None
-    except FileNotFoundError:
-        raise ConfigError(f"{path} does not exist") from None
-    except OSError as error:
-        raise ConfigError(explained(error)) from None
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    try:
-        return data.decode(encoding)
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise ConfigError(f"{path}, line {line}: this is not UTF-8; save the file as UTF-8 in your editor") from None
-
-
-def read_toml(path: Path) -> dict[str, Any]:
-    """Read and parse a TOML file. Raises ConfigError."""
-    return _parsed(path, read_text(path))
-
-
-def _parsed(path: Path, text: str) -> dict[str, Any]:
-    try:
-        return bounded.parse_toml(text, path)
-    except bounded.LimitError as error:
-        raise ConfigError(str(error)) from None
-    except tomllib.TOMLDecodeError as error:
-        raise ConfigError(f"{path} is not valid TOML: {bounded.shorten(error, 200)}") from None
-
-
-def _validated(values: Mapping[str, Any], *, are_complete: bool = False) -> Settings:
-    """Build settings from outside values and, unless they `are_complete`, the environment.
-
-    Raises ValidationError or ConfigError.
-    """
-    if len(values) > NAMES_MAX:
-        raise ConfigError(f"more than {NAMES_MAX:,} settings are given; is this a settings file?")
-    # pydantic-settings would take `_env_file` and the like for its own options, and read the files that they name.
-    if reserved := [name for name in values if name.startswith("_")]:
-        raise ConfigError(_no_such_setting(reserved[0]))
-    if not are_complete:
-        return Settings(**values)
-    settings = Settings.__new__(Settings)
-    BaseModel.__init__(settings, **values)  # Searching the environment takes ten times as long as validating.
-    return settings
-
-
-def load_settings(config_file: Path | None = None, **flags: Any) -> Settings:
-    """Resolve the settings from flags, environment and file. Flags that are None are ignored.
-
-    Raises ConfigError naming every bad setting with its value, or the file that cannot be read.
-    """
-    given = {name: value for name, value in flags.items() if value is not None}
-    written = {} if config_file is None else read_toml(config_file)
-    environment = {name.upper() for name in os.environ}
-    # Arguments of Settings override the environment, so drop the file's values that the environment must override.
-    from_file = {k: v for k, v in written.items() if f"{ENVIRONMENT_PREFIX}{k.upper()}" not in environment}
-    try:
-        settings = _validated(from_file | given)
-    except ValidationError as error:
-        raise ConfigError(explain(error)) from None
-    if settings.market and "account" not in settings.model_fields_set:
-        return settings.model_copy(update={"account": "spot"})
-    return settings
-
-
-def read_settings(path: Path, *, to_run: bool = True) -> Settings:
-    """Read a session's settings as `write_settings` stored them. The current environment is ignored.
-
-    Raises ConfigError naming every bad setting with its value, or the file that cannot be read. Unless `to_run` is set,
-    names and choices that this release does not know only cause a warning.
-    """
-    text = read_text(path)
-    written = _parsed(path, text)
-    if text and not text.endswith("\n"):  # a truncated value can still be valid: 1 instead of 1000
-        raise ConfigError(f"{path} is truncated; start a new session")
-    try:
-        if to_run:
-            return _stored(written)
-        settings, unknown = known_settings(written)
-    except ValidationError as error:
-        raise ConfigError(explain(error)) from None
-    if unknown:
-        _warn_once(f"{path}: {unknown}")
-    return settings
-
-
-def _stored(written: Mapping[str, Any]) -> Settings:
-    """Build settings from stored values. Every setting is passed explicitly, which overrides the environment.
-
-    A session without `rules` comes from release 0.1, and one without `data_reading` needs that release's reader.
-    """
-    from net.consensus.certificate import FIRST_RULES  # imports cryptography, which `--help` does not need
-
-    defaults = Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values()
-    return _validated(defaults | dict(written), are_complete=True)
-
-
-def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
-    """Return the stored settings that this release knows, and a description of unknown names and choices.
-
-    Raises ValidationError for other bad values.
-    """
-    try:
-        return _stored(written), ""
-    except ValidationError as error:
-        unknown = {str(each["loc"][0]) for each in error.errors() if each["type"] in _OF_ANOTHER_RELEASE}
-        if not unknown:
-            raise
-    settings = _stored({name: value for name, value in written.items() if name not in unknown})
-    listed = ", ".join(_assignment(name, written[name]) for name in written if name in unknown)
-    return settings, f"this release does not know {bounded.shorten(listed, 400)}: ignored"
-
-
-_OF_ANOTHER_RELEASE: Final = {"extra_forbidden", "literal_error", "enum"}
-
-
-@functools.cache
-def _warn_once(text: str) -> None:
-    """Log a warning, which goes to standard error unless the calling program configures logging."""
-    logging.getLogger("tradetui").warning(text)
-
-
-def explain(error: ValidationError) -> str:
-    """Describe each invalid setting in one short line without secrets."""
-    lines = []
-    for problem in error.errors()[:PROBLEMS_SHOWN]:
-        name = ".".join(str(part) for part in problem["loc"])
-        given = problem["input"]
-        reason = problem["msg"].removeprefix("Value error, ")
-        reason = bounded.shorten(mask_text(reason, given if isinstance(given, str) else ""), 400)
-        if problem["type"] == "extra_forbidden":
-            lines.append(_no_such_setting(name))
-        else:  # without a name, the input is every setting
-            lines.append(f"{_assignment(name, given)}: {reason}" if name else reason)
-    if error.error_count() > PROBLEMS_SHOWN:
-        lines.append(f"and {error.error_count() - PROBLEMS_SHOWN:,} more invalid settings")
-    return "\n".join(lines)
-
-
-def _assignment(name: str, value: Any) -> str:
-    return f"{bounded.shorten(name)} = {bounded.shorten(mask_text(repr(shown_value(name, value))), 160)}"
-
-
-def _no_such_setting(name: str) -> str:
-    name = bounded.shorten(name)
-    nearest = get_close_matches(name, Settings.model_fields, 1)
-    hint = f"did you mean {nearest[0]}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
-    return f"{name}: there is no such setting; {hint}"
-
-
-def toml_value(value: object) -> str:
-    """Format a number or a boolean as TOML, and anything else as a TOML string."""
-    if isinstance(value, bool | int | float):
-        return json.dumps(value)
-    # TOML allows neither JSON's surrogate pairs nor a raw DEL.
-    return json.dumps(str(value), ensure_ascii=False).replace("\x7f", "\\u007f")
-
-
-def write_settings(settings: Settings, path: Path) -> None:
-    """Write every setting with its docstring as TOML. The file has mode 0600 because it can hold secrets.
-
-    Raises ConfigError if the file would be too large to read back.
-    """
-    lines = ["# The settings this session resolved to."]
-    for name, field in Settings.model_fields.items():
-        description = " ".join((field.description or "").split())
-        lines += ["", f"# {description}", f"{name} = {toml_value(getattr(settings, name))}"]
-    text = "\n".join(lines) + "\n"
-    if len(text.encode()) > FILE_BYTES_MAX:
-        raise ConfigError(f"the settings take more than {bounded.size_text(FILE_BYTES_MAX)}, the limit for their file")
-    write_private(path, text)

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.runtime.settings import ConfigError, Settings, load_settings
-from core.runtime.settings_file import settings_of, with_text, write_changes
+from core.runtime.settings.editing import settings_of, with_text, write_changes
 
 WRITTEN = """# my swarm
 

@@ -1,24 +1,15 @@
-"""The session directory, which holds a swarm's settings, keys, roster, process files and the supervisor's status."""
+"""Reads and writes the files of a session directory."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import fcntl
 import json
-import logging
 import math
-import os
-import platform
-import random
 import secrets
-import shutil
-import signal
-import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, replace
-from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -26,67 +17,32 @@ import msgspec
 import psutil
 
 from core.market.spec import Instruments
-from core.market.symbols import resolve_symbol
 from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
-from core.runtime.home import home_directory, set_trust_marker, trust_marker, unnamed_session_directory
-from core.runtime.home import sessions_root as sessions_root
+from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
-from core.runtime.session_use import is_in_use
-from core.runtime.strategy_files import copy_files, files_beside
+from core.runtime.session.use import is_in_use
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
-from net.identity import Identity, IdentityError, Roster, RosterEntry
+from net.identity import IdentityError, Roster
 from net.storage.files import replace_file
 from net.storage.rotation import append_line, read_lines, rotation_note
-from net.transport.loopback import family_of, is_loopback, loopback
+from net.transport.loopback import is_loopback
 from net.transport.roster.chain import RosterChain
 
 if TYPE_CHECKING:
-    from core.market.live.opening import OpenedMarket
     from core.runtime.settings import Settings  # `tradetui kill` must not wait for pydantic
-
-GATEWAY_ID = 100
-"""Roster id of the first gateway; further gateways follow it."""
-
-OPERATOR_ID = 200
-
-NODES_MAX = 10
-"""Number of nodes that a session has keys and addresses for. Those beyond the first members can be admitted later."""
-
-OPERATORS = 8
-"""Maximum number of attached monitors that can take control. Each uses one operator identity."""
-
-OBSERVER_ID = 300
-
-OBSERVERS = 8
-"""Number of observer identities. Each read-only monitor uses one, and so does the recorder."""
-
-LOOPBACK = "127.0.0.1"
 
 EVENTS_BYTES_MAX = 4_000_000
 
 EVENTS_END = "events end here: {name} has reached {mb:g} MB; supervisor, monitors and recorder store no further events"
 """The event with which earlier releases ended a full event file, instead of rotating it."""
 
-KEPT_SESSIONS = 10
-"""The default of the setting `kept_sessions`; kept for programs that import it."""
-
 JSON_BYTES_MAX = 8 * MIB
 """Limit for each JSON file that describes a session; the largest lists its instruments."""
 
 
 Stored = TypeVar("Stored")
-
-
-def is_gateway(member: int) -> bool:
-    """Return whether a roster id is a gateway's."""
-    return GATEWAY_ID <= member < OPERATOR_ID
-
-
-def gateway_name(gateway: int) -> str:
-    """Return the name of a gateway's process, key and folder: `gateway`, then `gateway-1`."""
-    return "gateway" if gateway == GATEWAY_ID else f"gateway-{gateway - GATEWAY_ID}"
 
 
 class SessionError(RuntimeError):
@@ -473,233 +429,3 @@ def is_alive(pid: int, marker: str) -> bool:
         return marker in psutil.Process(pid).cmdline()
     except (psutil.Error, OSError, ValueError, OverflowError):
         return False
-
-
-_SESSION_PORTS = range(20_000, 32_768)
-"""Ports for a session's members, below Linux's ephemeral range (`ip_local_port_range`)."""
-
-
-def free_udp_ports(count: int) -> list[int]:
-    """Return `count` loopback UDP ports that are currently free. Raises SessionError if there are too few.
-
-    They lie outside the ephemeral range, so that a monitor cannot be assigned the port of a member that is restarting.
-    """
-    sockets: list[socket.socket] = []
-    ports: list[int] = []
-    try:
-        for port in random.sample(_SESSION_PORTS, len(_SESSION_PORTS)):
-            if len(ports) == count:
-                return ports
-            sockets.append(socket.socket(family_of(loopback()), socket.SOCK_DGRAM))
-            with contextlib.suppress(OSError):
-                sockets[-1].bind((loopback(), port))
-                ports.append(port)
-        raise SessionError(f"{count} free UDP ports are needed, but only {len(ports)} of {_SESSION_PORTS} are free")
-    finally:
-        for sock in sockets:
-            sock.close()
-
-
-def create_session(
-    settings: Settings,
-    directory: Path | None = None,
-    traded: Instruments | OpenedMarket | None = None,
-    *,
-    add_members: Callable[[Session], None] | None = None,
-) -> Session:
-    """Create a session directory with settings, instruments, one key per process, and the roster.
-
-    `traded` holds the recording's instruments or the opened live market, if the caller already has them
-    (`core.launch.start.check_data`). `add_members`, if given, writes the keys and the roster instead of the defaults
-    for a single machine.
-
-    Raises SessionError if the directory already holds a session or cannot be written, and MarketDataError if the
-    exchange of a live market does not respond.
-    """
-    if directory is None:
-        directory = unnamed_session_directory()
-    session = Session(directory.resolve())
-    strategies, beside = _strategy_code(settings)
-    was_there = os.path.lexists(directory)
-    try:
-        if session.settings_file.exists():
-            raise SessionError(f"{directory} already holds a session; choose another --session or attach to it")
-        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        _fill(session, settings, traded or _market_of(settings), add_members)
-        for file, code in strategies.items():
-            session.keep_strategy(file, code)
-        copy_files(beside, session.directory / "strategy")
-    except OSError as error:
-        if not was_there:  # a partial session would block the next attempt
-            shutil.rmtree(directory, ignore_errors=True)
-        raise SessionError(
-            f"no session can be made in {directory}: {error.strerror}; choose a writable folder with"
-            " --session for this session, or with TRADETUI_HOME for all"
-        ) from None
-    session.mark_trusted()
-    return session
-
-
-def _strategy_code(settings: Settings) -> tuple[dict[Path, bytes], dict[Path, Path]]:
-    """Return the code of each strategy file, and the other files that they use. Raises SessionError."""
-    files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
-    try:
-        return {file: file.read_bytes() for file in files}, files_beside(files)
-    except OSError as error:
-        raise SessionError(f"--strategy {error.filename}: {error.strerror}") from None
-
-
-def _market_of(settings: Settings) -> Instruments | OpenedMarket | None:
-    """Return the live market or the recording's instruments; None for unreadable data, which start-up then reports."""
-    from core.market.errors import MarketDataError
-    from core.market.load import load_market
-
-    if settings.market:
-        return settings.open_market()
-    try:
-        return load_market(settings.data, None, settings.data_reading, settings.wanted_units).spec.traded
-    except MarketDataError:
-        return None
-
-
-def _add_local_members(session: Session, settings: Settings) -> None:
-    names = [(i, f"node-{i}", "node") for i in range(NODES_MAX)]
-    names += [(GATEWAY_ID + k, gateway_name(GATEWAY_ID + k), "gateway") for k in range(settings.gateways)]
-    names += [(OPERATOR_ID + k, f"operator-{k}", "operator") for k in range(OPERATORS)]
-    names += [(OBSERVER_ID + k, f"observer-{k}", "observer") for k in range(OBSERVERS)]
-    ports = [*free_udp_ports(NODES_MAX + settings.gateways), *[None] * (OPERATORS + OBSERVERS)]
-    entries = []
-    for (identity_id, name, role), port in zip(names, ports, strict=True):
-        identity = Identity.load_or_create(session.key_file(name), identity_id)
-        address = None if port is None else (loopback(), port)
-        entries.append(RosterEntry(identity_id, name, role, identity.public_key, address))
-    Roster(entries).save(session.roster_file)
-
-
-def _fill(
-    session: Session,
-    settings: Settings,
-    opened: Instruments | OpenedMarket | None,
-    add_members: Callable[[Session], None] | None,
-) -> None:
-    from core.runtime.settings import parse_holdings, write_settings
-
-    if add_members is None:
-        _add_local_members(session, settings)
-    else:
-        add_members(session)
-    session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
-    traded = opened if opened is None or isinstance(opened, Instruments) else opened.market.traded
-    if opened is not None and not isinstance(opened, Instruments):
-        opened.market.save(session.market_folder, opened.history)
-    if traded is not None:
-        stored = {name: None if value is math.nan else value for name, value in asdict(traded).items()}
-        session.instruments_file.write_text(json.dumps(stored) + "\n", encoding="utf-8")
-        for name, _, _ in parse_holdings(settings.starting_holdings):
-            if resolve_symbol(name, traded.symbols) not in traded.symbols:
-                logging.getLogger("tradetui").warning("starting_holdings: %r is not in the market and is ignored", name)
-    write_settings(settings, session.settings_file)
-
-
-def running_sessions(*, programs: bool = False) -> list[Session]:
-    """Return the running swarms under `sessions_root`, newest first; with `programs`, the profiled programs instead.
-
-    The two are never mixed, so that `tradetui kill` cannot pick a program while a swarm trades.
-    """
-    found = [Session(p.parent) for p in sessions_root().glob("*/swarm.json")]
-    alive = [session for session in found if session.is_program == programs and session.running() is not None]
-    return sorted(alive, key=lambda session: session.directory.name, reverse=True)
-
-
-def active_sessions() -> list[Session]:
-    """Return the sessions under `sessions_root` that run here, then the remote ones; each group newest first."""
-    running = running_sessions()
-    others = (Session(path.parent) for path in sorted(sessions_root().glob("*/session.toml"), reverse=True))
-    return running + [session for session in others if session not in running and session.is_remote()]
-
-
-def default_sessions() -> list[Session]:
-    """Return `active_sessions`, the first of which is a command's default. Raises SessionError if that is ambiguous.
-
-    It is ambiguous if one of several sessions is joined: a joined swarm cannot be ranked by age, and `kill`, `stop` or
-    `revoke` must not hit the wrong swarm.
-    """
-    found = active_sessions()
-    if len(found) > 1 and any(session.is_joined for session in found):
-        names = ", ".join(session.directory.name for session in found)
-        raise SessionError(f"this machine has several swarms ({names}), so nothing was done; add --session NAME")
-    return found
-
-
-def find_session(directory: Path | None) -> Session:
-    """Return the session at `directory`, or the first of `default_sessions`. Raises SessionError."""
-    if directory is not None:
-        session = Session(directory.resolve())
-        if not session.settings_file.exists():
-            raise SessionError(f"{directory} holds no session (no session.toml)")
-        return session
-    running = default_sessions()
-    if not running:
-        stored = (Session(path.parent) for path in sessions_root().glob("*/session.toml"))
-        last = max((session.directory.name for session in stored if not session.is_program), default="")
-        again = f", or restart the last one with `tradetui attach {last}`" if last else ""
-        if programs := running_sessions(programs=True):
-            name = programs[0].directory.name
-            again += f". A program is being profiled: `tradetui attach {name}` shows it, `tradetui stop {name}` ends it"
-        raise SessionError(f"no swarm is running here; start one with `tradetui`{again}")
-    return running[0]
-
-
-PACKAGES = ("tradetui", "textual", "numpy", "numba", "aioquic", "msgpack", "pycapnp", "pyinstrument")
-
-
-def machine() -> dict[str, object]:
-    """Describe this machine and the installed packages, to be stored with measurements."""
-    described = _first_processor()
-    return {
-        "processor": described.get("model name") or platform.processor(),
-        "processor_kind": _processor_kind(described),
-        "cores": os.cpu_count(),
-        "python": platform.python_version(),
-        "system": platform.platform(),
-        "packages": {name: metadata.version(name) for name in PACKAGES},
-    }
-
-
-def _first_processor() -> dict[str, str]:
-    """Return the fields of the first processor in /proc/cpuinfo; empty on systems other than Linux."""
-    try:
-        first = Path("/proc/cpuinfo").read_text(encoding="utf-8").partition("\n\n")[0]
-    except OSError:
-        return {}
-    return {name.strip(): value.strip() for name, _, value in (line.partition(":") for line in first.splitlines())}
-
-
-def _processor_kind(described: dict[str, str]) -> str:
-    """Return a text like `family 25, model 17, AVX-512`. Virtual machines give different processors the same name."""
-    flags = described.get("flags", "").split()
-    vectors = [name for flag, name in (("avx512f", "AVX-512"), ("avx2", "AVX2")) if flag in flags]
-    numbers = [
-        f"{name.removeprefix('cpu ')} {described[name]}" for name in ("cpu family", "model") if name in described
-    ]
-    return ", ".join(numbers + vectors[:1])
-
-
-async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
-    """Stop a session's supervisor and its processes. Return False if none was running.
-
-    Raises SessionError if the supervisor is still running after `timeout_s`.
-    """
-    state = session.running()
-    if state is None:
-        return False
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(state.supervisor_pid, signal.SIGTERM)
-    deadline = time.monotonic() + timeout_s
-    while session.running() is not None:
-        if time.monotonic() > deadline:
-            raise SessionError(
-                f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s"
-            )
-        await asyncio.sleep(0.02)
-    return True

@@ -8,7 +8,7 @@ import pytest
 from core.model.toggles import OPTIMISED, parse_toggles
 from core.runtime.session import create_session
 from core.runtime.settings import ConfigError, Settings, load_settings, read_settings, write_settings
-from core.runtime.settings_file import write_changes
+from core.runtime.settings.editing import write_changes
 
 WEBHOOK = "http://127.0.0.1:9/hook/letmein"
 FEED = "http://me:letmein@127.0.0.1:9/feed?key=letmein"

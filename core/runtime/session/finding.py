@@ -1,0 +1,85 @@
+"""Finds the sessions that run on this machine, and stops one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import time
+from pathlib import Path
+
+from core.runtime.home import sessions_root
+from core.runtime.session.directory import Session, SessionError
+
+KEPT_SESSIONS = 10
+"""The default of the setting `kept_sessions`; kept for programs that import it."""
+
+
+def running_sessions(*, programs: bool = False) -> list[Session]:
+    """Return the running swarms under `sessions_root`, newest first; with `programs`, the profiled programs instead.
+
+    The two are never mixed, so that `tradetui kill` cannot pick a program while a swarm trades.
+    """
+    found = [Session(p.parent) for p in sessions_root().glob("*/swarm.json")]
+    alive = [session for session in found if session.is_program == programs and session.running() is not None]
+    return sorted(alive, key=lambda session: session.directory.name, reverse=True)
+
+
+def active_sessions() -> list[Session]:
+    """Return the sessions under `sessions_root` that run here, then the remote ones; each group newest first."""
+    running = running_sessions()
+    others = (Session(path.parent) for path in sorted(sessions_root().glob("*/session.toml"), reverse=True))
+    return running + [session for session in others if session not in running and session.is_remote()]
+
+
+def default_sessions() -> list[Session]:
+    """Return `active_sessions`, the first of which is a command's default. Raises SessionError if that is ambiguous.
+
+    It is ambiguous if one of several sessions is joined: a joined swarm cannot be ranked by age, and `kill`, `stop` or
+    `revoke` must not hit the wrong swarm.
+    """
+    found = active_sessions()
+    if len(found) > 1 and any(session.is_joined for session in found):
+        names = ", ".join(session.directory.name for session in found)
+        raise SessionError(f"this machine has several swarms ({names}), so nothing was done; add --session NAME")
+    return found
+
+
+def find_session(directory: Path | None) -> Session:
+    """Return the session at `directory`, or the first of `default_sessions`. Raises SessionError."""
+    if directory is not None:
+        session = Session(directory.resolve())
+        if not session.settings_file.exists():
+            raise SessionError(f"{directory} holds no session (no session.toml)")
+        return session
+    running = default_sessions()
+    if not running:
+        stored = (Session(path.parent) for path in sessions_root().glob("*/session.toml"))
+        last = max((session.directory.name for session in stored if not session.is_program), default="")
+        again = f", or restart the last one with `tradetui attach {last}`" if last else ""
+        if programs := running_sessions(programs=True):
+            name = programs[0].directory.name
+            again += f". A program is being profiled: `tradetui attach {name}` shows it, `tradetui stop {name}` ends it"
+        raise SessionError(f"no swarm is running here; start one with `tradetui`{again}")
+    return running[0]
+
+
+async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
+    """Stop a session's supervisor and its processes. Return False if none was running.
+
+    Raises SessionError if the supervisor is still running after `timeout_s`.
+    """
+    state = session.running()
+    if state is None:
+        return False
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(state.supervisor_pid, signal.SIGTERM)
+    deadline = time.monotonic() + timeout_s
+    while session.running() is not None:
+        if time.monotonic() > deadline:
+            raise SessionError(
+                f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s"
+            )
+        await asyncio.sleep(0.02)
+    return True

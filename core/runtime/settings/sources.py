@@ -1,0 +1,214 @@
+"""Builds settings from flags, the environment and TOML files, explains bad values, and stores a session's settings."""
+
+from __future__ import annotations
+
+import codecs
+import functools
+import json
+import logging
+import os
+import tomllib
+from collections.abc import Mapping
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Any, Final
+
+from pydantic import (
+    BaseModel,
+    ValidationError,
+)
+
+from core.market.choices import EXACT
+from core.runtime.disk_trouble import explained
+from core.runtime.masking import mask_text
+from core.runtime.private_file import write_private
+from core.runtime.settings.fields import ENVIRONMENT_PREFIX, Settings
+from core.runtime.settings.values import shown_value
+from net import bounded
+
+FILE_BYTES_MAX: Final = bounded.MIB
+NAMES_MAX: Final = 1_000
+PROBLEMS_SHOWN: Final = 10
+
+
+class ConfigError(ValueError):
+    """A setting is invalid; the message names the setting, its value and what is allowed."""
+
+
+def read_text(path: Path) -> str:
+    """Read a settings file: UTF-8, or UTF-16 with a byte order mark, as some editors save it.
+
+    Raises ConfigError with the cause and the remedy.
+    """
+    try:
+        data = bounded.read_bytes(path, FILE_BYTES_MAX, "a settings file")
+    except bounded.LimitError as error:
+        raise ConfigError(str(error)) from None
+    except FileNotFoundError:
+        raise ConfigError(f"{path} does not exist") from None
+    except OSError as error:
+        raise ConfigError(explained(error)) from None
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise ConfigError(f"{path}, line {line}: this is not UTF-8; save the file as UTF-8 in your editor") from None
+
+
+def read_toml(path: Path) -> dict[str, Any]:
+    """Read and parse a TOML file. Raises ConfigError."""
+    return _parsed(path, read_text(path))
+
+
+def _parsed(path: Path, text: str) -> dict[str, Any]:
+    try:
+        return bounded.parse_toml(text, path)
+    except bounded.LimitError as error:
+        raise ConfigError(str(error)) from None
+    except tomllib.TOMLDecodeError as error:
+        raise ConfigError(f"{path} is not valid TOML: {bounded.shorten(error, 200)}") from None
+
+
+def _validated(values: Mapping[str, Any], *, are_complete: bool = False) -> Settings:
+    """Build settings from outside values and, unless they `are_complete`, the environment.
+
+    Raises ValidationError or ConfigError.
+    """
+    if len(values) > NAMES_MAX:
+        raise ConfigError(f"more than {NAMES_MAX:,} settings are given; is this a settings file?")
+    # pydantic-settings would take `_env_file` and the like for its own options, and read the files that they name.
+    if reserved := [name for name in values if name.startswith("_")]:
+        raise ConfigError(_no_such_setting(reserved[0]))
+    if not are_complete:
+        return Settings(**values)
+    settings = Settings.__new__(Settings)
+    BaseModel.__init__(settings, **values)  # Searching the environment takes ten times as long as validating.
+    return settings
+
+
+def load_settings(config_file: Path | None = None, **flags: Any) -> Settings:
+    """Resolve the settings from flags, environment and file. Flags that are None are ignored.
+
+    Raises ConfigError naming every bad setting with its value, or the file that cannot be read.
+    """
+    given = {name: value for name, value in flags.items() if value is not None}
+    written = {} if config_file is None else read_toml(config_file)
+    environment = {name.upper() for name in os.environ}
+    # Arguments of Settings override the environment, so drop the file's values that the environment must override.
+    from_file = {k: v for k, v in written.items() if f"{ENVIRONMENT_PREFIX}{k.upper()}" not in environment}
+    try:
+        settings = _validated(from_file | given)
+    except ValidationError as error:
+        raise ConfigError(explain(error)) from None
+    if settings.market and "account" not in settings.model_fields_set:
+        return settings.model_copy(update={"account": "spot"})
+    return settings
+
+
+def read_settings(path: Path, *, to_run: bool = True) -> Settings:
+    """Read a session's settings as `write_settings` stored them. The current environment is ignored.
+
+    Raises ConfigError naming every bad setting with its value, or the file that cannot be read. Unless `to_run` is set,
+    names and choices that this release does not know only cause a warning.
+    """
+    text = read_text(path)
+    written = _parsed(path, text)
+    if text and not text.endswith("\n"):  # a truncated value can still be valid: 1 instead of 1000
+        raise ConfigError(f"{path} is truncated; start a new session")
+    try:
+        if to_run:
+            return _stored(written)
+        settings, unknown = known_settings(written)
+    except ValidationError as error:
+        raise ConfigError(explain(error)) from None
+    if unknown:
+        _warn_once(f"{path}: {unknown}")
+    return settings
+
+
+def _stored(written: Mapping[str, Any]) -> Settings:
+    """Build settings from stored values. Every setting is passed explicitly, which overrides the environment.
+
+    A session without `rules` comes from release 0.1, and one without `data_reading` needs that release's reader.
+    """
+    from net.consensus.certificate import FIRST_RULES  # imports cryptography, which `--help` does not need
+
+    defaults = Settings.model_construct(rules=FIRST_RULES, data_reading=EXACT).all_values()
+    return _validated(defaults | dict(written), are_complete=True)
+
+
+def known_settings(written: Mapping[str, Any]) -> tuple[Settings, str]:
+    """Return the stored settings that this release knows, and a description of unknown names and choices.
+
+    Raises ValidationError for other bad values.
+    """
+    try:
+        return _stored(written), ""
+    except ValidationError as error:
+        unknown = {str(each["loc"][0]) for each in error.errors() if each["type"] in _OF_ANOTHER_RELEASE}
+        if not unknown:
+            raise
+    settings = _stored({name: value for name, value in written.items() if name not in unknown})
+    listed = ", ".join(_assignment(name, written[name]) for name in written if name in unknown)
+    return settings, f"this release does not know {bounded.shorten(listed, 400)}: ignored"
+
+
+_OF_ANOTHER_RELEASE: Final = {"extra_forbidden", "literal_error", "enum"}
+
+
+@functools.cache
+def _warn_once(text: str) -> None:
+    """Log a warning, which goes to standard error unless the calling program configures logging."""
+    logging.getLogger("tradetui").warning(text)
+
+
+def explain(error: ValidationError) -> str:
+    """Describe each invalid setting in one short line without secrets."""
+    lines = []
+    for problem in error.errors()[:PROBLEMS_SHOWN]:
+        name = ".".join(str(part) for part in problem["loc"])
+        given = problem["input"]
+        reason = problem["msg"].removeprefix("Value error, ")
+        reason = bounded.shorten(mask_text(reason, given if isinstance(given, str) else ""), 400)
+        if problem["type"] == "extra_forbidden":
+            lines.append(_no_such_setting(name))
+        else:  # without a name, the input is every setting
+            lines.append(f"{_assignment(name, given)}: {reason}" if name else reason)
+    if error.error_count() > PROBLEMS_SHOWN:
+        lines.append(f"and {error.error_count() - PROBLEMS_SHOWN:,} more invalid settings")
+    return "\n".join(lines)
+
+
+def _assignment(name: str, value: Any) -> str:
+    return f"{bounded.shorten(name)} = {bounded.shorten(mask_text(repr(shown_value(name, value))), 160)}"
+
+
+def _no_such_setting(name: str) -> str:
+    name = bounded.shorten(name)
+    nearest = get_close_matches(name, Settings.model_fields, 1)
+    hint = f"did you mean {nearest[0]}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
+    return f"{name}: there is no such setting; {hint}"
+
+
+def toml_value(value: object) -> str:
+    """Format a number or a boolean as TOML, and anything else as a TOML string."""
+    if isinstance(value, bool | int | float):
+        return json.dumps(value)
+    # TOML allows neither JSON's surrogate pairs nor a raw DEL.
+    return json.dumps(str(value), ensure_ascii=False).replace("\x7f", "\\u007f")
+
+
+def write_settings(settings: Settings, path: Path) -> None:
+    """Write every setting with its docstring as TOML. The file has mode 0600 because it can hold secrets.
+
+    Raises ConfigError if the file would be too large to read back.
+    """
+    lines = ["# The settings this session resolved to."]
+    for name, field in Settings.model_fields.items():
+        description = " ".join((field.description or "").split())
+        lines += ["", f"# {description}", f"{name} = {toml_value(getattr(settings, name))}"]
+    text = "\n".join(lines) + "\n"
+    if len(text.encode()) > FILE_BYTES_MAX:
+        raise ConfigError(f"the settings take more than {bounded.size_text(FILE_BYTES_MAX)}, the limit for their file")
+    write_private(path, text)
