@@ -8,19 +8,17 @@ from dataclasses import dataclass
 from core.analysis.drift import Look
 from core.client.clock_skew import clock_warning
 from core.model.instrument_state import InstrumentState
-from core.model.phase import RunState
-from core.model.program import ProgramState, ProgramStatus
-from core.model.records import (
+from core.model.node_status import (
     NO_SIGNALS,
     InstrumentStatus,
     MarketStatus,
     RuleNotice,
-    Severity,
-    SwarmSnapshot,
-    VenueState,
     strategy_faults,
     strategy_warnings,
 )
+from core.model.phase import RunState
+from core.model.program import ProgramState, ProgramStatus
+from core.model.records import Severity, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.plain_text import age, plain

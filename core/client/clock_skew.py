@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from core.market.live.exchange_clock import skew_text
-from core.model.records import MarketStatus, SwarmSnapshot
+from core.model.node_status import MarketStatus
+from core.model.records import SwarmSnapshot
 
 
 def worst_skew(snapshot: SwarmSnapshot) -> int:

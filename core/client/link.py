@@ -17,12 +17,12 @@ from typing import Any, Final, Required, TypedDict
 from core.client.place import Address, LocalPlace, RemotePlace, SwarmPlace
 from core.client.pushes import CYCLES_KEPT, STALE_AFTER_S, OrderChanges, SwarmNews
 from core.model.book_ladder import BookLadder
-from core.model.link_toggles import LinkToggles
 from core.model.messages import Control, Telemetry, application, unpack
 from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.phase import RunState
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
+from core.model.toggles import LinkToggles
 from core.runtime.endpoints import monitor_transport_settings, peer_name
 from core.runtime.hosts.service import MemberService, stop_this_process
 from core.runtime.push_schedule import LARGEST_INTERVAL_S, PUSH_INTERVAL_S

@@ -18,13 +18,7 @@ from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
 from core.runtime.endpoints import peer_name
-from core.runtime.session import (
-    Session,
-    SessionError,
-    gateway_name,
-    is_alive,
-    is_gateway,
-)
+from core.runtime.session import Session, SessionError, gateway_name, is_alive, is_gateway
 from core.runtime.settings import Settings
 from net.bounded import shorten
 from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry, parse_address

@@ -22,6 +22,7 @@ from core.model.messages import (
     node_report,
     unpack,
 )
+from core.model.node_status import LogEnd, NodeStatus
 from core.model.price_chart import ChartFill
 from core.model.records import (
     CAPTIONS,
@@ -29,8 +30,6 @@ from core.model.records import (
     EventRow,
     Fault,
     InControl,
-    LogEnd,
-    NodeStatus,
     OrderRow,
     ResultsRow,
     Severity,

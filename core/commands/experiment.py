@@ -22,8 +22,8 @@ from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
 from core.launch.start import new_session, start_swarm
+from core.model.node_status import own_switches
 from core.model.phase import RunState
-from core.model.records import own_switches
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
 from core.report.experiment_words import processor_words, progress_lines
 from core.runtime.consoles import remarks

@@ -13,7 +13,7 @@ from rich.table import Table
 from core.commands.session_argument import add_session_argument, session_and_changes
 
 if TYPE_CHECKING:
-    from core.model.records import OwnParameter
+    from core.model.node_status import OwnParameter
     from core.runtime.session import Session
 
 TIMEOUT_S: Final = 10.0
@@ -45,7 +45,7 @@ async def parameters_command(session: Session, changes: Sequence[str], console: 
     Raises SessionError if the swarm is not running, has no such parameter, or rejects the change.
     """
     from core.client.client import attached
-    from core.model.records import own_parameters
+    from core.model.node_status import own_parameters
 
     async with attached(session, TIMEOUT_S, read_only=not changes and session.is_remote()) as client:
         known = own_parameters(client.snapshot().nodes)

@@ -26,8 +26,9 @@ from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, PayloadError, decode
 from core.state.handover import Handover
 from core.state.limits import Limits, MarkedArrays, assess_rows, reduces_only
-from core.state.machine import CLOSED_STATES, JUDGED_INDICES_MAX
+from core.state.machine import JUDGED_INDICES_MAX
 from core.state.portfolio import Fill, Portfolio
+from core.state.reports import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.consensus.certificate import FIRST_RULES, CertificateError, Verifier, verify_committed
 from net.consensus.membership import Membership

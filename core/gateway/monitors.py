@@ -22,7 +22,7 @@ from core.model.trade_changes import TradeChanges
 from core.runtime.hosts.systemd import journal
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
-from core.state.machine import CLOSED_STATES
+from core.state.reports import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
 

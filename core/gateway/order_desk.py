@@ -26,7 +26,7 @@ from core.model.order_ends import LATE_VETOES
 from core.model.orders import ExecutionReport, OrderRequest
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
-from core.state.machine import CLOSED_STATES
+from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
 from net.messages import Application, Channel, Committed, CommittedEntries
 from net.wire.codec import decode

@@ -31,13 +31,13 @@ from core.market.live.opening import source_for, source_of
 from core.market.live.pause import Pause
 from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
-from core.model.link_toggles import LinkToggles
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
-from core.model.records import Severity, VenueState, mode_name
+from core.model.node_status import mode_name
+from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.model.scale import scale_of
-from core.model.toggles import parse_toggles
+from core.model.toggles import LinkToggles, parse_toggles
 from core.protocols.credentials import load_credentials
 from core.runtime.endpoints import listen_address, refusal, transport_settings
 from core.runtime.hosts.health import HEALTH

@@ -6,8 +6,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from core.model.link_toggles import Links, LinkToggles
 from core.model.messages import pack, unpack
+from core.model.toggles import Links, LinkToggles
 from net.consensus.membership import byzantine_faults
 from net.storage.files import replace_file
 

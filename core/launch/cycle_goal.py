@@ -9,7 +9,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from core.model.records import SwarmSnapshot, done
+from core.model.node_status import done
+from core.model.records import SwarmSnapshot
 
 QUIET_S = 2.0
 """Everybody who is reachable tells news more often: what has not come by then does not exist."""

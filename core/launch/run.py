@@ -19,8 +19,9 @@ from core.client.clock_skew import clock_warning, worst_skew
 from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
+from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.phase import RunState
-from core.model.records import CycleRecord, SwarmSnapshot, strategy_faults, strategy_warnings
+from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import parse_toggles
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks

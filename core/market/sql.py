@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import glob
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -111,3 +111,10 @@ def _spellings(path: Path) -> set[str]:
 
 def _list(texts: Iterable[str]) -> str:
     return f"[{', '.join(map(literal, texts))}]"
+
+
+def index_in(text: str, names: Sequence[str]) -> str:
+    """Return SQL for the index of `text` in `names`."""
+    return (
+        f"enum_code(TRY_CAST({text} AS ENUM({', '.join(map(literal, names))})))" if names else "CAST(NULL AS INTEGER)"
+    )

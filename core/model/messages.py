@@ -14,16 +14,8 @@ import msgpack
 import msgspec
 import numpy as np
 
-from core.model.records import (
-    CycleRecord,
-    EventRow,
-    InControl,
-    NodeStatus,
-    OrderRow,
-    OwnSpan,
-    PositionRow,
-    ResultsRow,
-)
+from core.model.node_status import NodeStatus
+from core.model.records import CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
 from core.model.toggles import Toggles, from_dict
 from core.model.trade_changes import ChangeCount
 from net.consensus.certificate import FIRST_RULES
@@ -163,7 +155,7 @@ class OrderKind(IntEnum):
     CANDIDACY = 17
     """Gateway to node: the body is an encoded `core.state.generations.Candidacy`."""
     TOGGLES = 18
-    """Node to gateway: the toggles that apply to links; the body is a `core.model.link_toggles.LinkToggles`."""
+    """Node to gateway: the toggles that apply to links; the body is a `core.model.toggles.LinkToggles`."""
     VENUE_RULES = 24
     """Gateway to node: the body is an encoded `core.state.venue_rules.RulesUpdate`, to be committed."""
 

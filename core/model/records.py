@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
 from dataclasses import field
 from enum import StrEnum
 from typing import Final
@@ -12,14 +10,24 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
+from core.model.node_status import Accusation as Accusation
+from core.model.node_status import LogEnd as LogEnd
+from core.model.node_status import MarketStatus as MarketStatus
+from core.model.node_status import NodeStatus as NodeStatus
+from core.model.node_status import OwnParameter as OwnParameter
+from core.model.node_status import PeerLink as PeerLink
+from core.model.node_status import PeerNews as PeerNews
+from core.model.node_status import StrategyStatus as StrategyStatus
+from core.model.node_status import done as done
+from core.model.node_status import own_parameters as own_parameters
+from core.model.node_status import own_switches as own_switches
+from core.model.node_status import strategy_faults as strategy_faults
 from core.model.phase import RunState
 from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
-from core.model.toggles import OwnSwitch, Toggles
+from core.model.toggles import Toggles
 from core.model.trade_changes import ChangeCount, TradeChanges, kind_of_veto
-from net.consensus.effects import ReplicaStatus
 from net.frozen import dataclass
-from net.messages import Mode
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,37 +190,6 @@ class ResultsRow:
     """The profit curve; None before the first decision, and from earlier releases."""
 
 
-@dataclass(frozen=True, slots=True)
-class OwnParameter:
-    """A parameter of the user's strategy, with its value at the last step."""
-
-    name: str
-    value: int | float
-    """An int if the parameter allows only whole numbers."""
-    low: float
-    high: float
-
-
-@dataclass(frozen=True, slots=True)
-class StrategyStatus:
-    """The status of a user's strategy on one node."""
-
-    name: str
-    digest: str
-    """SHA-256 of the strategy's code in hexadecimal; empty if the code could not be read."""
-    steps: int
-    """Number of steps at which the strategy was called since the process started."""
-    silent: int
-    """Number of steps at which the strategy failed and gave no signals."""
-    fault: str
-    """The strategy's last failure, with file and line; empty if it has not failed."""
-    printed_lines: int
-    switches: tuple[OwnSwitch, ...] = ()
-    parameters: tuple[OwnParameter, ...] = ()
-    warnings: tuple[str, ...] = ()
-    """Warnings for the strategy's author about problems that are not failures."""
-
-
 class Severity(StrEnum):
     INFO = "info"
     WARNING = "warning"
@@ -237,33 +214,6 @@ class VenueState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class PeerLink:
-    """One QUIC link as its node sees it."""
-
-    peer: int
-    connected: bool
-    round_trip_ms: float
-    resumed: bool
-    """The connection came back by 0-RTT resumption."""
-    shed: int
-    """Number of messages dropped because the peer was too slow or unreachable."""
-    refused: str
-    """Why the last handshake was refused, empty if it was not."""
-
-
-@dataclass(frozen=True, slots=True)
-class Accusation:
-    """The misbehaviour of another node that one node has detected."""
-
-    culprit: int
-    reason: str
-    """Reason given by the first proof, or by the first suspicion while there is no proof."""
-    proven: bool
-    """True if the culprit signed two contradictory statements; False if only the accuser observed the misbehaviour."""
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
 class InControl:
     """The operator who may change the swarm; prints as `operator-0 (ann@desk)`."""
 
@@ -280,37 +230,6 @@ class InControl:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerNews:
-    """The latest gossip that a node has received about another node."""
-
-    node: int
-    age_s: float
-    """Seconds since new gossip about that node arrived."""
-    step: int
-    applied_index: int
-    lessons: int
-    """Number of lessons in the node's trade memory."""
-
-
-@dataclass(frozen=True, slots=True)
-class LogEnd:
-    """A node's commit index and last log index at one moment."""
-
-    commit_index: int
-    last_index: int
-
-
-def mode_name(mode: Mode) -> str:
-    """Return the name of a consensus mode for screens and events."""
-    return {Mode.BFT: "Byzantine", Mode.RAFT: "Raft", Mode.AUTO: "auto"}[mode]
-
-
-def done(cycles: int) -> str:
-    """Return the activity text of a leader that has traded all the requested cycles."""
-    return f"done: {cycles} cycles"
-
-
-@dataclass(frozen=True, slots=True)
 class ProcessUse:
     """The memory and processor use of a process."""
 
@@ -318,163 +237,6 @@ class ProcessUse:
     """Resident memory; 0 if the operating system does not report it."""
     processor_s: float
     """Processor time since the process started, summed over all cores."""
-
-
-@dataclass(frozen=True, slots=True)
-class InstrumentStatus:
-    """An instrument of a live market that is not traded at present. Its last price is stale."""
-
-    symbol: str
-    state: str
-    """A value of `core.model.instrument_state.InstrumentState`."""
-    reason: str
-    since_step: int
-    """The step at which it stopped trading; -1 if the log does not record that."""
-    is_notable: bool = True
-    """Whether it deserves an alert: False if it is late only briefly, or if another alert covers it."""
-
-    def as_dict(self) -> dict[str, str | int | None]:
-        """Return the fields for `status --json` and reports."""
-        since_step = None if self.since_step < 0 else self.since_step
-        return {"symbol": self.symbol, "state": self.state, "reason": self.reason, "since_step": since_step}
-
-
-@dataclass(frozen=True, slots=True)
-class MarketStatus:
-    """A live market as one node sees it."""
-
-    step_ms: int
-    age_ms: float
-    """Time since the node last received a message from the exchange."""
-    steps_behind: int
-    """Number of completed bars that the node has not received."""
-    steps_differing: int
-    """Number of steps at which the node's prices differed from those that the swarm agreed on."""
-    steps_missed: int
-    """Number of steps without a decision since trading began."""
-    problem: str = ""
-    """Why prices are missing or wrong; empty if there is no problem."""
-    instruments: tuple[InstrumentStatus, ...] = ()
-    """The instruments that, according to the log, are not trading."""
-    is_all_out: bool = False
-    """Whether the exchange supplies prices for none of the session's instruments."""
-    clock_skew_ms: int = 0
-    """How far the clock of this node's machine is ahead of the exchange's; 0 if too little to measure."""
-    is_clock_skewed: bool = False
-    """Whether the skew calls for an alert."""
-    refusal_status: int = 0
-    """The HTTP status with which the exchange recently refused a request of this node's host; 0 if none or unknown."""
-    refusal_pause_s: float = 0.0
-    """The whole length of the pause that this refusal began; 0 without a recent refusal."""
-
-
-@dataclass(frozen=True, slots=True)
-class RuleNotice:
-    """A recent change of the venue's rules for one instrument, or a position that is too small to sell."""
-
-    instrument: str
-    kind: str
-    """The kind of the alert to raise; empty if another alert covers it."""
-    text: str
-    is_change: bool
-    """True for a change of the rules; False for a position that is too small to sell."""
-
-
-@dataclass(frozen=True, slots=True)
-class NodeStatus:
-    """The status of one node. An unreachable node keeps its last status, with `reachable` False."""
-
-    node: int
-    pid: int
-    reachable: bool
-    step: int
-    lap: int
-    activity: str
-    """The node's activity in words: `leading`, `following`, `paused: venue is down`, `catching up`, …"""
-    replica: ReplicaStatus | None
-    links: tuple[PeerLink, ...]
-    durability: str
-    """`strict`, or `none` if votes are not synced to disk."""
-    accusations: tuple[Accusation, ...] = ()
-    news: tuple[PeerNews, ...] = ()
-    """The latest gossip about each peer."""
-    disagreements: tuple[tuple[int, int], ...] = ()
-    """Pairs of (peer, log index) for which the peer reports a different state after that entry than this node has."""
-    turned_away: tuple[tuple[str, int], ...] = ()
-    """Pairs of (kind, count) for the unknown peers and malformed data that the node rejected; no count is 0."""
-    leader_log: LogEnd | None = None
-    """The end of the leader's log at the time of this status, set by the receiving client; None without a leader."""
-    rules_known: int = 1
-    """The newest log version that this node supports (`core.model.rules`)."""
-    strategies: tuple[StrategyStatus, ...] = ()
-    """The status of each user strategy; empty if the built-in agents trade."""
-    market: MarketStatus | None = None
-    """The status of the live market; None for recorded prices."""
-    denied_cycles: str = ""
-    """A warning while all decisions of consecutive cycles are denied; otherwise empty."""
-    history_problem: str = ""
-    """What the node's order history lacks, and why; empty if it is complete."""
-    rule_notices: tuple[RuleNotice, ...] | None = None
-    """Notices about the venue's order rules; None unless the log carries those rules."""
-
-    @property
-    def lag_entries(self) -> int | None:
-        """Number of entries that the leader had committed and this node had not, at this status; None if unknown."""
-        if self.replica is None or self.leader_log is None:
-            return None
-        return max(0, self.leader_log.commit_index - self.replica.commit_index)
-
-
-def own_switches(nodes: Sequence[NodeStatus]) -> tuple[OwnSwitch, ...]:
-    """Return the switches of the strategies that the nodes run."""
-    told = (tuple(switch for each in node.strategies for switch in each.switches) for node in nodes)
-    return next((switches for switches in told if switches), ())
-
-
-def own_parameters(nodes: Sequence[NodeStatus]) -> tuple[OwnParameter, ...]:
-    """Return the parameters of the strategies that the nodes run."""
-    told = (tuple(parameter for each in node.strategies for parameter in each.parameters) for node in nodes)
-    return next((parameters for parameters in told if parameters), ())
-
-
-def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
-    """Return the warnings about each of the user's strategies, from the node that has the most to report."""
-    by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
-    fullest = (max(statuses, key=lambda each: (len(each.warnings), each.steps)) for statuses in by_strategy)
-    return [warning for status in fullest for warning in status.warnings]
-
-
-NO_SIGNALS: Final = "no signals"
-"""Prefix of the `strategy_faults` message about a strategy that failed at some steps."""
-
-
-def why_no_signals(leader: NodeStatus) -> str:
-    """Explain why the leader proposes nothing if all its strategies have failed at every step; otherwise return ""."""
-    if leader.strategies and all(0 < each.steps == each.silent for each in leader.strategies):
-        return f"the strategy fails at every step on node {leader.node}, which leads: {leader.strategies[0].fault}"
-    return ""
-
-
-def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
-    """Return a message for each user strategy that failed at some steps, and for each node that runs different code."""
-    found = []
-    trading = [node for node in nodes if node.strategies]
-    by_strategy = list(zip(*(node.strategies for node in trading), strict=False))
-    worst_of_each = [max(told, key=lambda each: each.silent) for told in by_strategy]
-    for told, worst in zip(by_strategy, worst_of_each, strict=True):
-        if worst.silent:
-            # The fault comes last, so that a narrow screen cuts off only its end.
-            others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
-            traded = f"only {others} traded" if others else "nothing traded"
-            found.append(f"{NO_SIGNALS} at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
-        common = Counter(each.digest for each in told).most_common(1)[0][0]
-        for node, each in zip(trading, told, strict=True):
-            if each.digest != common:
-                text = (
-                    f"node {node.node} runs a different {each.name} ({each.digest[:8]}) than the others ({common[:8]})"
-                )
-                found.append(text)
-    return found
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,13 +7,14 @@ value that it ran under, so no statistic mixes two settings.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from difflib import get_close_matches
 from enum import StrEnum
 from functools import lru_cache
-from typing import Any
+from typing import Any, Protocol
 
 from net.bounded import shorten
+from net.wire.kinds import CodecKind
 
 
 class Serialization(StrEnum):
@@ -278,3 +279,38 @@ def from_dict(values: dict[str, bool | str]) -> Toggles:
     if unknown:
         raise ValueError(f"toggles: unknown fields {sorted(unknown)}")
     return Toggles(**{name: kinds[name](value) for name, value in values.items()})
+
+
+class Links(Protocol):
+    """The switches of a `net.transport.endpoint.Endpoint`."""
+
+    def set_codec(self, kind: CodecKind) -> None: ...
+    def set_multiplexing(self, on: bool) -> None: ...
+    def set_zero_rtt(self, on: bool) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LinkToggles:
+    """The toggles `s`, `x` and `z`. They control only sending, so the ends of a link may switch separately."""
+
+    serialization: Serialization
+    stream_multiplexing: bool
+    zero_rtt: bool
+
+    @classmethod
+    def of(cls, toggles: Toggles) -> LinkToggles:
+        return cls(toggles.serialization, toggles.stream_multiplexing, toggles.zero_rtt)
+
+    @classmethod
+    def from_dict(cls, values: dict[str, Any]) -> LinkToggles:
+        """Undo `to_dict`. Raises KeyError, TypeError or ValueError for other values."""
+        serialization = Serialization(values["serialization"])
+        return cls(serialization, bool(values["stream_multiplexing"]), bool(values["zero_rtt"]))
+
+    def to_dict(self) -> dict[str, Any]:
+        return asdict(self)
+
+    def apply(self, links: Links) -> None:
+        links.set_codec(CodecKind[self.serialization.name])
+        links.set_multiplexing(self.stream_multiplexing)
+        links.set_zero_rtt(self.zero_rtt)

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from core.model.records import Accusation
+from core.model.node_status import Accusation
 
 KEPT_PER_CULPRIT: Final = 16
 """Pieces of evidence written to disk per culprit. Further ones are only counted, unless they are the first proof."""

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgpack
 
-from core.model.records import PeerNews
+from core.model.node_status import PeerNews
 from core.model.rules import NEWEST_RULES
 from core.state.limits import worst_exposure
 from core.state.machine import SwarmState

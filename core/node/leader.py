@@ -9,7 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from core.market.pace import parse_pace
-from core.model.records import CycleRecord, Severity, VenueState, done
+from core.model.node_status import done
+from core.model.records import CycleRecord, Severity, VenueState
 from core.model.toggles import Toggles, differences, in_words
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint

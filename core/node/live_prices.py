@@ -22,8 +22,9 @@ from core.market.live.live_market import LiveMarket
 from core.market.live.pause import Pause
 from core.market.symbol_rules import UNLISTED
 from core.model.instrument_state import Cause, InstrumentState
+from core.model.node_status import InstrumentStatus, MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
-from core.model.records import Fault, InstrumentStatus, MarketStatus, Severity
+from core.model.records import Fault, Severity
 from core.model.rules import RULES_OF_INSTRUMENT_STATES
 from core.node.opinions import OpinionKind
 from core.node.optimistic.bar_check import BarCheck

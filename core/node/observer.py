@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from core.model.link_toggles import LinkToggles
 from core.model.messages import OrderKind, application
+from core.model.node_status import mode_name
 from core.model.proposals import Veto
-from core.model.records import Severity, mode_name
+from core.model.records import Severity
+from core.model.toggles import LinkToggles
 from core.node.accusations import Accusations
 from core.node.agreement import PendingCommits
 from core.node.chart import ChartHistory

@@ -18,7 +18,8 @@ from typing import Any, Final
 
 from core.client.profile_rendering import pack_session, render_in_child
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
-from core.model.records import CAPTIONS, CycleRecord, Fault, InControl, Severity, StrategyStatus
+from core.model.node_status import StrategyStatus
+from core.model.records import CAPTIONS, CycleRecord, Fault, InControl, Severity
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory

@@ -15,8 +15,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
+from core.model.node_status import NodeStatus, PeerLink
 from core.model.proposals import Veto
-from core.model.records import CycleRecord, EventRow, NodeStatus, PeerLink, PositionRow, Severity
+from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
 from core.node.accusations import Accusations
 from core.node.faults import FaultyWire

@@ -26,12 +26,7 @@ from core.market import sql
 from core.model.loop import Span, SpanTree
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
-from core.model.records import (
-    CycleRecord,
-    EventRow,
-    OrderRow,
-    SwarmSnapshot,
-)
+from core.model.records import CycleRecord, EventRow, OrderRow, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict
 from core.recorder.cycle_table import ARRAYS as ARRAYS
 from core.recorder.cycle_table import (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from core.analysis.stages import STAGES
-from core.model.records import strategy_faults, strategy_warnings
+from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount

@@ -12,8 +12,9 @@ from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
+from core.model.node_status import own_switches
 from core.model.order_ends import LATE_VETOES
-from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot, own_switches
+from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
 from core.recorder.process import recording_file

@@ -10,7 +10,7 @@ import numpy as np
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.interleaved import SpeedVerdict
 from core.analysis.overload import OVERLOAD_CAPTION
-from core.model.records import own_switches
+from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,

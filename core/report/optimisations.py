@@ -13,7 +13,7 @@ from typing import Any
 
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.what_if import acts_on, batch_of, family, remaining, what_if
-from core.model.records import own_switches
+from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,

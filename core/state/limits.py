@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Veto
+from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Veto, is_absent
 
 _VALUE_MAX: Final = 1 << 52
 """A larger notional is refused, so that sums of notionals stay within int64."""
@@ -277,3 +277,20 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
         _, quantity, _, _, _, at, side, _ = proposals.item(row)
         reduces[row] = is_reduction(side, quantity, held.item(at), buying.item(at), selling.item(at))
     return reduces
+
+
+def marked(
+    marks: NDArray[np.int64], proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
+) -> NDArray[np.int64]:
+    """Return a copy of `marks`, updated with the closes of `bars`, or without bars with the proposals' limit prices."""
+    marked = marks.copy()
+    if bars is not None:
+        if min(bars["volume"].tolist(), default=0) < 0:
+            bars = bars[~is_absent(bars)]
+        marked[bars["instrument"]] = bars["close"]
+        return marked
+    instruments, prices = proposals["instrument"], proposals["limit_price"]
+    if min(prices.tolist(), default=1) < 1:
+        instruments, prices = instruments[prices > 0], prices[prices > 0]
+    marked.put(instruments, prices)
+    return marked

@@ -19,27 +19,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
-from core.model.instrument_state import Cause
-from core.model.order_ends import LATE_VETO_REASONS
-from core.model.orders import TRANSFER, client_order_id
-from core.model.proposals import Veto, absent_bar, is_absent, tally
+from core.model.orders import client_order_id
+from core.model.proposals import Veto, is_absent, tally
 from core.model.records import OrderState
-from core.model.rules import (
-    RULES_OF_GENERATIONS,
-    RULES_OF_INSTRUMENT_STATES,
-    RULES_OF_LOGGED_CUTS,
-    RULES_OF_OWN_UNITS,
-    RULES_OF_SINGLE_ROUND,
-    RULES_OF_STRATEGY_STATE,
-    RULES_OF_VENUE_RULES,
-    check_known,
-)
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE, check_known
 from core.model.toggles import Toggles
 from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
 from core.state.entries import (
     DECODED_KEPT,
-    REPORT_STATES,
     Applied,
     DecisionBatch,
     LateOpinions,
@@ -48,15 +36,17 @@ from core.state.entries import (
     PayloadError,
     ReportBatch,
     decode,
-    opinion_bytes,
     report_bytes,
     sum_of,
 )
 from core.state.generations import Candidacy, Generations
 from core.state.limits import Limits, assess, limit_values, reduces_only
-from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, ClosedTrade, Fill, Portfolio, TradingResults
+from core.state.limits import marked as marked
+from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
+from core.state.reports import CLOSED_STATES as CLOSED_STATES
+from core.state.reports import apply_reports
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
@@ -67,6 +57,9 @@ from core.state.signed_changes import (
     TradingState,
     toggle_values,
 )
+from core.state.validity import PRICE_MAX as PRICE_MAX
+from core.state.validity import STEP_MAX as STEP_MAX
+from core.state.validity import bars_are_valid, decisions_are_valid, is_supported
 from core.state.venue_rules import RulesUpdate, VenueRules
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.epoch import SwitchError, SwitchOrder, check_switch, decode_change, decode_switch
@@ -76,20 +69,12 @@ from net.former_names import first_is_not, former_arguments
 from net.identity import verify_signature
 from net.messages import ENDS_EPOCH, Committed, EntryKind, Mode
 
-CLOSED_STATES: Final = frozenset(
-    {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
-)
 OPEN_DECISIONS_MAX: Final = ORDERS_IN_FLIGHT_MAX
 """Maximum number of decisions whose orders have not ended; further orders are denied."""
-STEP_MAX: Final = 1 << 62
-"""Largest valid market step. Steps are unsigned on the wire, but must fit an int64 here."""
-PRICE_MAX: Final = 1 << 40
-"""Exclusive upper bound on a bar's prices, in ticks."""
 ORDER_TERMS: Final = ("step", "instrument", "side", "quantity", "limit_price")
 """Columns of a proposal, in the order of the fields of `OpenDecision`."""
 JUDGED_INDICES_MAX: Final = 64
 """How many entries a proposal may lie after the state that it was judged on. A later one is denied."""
-_ABSENT_BARS: Final = frozenset(absent_bar(cause) for cause in Cause if cause)
 _DUPLICATE: Final = Veto.DUPLICATE.value
 _CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
 
@@ -279,7 +264,7 @@ class SwarmState:
             payload = decode(content)
         except PayloadError as error:
             return Applied(problem=str(error))
-        if not self._has_rules_for(payload):
+        if not is_supported(payload, self.rules):
             return Applied(problem=f"rules {self.rules} do not support gateway generations")
         if isinstance(payload, LateOpinions):
             return Applied(payload)
@@ -291,7 +276,7 @@ class SwarmState:
         if not witnessed:
             return Applied(payload, problem="critical entry without its Byzantine certificate")
         if isinstance(payload, ReportBatch):
-            return self._apply_reports(payload)
+            return apply_reports(self, payload)
         if isinstance(payload, Candidacy):
             open_orders = ((name, each.instrument) for name, each in self.open_decisions.items())
             return Applied(payload, problem=self.generations.appoint(payload, committed.entry.index, open_orders))
@@ -302,17 +287,6 @@ class SwarmState:
         if isinstance(payload, ParametersChange):
             return self._apply_parameters(payload)
         return self._apply_limits(payload) if isinstance(payload, LimitsChange) else self._apply_trading(payload)
-
-    def _has_rules_for(self, value: Payload) -> bool:
-        if isinstance(value, LateOpinions):
-            return self.rules >= RULES_OF_SINGLE_ROUND
-        if isinstance(value, RulesUpdate):
-            return self.rules >= RULES_OF_VENUE_RULES
-        if self.rules >= RULES_OF_GENERATIONS:
-            return True
-        return not (
-            isinstance(value, Candidacy) or (isinstance(value, DecisionBatch | ReportBatch) and value.generation)
-        )
 
     def is_valid_rules_update(self, update: RulesUpdate) -> bool:
         """Return whether a gateway signed the update, and it covers every instrument."""
@@ -459,10 +433,10 @@ class SwarmState:
 
     def value_is_valid(self, value: Payload, members: Membership, signatures: bool) -> bool:
         """Return `content_is_valid` for a decoded payload. `members` are the nodes whose opinions count."""
-        if not self._has_rules_for(value):
+        if not is_supported(value, self.rules):
             return False
         if isinstance(value, DecisionBatch):
-            return self._decisions_are_valid(value, members, signatures)
+            return decisions_are_valid(value, self.spec, self.rules, members, signatures)
         if isinstance(value, Candidacy):
             return value.is_signed(self.generations.keys)
         if isinstance(value, RulesUpdate):
@@ -489,7 +463,7 @@ class SwarmState:
         if isinstance(value, DecisionBatch):
             instruments = value.proposals["instrument"]
             known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
-            known = known and self._bars_are_valid(value)
+            known = known and bars_are_valid(value, self.spec, self.rules)
             return known and any(self._assess(value.proposals, value.bars)[1].tobytes())
         return not isinstance(value, ReportBatch | LateOpinions)
 
@@ -511,68 +485,6 @@ class SwarmState:
         """Return which proposals need Byzantine consensus in auto mode, bool[k]. For `bars`, see `DecisionBatch`."""
         return self._assess(proposals, bars)[1].copy()
 
-    def _decisions_are_valid(self, batch: DecisionBatch, members: Membership, signatures: bool) -> bool:
-        rows, voters = batch.proposals, members.voter_keys
-        instruments = set(rows["instrument"].tolist())
-        if rows.size == 0 or max(instruments) >= len(self.spec.instruments):
-            return False
-        if batch.step > STEP_MAX or set(rows["step"].tolist()) != {batch.step}:
-            return False
-        if len(instruments) != rows.size or not self._bars_are_valid(batch):
-            return False
-        if batch.cuts and self.rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
-            return False
-        if batch.generation and not batch.opinions and self.rules >= RULES_OF_SINGLE_ROUND and not signatures:
-            return True  # single-round execution, which is never put to a Byzantine vote
-        peers = {signed.peer for signed in batch.opinions}
-        if (
-            len(peers) != len(batch.opinions)
-            or batch.proposer in peers
-            or len(peers) + 1 < byzantine_quorum(len(voters))
-        ):
-            return False
-        for signed in batch.opinions:
-            if signed.peer not in voters or signed.opinions.size != rows.size:
-                return False
-            if signatures and not verify_signature(
-                voters[signed.peer],
-                opinion_bytes(signed.peer, rows, signed.opinions, batch.bars, batch.deadline_ms),
-                signed.signature,
-            ):
-                return False
-        return True
-
-    def _bars_are_valid(self, batch: DecisionBatch) -> bool:
-        """Return whether the batch has one plausible bar per row, or may omit its bars.
-
-        A live market requires bars. A recorded market allows them from log version 2, as release 0.1 cannot read them.
-        An instrument that is not traded at the step must have an absent bar and no order.
-        """
-        bars, rows = batch.bars, batch.proposals
-        if bars is None:
-            return self.live_bars is None
-        if self.live_bars is None and self.rules < RULES_OF_OWN_UNITS:
-            return False
-        if (
-            bars.size != rows.size
-            or (bars["instrument"] != rows["instrument"]).any()
-            or (bars["step"] != batch.step).any()
-        ):
-            return False
-        if (
-            self.live_bars is not None
-            and self.rules >= RULES_OF_INSTRUMENT_STATES
-            and (absent := is_absent(bars)).any()
-        ):
-            if rows["side"][absent].any() or not _ABSENT_BARS.issuperset(row[1:6] for row in bars[absent].tolist()):
-                return False
-            bars = bars[~absent]
-        return bool(
-            (bars["low"] >= 1).all() and (bars["high"] < PRICE_MAX).all() and (bars["volume"] >= 0).all()
-        ) and all(
-            bool(((bars["low"] <= bars[name]) & (bars[name] <= bars["high"])).all()) for name in ("open", "close")
-        )
-
     @property
     def opinion_quorum(self) -> int:
         """Number of opinions that a proposal needs, including the proposer's own."""
@@ -581,7 +493,7 @@ class SwarmState:
     def _apply_decisions(
         self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, witnessed: bool
     ) -> Applied:
-        if not self._decisions_are_valid(batch, self.membership, signatures=False):
+        if not decisions_are_valid(batch, self.spec, self.rules, self.membership, signatures=False):
             return Applied(batch, problem="decisions are not well formed")
         rows = batch.proposals
         denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
@@ -659,96 +571,8 @@ class SwarmState:
             opened.append(decision)
         return tuple(opened)
 
-    def _transfer(self, instrument: int, lots: int, cash: int) -> None:
-        if instrument < self.portfolio.instruments:
-            mark = max(int(self.marks[instrument]), 1)
-            self.results.transferred(self.portfolio.transfer(instrument, lots, cash, mark))
-
-    def _apply_reports(self, batch: ReportBatch) -> Applied:
-        current = self.generations.current
-        if (batch.generation, batch.gateway) != (current.number, current.gateway):
-            return Applied(
-                batch, problem=f"ignored reports of gateway generation {batch.generation}, which is not active"
-            )
-        rows = [row for row in batch.reports.tolist() if row[0] > self.last_report]
-        if not rows:
-            return Applied(batch)
-        first = rows[0][0]
-        sequences, _, quantities, prices, _, _, codes = zip(*rows, strict=True)
-        if sequences != tuple(range(self.last_report + 1, self.last_report + 1 + len(rows))):
-            return Applied(batch, problem=f"reports {first}… do not follow report {self.last_report}")
-        if min(quantities) < 0 or min(compress(prices, quantities), default=1) < 1 or max(codes) >= len(REPORT_STATES):
-            return Applied(batch, problem=f"reports {first}… are malformed")
-        portfolio, turnover = self.portfolio, 0
-        closed_trades: list[ClosedTrade] = []
-        strays: list[str] = []
-        fills: list[Fill] = []
-        vetoed: list[tuple[OpenDecision, int]] = []
-        for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
-            name = order.decode(errors="replace")
-            if name == TRANSFER and self.rules >= RULES_OF_OWN_UNITS:
-                self._transfer(trade_id, price, -fee)
-                continue
-            decision = self.open_decisions.get(name)
-            if decision is None:
-                strays += [name] if quantity > 0 else []
-                continue
-            # Earlier log versions did not list an open order's fills, so a successor may repeat a booked fill.
-            predates_generations = current.number > 0 and decision.generation == 0
-            if predates_generations and portfolio.has_booked(decision.instrument, trade_id):
-                quantity, rows[at] = 0, (sequence, trade_id, 0, price, 0, order, code)
-            if quantity > 0:
-                fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
-                portfolio.book(fill, closed_trades)
-                fills.append(fill)
-                turnover += quantity * price
-            state = REPORT_STATES[code]
-            if state in CLOSED_STATES:
-                portfolio.release(name)
-                del self.open_decisions[name]
-                if state is OrderState.DENIED and price in LATE_VETO_REASONS and self.rules >= RULES_OF_SINGLE_ROUND:
-                    vetoed.append((decision, price))
-                    rows[at] = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
-                self.orders_closed[state] = self.orders_closed.get(state, 0) + 1
-                if self.generations.counted or self.generations.in_doubt:
-                    self.generations.close(name)
-            elif self.rules >= RULES_OF_GENERATIONS:
-                if trade_id:
-                    self.generations.count(name, trade_id, quantity, price)
-                if state is OrderState.UNKNOWN and current.number:
-                    self.generations.in_doubt[name] = decision.instrument
-        self.results.traded(turnover, closed_trades)
-        self.last_report += len(rows)
-        self.decisions_denied += len(vetoed)
-        return Applied(
-            batch,
-            denied=len(vetoed),
-            closed_trades=tuple(closed_trades),
-            strays=tuple(strays),
-            fills=tuple(fills),
-            reports=tuple(rows),
-            vetoed=tuple(vetoed),
-        )
-
 
 def _for_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] | bool = True) -> list[int]:
     """Return `veto` for each row that is an order and to which it `applies`, and 0 for the others."""
     codes: list[int] = (((rows["side"] != 0) & applies) * veto.value).tolist()
     return codes
-
-
-def marked(
-    marks: NDArray[np.int64], proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
-) -> NDArray[np.int64]:
-    """Return a copy of `marks`, updated with the closes of `bars`, or without bars with the proposals' limit prices."""
-    marked = marks.copy()
-    if bars is not None:
-        if min(bars["volume"].tolist(), default=0) < 0:
-            bars = bars[~is_absent(bars)]
-        marked[bars["instrument"]] = bars["close"]
-        return marked
-    instruments, prices = proposals["instrument"], proposals["limit_price"]
-    if min(prices.tolist(), default=1) < 1:
-        instruments, prices = instruments[prices > 0], prices[prices > 0]
-    marked.put(instruments, prices)
-    return marked

@@ -21,12 +21,7 @@ import numpy as np
 
 from core.market.spec import MarketSpec
 from core.model.records import OrderState
-from core.model.rules import (
-    RULES_OF_GENERATIONS,
-    RULES_OF_OWN_UNITS,
-    UnknownRulesError,
-    check_known,
-)
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.model.toggles import from_dict, parse_toggles
 from core.runtime.session import GATEWAY_ID
 from core.runtime.session.market import starting_holdings

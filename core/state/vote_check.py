@@ -6,8 +6,8 @@ from enum import Enum
 
 from core.state.entries import DecisionBatch, LateOpinions, PayloadError, ReportBatch, decode
 from core.state.generations import Candidacy
-from core.state.limits import check
-from core.state.machine import JUDGED_INDICES_MAX, SwarmState, marked
+from core.state.limits import check, marked
+from core.state.machine import JUDGED_INDICES_MAX, SwarmState
 from core.state.recent_exposure import KEPT_INDICES
 from core.state.signed_changes import LimitsChange, ParametersChange, ToggleChange, TradingChange
 from core.state.venue_rules import RulesUpdate

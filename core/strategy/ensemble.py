@@ -10,7 +10,8 @@ from itertools import zip_longest
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.records import OwnParameter, Severity, StrategyStatus
+from core.model.node_status import OwnParameter, StrategyStatus
+from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.strategy_source import StrategySource
 from core.strategy.agents import AGENTS, BuiltInAgents

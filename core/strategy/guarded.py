@@ -27,7 +27,8 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from core.model.records import OwnParameter, Severity, StrategyStatus
+from core.model.node_status import OwnParameter, StrategyStatus
+from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from core.market.live.live_market import HISTORY_ROWS
-from core.model.records import OwnParameter
+from core.model.node_status import OwnParameter
 from core.model.toggles import SWITCH_OF_KEY
 from core.probe import probe
 from core.runtime.plain_text import without_controls

@@ -12,7 +12,8 @@ from rich.color import ColorSystem
 from textual.color import Color
 from textual.widget import Widget
 
-from core.model.records import Accusation, EventRow, Severity, StrategyStatus, VenueState
+from core.model.node_status import Accusation, StrategyStatus
+from core.model.records import EventRow, Severity, VenueState
 from core.model.spans import NAMES
 from core.model.toggles import FIELD_OF_KEY, OPTIMISED, SWITCH_OF_KEY, TOGGLE_KEYS, DtwKernel, OwnSwitch, pressed
 from tests.support.tui import fixtures

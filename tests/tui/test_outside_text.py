@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from core.model.records import StrategyStatus
+from core.model.node_status import StrategyStatus
 from core.model.toggles import OwnSwitch
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tui.app import MonitorApp

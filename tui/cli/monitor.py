@@ -291,7 +291,8 @@ async def _show(
     its event log; `leaving` is told how the swarm stands once the screen is closed."""
     from core.client.client import SwarmClient
     from core.client.seats import MissingKeyError
-    from core.model.records import Severity, strategy_faults, strategy_warnings
+    from core.model.node_status import strategy_faults, strategy_warnings
+    from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session, SessionError, sessions_root
     from tui.app import FRAME_S, MonitorApp

@@ -8,7 +8,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 
-from core.model.records import EventRow, NodeStatus, PeerLink, ProcessUse, mode_name
+from core.model.node_status import NodeStatus, PeerLink, mode_name
+from core.model.records import EventRow, ProcessUse
 from core.runtime.session import gateway_name, is_gateway
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View

@@ -8,7 +8,8 @@ from statistics import median
 
 from core.analysis.statistics import SpanTable, span_table, span_time_ms, under
 from core.analysis.what_if import acts_on, family, shares
-from core.model.records import CycleRecord, own_switches
+from core.model.node_status import own_switches
+from core.model.records import CycleRecord
 from core.model.spans import MEANING, NAMES, PARENT, ROOT
 from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
 from tui.experiments import project

@@ -5,7 +5,8 @@ from __future__ import annotations
 from textual.geometry import Size
 
 from core.client.alerts import accused, quorum, voters
-from core.model.records import NodeStatus, PeerLink, SwarmSnapshot, VenueState
+from core.model.node_status import NodeStatus, PeerLink
+from core.model.records import SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from net.messages import Mode
 from tui.figures import milliseconds, plain, with_mode_names

@@ -9,7 +9,8 @@ from functools import partial
 from textual.geometry import Size
 
 from core.client.alerts import accused
-from core.model.records import NodeStatus, PeerLink, SwarmSnapshot, mode_name
+from core.model.node_status import NodeStatus, PeerLink, mode_name
+from core.model.records import SwarmSnapshot
 from core.model.toggles import Consensus
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode

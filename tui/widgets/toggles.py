@@ -8,7 +8,7 @@ from typing import Final
 from textual.geometry import Size
 
 from core.analysis.before_after import Change, Timing
-from core.model.records import own_switches
+from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,

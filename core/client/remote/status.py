@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from core.client.remote.contacts import Contact
-from core.model.records import NodeStatus, SwarmSnapshot, VenueState, why_no_signals
+from core.model.node_status import NodeStatus, why_no_signals
+from core.model.records import SwarmSnapshot, VenueState
 from core.state.signed_changes import TradingState
 from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode

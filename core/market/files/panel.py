@@ -13,10 +13,11 @@ from numpy.typing import NDArray
 from core.market.choices import Choices
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import closes_at, rows_of_steps, steps_to_play
-from core.market.files.reader import TIMEZONE_REMEDY, Prices, chosen_symbols
+from core.market.files.reader import Prices, chosen_symbols
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, first_repeat, first_true, read_table
+from core.market.files.times import TIMEZONE_REMEDY
 from core.market.files.zones import may_be_clock_change
 from core.market.spec import Instruments
 from core.market.units import PriceRange

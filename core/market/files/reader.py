@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
@@ -16,51 +14,27 @@ from numpy.typing import NDArray
 
 from core.market.choices import Choices
 from core.market.errors import MarketDataError
-from core.market.files.calendars import day
 from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments
 from core.market.files.recognise import (
-    EARLIEST_S,
     NO_VALUE,
     Form,
     Kind,
     Unrecognised,
     bar_close,
     bar_columns,
-    day_comes_first,
-    has_only_days,
     instrument_name,
-    is_date,
     recognise,
     unit_ns,
 )
 from core.market.files.sheet import Sheet, is_nested, unreadable
 from core.market.files.table import Table, first_true
-from core.market.files.values import (
-    OFFSET_SUFFIX,
-    USUAL_DATE,
-    ZONE_SUFFIX,
-    date_text,
-    decimal_evidence,
-    number,
-    usual_date,
-    without_zone,
-    year_last_evidence,
-    zone_text,
-)
-from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
-from core.market.sql import literal, with_table
+from core.market.files.times import TimeColumn
+from core.market.files.values import decimal_evidence, number
+from core.market.sql import index_in, literal
 
 SPAN_REMEDY: Final = "Read part of the rows, for example with from=2024-01-01,until=2024-02-01 in data_reading"
-TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
-_ZONES_MAX: Final = 100
-_HAS_OFFSET: Final = re.compile(OFFSET_SUFFIX)
-_NS_PER_YEAR: Final = 31_557_600_000_000_000
 _COUNT_BEYOND_ROWS: Final = 1_000_000
 _NOTES_MOST: Final = 20
-_SHEET_DAYS: Final = (29_221, 73_051)
-"""The years 1980 and 2100 as spreadsheet serial day numbers."""
-_SHEET_DAYS_UNTIL_1970: Final = 25_569
-_UNITS: Final = {10**9: "seconds", 10**6: "milliseconds", 10**3: "microseconds", 1: "nanoseconds"}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -154,8 +128,9 @@ class _Reader:
         self._skip_empty_adjusted()
         form, names = self._form, self._sheet.names
         self._said += filter(None, [form.notice])
-        time = self._time()
-        self._keep_span(time)
+        times = TimeColumn(self._sheet, form, self._choices, self._said)
+        time = times.expressions()
+        self._sheet = times.keep_span(time)
         self._check_rows(rows_most // len(form.prices))
         places = [place for place in (form.instrument, *form.prices, form.ask, form.quantity) if place is not None]
         # Try the common format first: it is the fastest to parse, and most files use no other.
@@ -180,15 +155,15 @@ class _Reader:
         if form.kind is Kind.WIDE and gaps:
             self._check_empty([place for place, mask in zip(places, masks[1:], strict=True) if mask.any()])
         plain = [np.ma.getdata(column) for column in columns]
-        plain[0] = self._in_utc(self._in_ns(plain[0], rows), None if form.instrument is None else plain[1], rows)
-        if self._has_zones and (outside := self._outside_span(plain[0])).any():
+        plain[0] = times.in_utc(times.in_ns(plain[0], rows), None if form.instrument is None else plain[1], rows)
+        if times.has_zones and (outside := times.outside_span(plain[0])).any():
             rows = np.flatnonzero(~outside) if rows is None else rows[~outside]
             plain, masks = [column[~outside] for column in plain], [mask[~outside] for mask in masks]
             self._check_some(len(rows))
         if form.kind is Kind.WIDE:
-            return self._melted(plain, masks, rows)
+            return replace(self._melted(plain, masks, rows), may_be_local=times.may_be_local)
         named = {names[place]: column for place, column in zip((form.time, *places), plain, strict=True)}
-        return self._long(Table(self._sheet.label, named, rows), comma)
+        return replace(self._long(Table(self._sheet.label, named, rows), comma), may_be_local=times.may_be_local)
 
     def _long(self, table: Table, comma: bool | None) -> Prices:
         form, names, rows = self._form, self._sheet.names, table.rows
@@ -215,7 +190,6 @@ class _Reader:
         return Prices(
             *(form.kind, table, names[form.time], instrument, price, quantity, symbols, tuple(self._said)),
             bars=tuple(bars),
-            may_be_local=self._may_be_local,
             is_mid=form.ask is not None,
         )
 
@@ -227,7 +201,7 @@ class _Reader:
         places, close = bar_columns(names, chosen), bar_close(names, chosen)
         if close is None or not places:
             return {}
-        fetched = self._fetch([self._value(place, comma) for place in places + (close,) * (close != chosen)])
+        fetched = self._sheet.fetch([self._value(place, comma) for place in places + (close,) * (close != chosen)])
         columns = [np.ma.filled(each.astype(np.float64), np.nan) for each in fetched]
         if rows is not None:
             columns = [each[rows] for each in columns]
@@ -277,39 +251,13 @@ class _Reader:
         if (
             not form.aside
             or self._choices.price
-            or any(text.lower() not in NO_VALUE for text in self._texts(form.prices[0]))
+            or any(text.lower() not in NO_VALUE for text in self._sheet.texts(form.prices[0]))
         ):
             return
         has_value = _has_value(sheet.identifiers[form.prices[0]])
         if not sheet.query(f"SELECT 1 FROM {{}} WHERE {has_value} LIMIT 1").fetchall():
             self._said.append(f"the column {sheet.names[form.prices[0]]} is empty, so prices are not adjusted")
             self._form = replace(form, prices=form.aside[:1], aside=())
-
-    def _keep_span(self, time: tuple[str, str]) -> None:
-        start, stop = self._choices.start, self._choices.stop
-        if start is None and stop is None:
-            return
-        column = time[0] if time[0] == time[1] else f"coalesce({time[0]}, {time[1]})"
-        found = self._sheet.query(f"SELECT {column} FROM {{}} WHERE {column} IS NOT NULL LIMIT 1").fetchone()
-        unit = (unit_ns(found[0], found[0]) if found else None) or 1
-        tests, label = [], self._sheet.label
-        for word, sign, bound in (("from", ">=", start), ("until", "<", stop)):
-            if bound is not None:
-                # Local times get a day's margin here, and are filtered exactly after conversion to UTC.
-                margin = (NS_PER_DAY if sign == "<" else -NS_PER_DAY) if self._has_zones else 0
-                tests.append(f"{column} {sign} {(_ns(bound) + margin) // unit}")
-                label += f" {word} {bound:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00")
-        # Keep rows without a time: they are later refused, or recognised as notes.
-        scan = f"(SELECT * FROM {self._sheet.scan} WHERE ({' AND '.join(tests)}) IS NOT FALSE)"
-        self._sheet = replace(self._sheet, scan=scan, label=label)
-
-    def _outside_span(self, times: NDArray[np.int64]) -> NDArray[np.bool_]:
-        outside = np.zeros(len(times), np.bool_)
-        if self._choices.start is not None:
-            outside |= times < _ns(self._choices.start)
-        if self._choices.stop is not None:
-            outside |= times >= _ns(self._choices.stop)
-        return outside
 
     def _check_rows(self, most: int) -> None:
         # Counting is slow, so skip it for a small file: a row with a price takes at least four bytes.
@@ -381,24 +329,14 @@ class _Reader:
         time = self._sheet.names[self._form.time]
         found = {time: times[step], "instrument": place, "close": self._scaled(closes[there])}
         table = Table(self._sheet.label, found, step if rows is None else rows[step])
-        return Prices(
-            Kind.WIDE,
-            table,
-            time,
-            "instrument",
-            "close",
-            None,
-            symbols,
-            tuple(self._said),
-            may_be_local=self._may_be_local,
-        )
+        return Prices(Kind.WIDE, table, time, "instrument", "close", None, symbols, tuple(self._said))
 
     def _columns(self, time: str, places: Sequence[int], comma: bool | None) -> list[Any]:
         """Fetch the times and the values at `places`, as masked arrays."""
         if self._form.kind is not Kind.WIDE:
-            return self._fetch([time, *(self._value(place, comma) for place in places)])
-        cells = self._fetch([_number("cell", comma)], self._cells(places))[0].reshape(-1, len(places))
-        return [*self._fetch([time]), *cells.T]
+            return self._sheet.fetch([time, *(self._value(place, comma) for place in places)])
+        cells = self._sheet.fetch([_number("cell", comma)], self._cells(places))[0].reshape(-1, len(places))
+        return [*self._sheet.fetch([time]), *cells.T]
 
     def _cells(self, places: Sequence[int]) -> str:
         """Return SQL for a table with one row (`place`, `cell`) per value in the columns `places`, in row-major order.
@@ -413,21 +351,6 @@ class _Reader:
         )
         return f"(SELECT unnest({list(places)}) AS place, unnest([{cells}]) AS cell FROM {{}})"
 
-    def _fetch(self, expressions: Sequence[str], table: str = "{}") -> list[Any]:
-        if not expressions:
-            return []
-        selected = ", ".join(f"{expression} AS v{place}" for place, expression in enumerate(expressions))
-        sql, sheet = f"SELECT {selected} FROM {table}", self._sheet
-        try:
-            found = sheet.query(sql).fetchnumpy()
-        except duckdb.ConversionException:
-            if not sheet.is_text:
-                raise
-            # DuckDB 2 casts while it splits rows, and fails where TRY_CAST should give NULL; trim() prevents that.
-            trimmed = ", ".join(f"trim({column}) AS {column}" for column in sheet.identifiers)
-            found = sheet.query(with_table(sql, f"(SELECT {trimmed} FROM {{}})")).fetchnumpy()
-        return [found[f"v{place}"] for place in range(len(expressions))]
-
     @cached_property
     def _instruments(self) -> tuple[tuple[str, ...], str]:
         """The sorted names in the instrument column, and SQL for the index of each row's name among them."""
@@ -437,163 +360,13 @@ class _Reader:
         names = sorted(name for (name,) in self._sheet.query(distinct).fetchall() if name and instrument_name(name))
         check_instruments(self._sheet.label, len(names))
         self._check_letters(names)
-        return tuple(map(instrument_name, names)), _code(text, names)
+        return tuple(map(instrument_name, names)), index_in(text, names)
 
     def _value(self, place: int, comma: bool | None) -> str:
         """Return SQL for the instrument index or the number in column `place`. See `_number` for `comma`."""
         if place == self._form.instrument:
             return self._instruments[1]
         return _number(self._sheet.identifiers[place], comma if self._sheet.types[place] == "VARCHAR" else None)
-
-    @cached_property
-    def _time_text(self) -> str:
-        """SQL for the time as it is written in the file."""
-        places = (place for place in (self._form.time, self._form.clock) if place is not None)
-        texts = [f"CAST({self._sheet.identifiers[place]} AS VARCHAR)" for place in places]
-        return texts[0] if len(texts) == 1 else f"concat({texts[0]}, ' ', {texts[1]})"
-
-    @cached_property
-    def _is_wall_clock(self) -> bool:
-        """Whether the times are wall-clock times, as opposed to absolute timestamps or plain dates."""
-        form, texts = self._form, self._texts(self._form.time)
-        if self._sheet.types[form.time].startswith("TIMESTAMP WITH"):
-            return False
-        if form.clock is not None:
-            return True
-        if not any(map(is_date, texts)):
-            return self._has_sheet_days and any(float(text) % 1 for text in texts if re.fullmatch(r"\d+\.\d+", text))
-        return self._names_zones or not has_only_days(texts)
-
-    @cached_property
-    def _has_sheet_days(self) -> bool:
-        first = _first_number(self._texts(self._form.time))
-        return _SHEET_DAYS[0] <= first < _SHEET_DAYS[1] and self._sheet.names[self._form.time] != "ts_ns"
-
-    @cached_property
-    def _names_zones(self) -> bool:
-        place = self._form.time if self._form.clock is None else self._form.clock
-        found = (re.search(ZONE_SUFFIX, text[-100:]) for text in self._texts(place))
-        return any(match and match[1] != "GMT" for match in found)
-
-    @cached_property
-    def _has_zones(self) -> bool:
-        return self._is_wall_clock and (self._names_zones or self._choices.timezone is not None)
-
-    @cached_property
-    def _may_be_local(self) -> bool:
-        return (
-            self._is_wall_clock
-            and not self._has_zones
-            and not any(map(_HAS_OFFSET.search, self._texts(self._form.time)))
-        )
-
-    def _in_utc(
-        self, times: NDArray[np.int64], instrument: NDArray[Any] | None, rows: NDArray[np.int64] | None
-    ) -> NDArray[np.int64]:
-        """Convert the times to UTC if the file or the user names a time zone."""
-        if not self._has_zones:
-            if self._choices.timezone is not None:
-                self._said.append("timezone= is ignored: the times are plain dates or absolute times")
-            elif self._may_be_local and self._form.kind in (Kind.TICKS, Kind.QUOTES):
-                self._report_clock_change(times)
-            return times
-        text = zone_text(self._time_text)
-        found = self._sheet.query(f"SELECT DISTINCT {text} FROM {{}} LIMIT {_ZONES_MAX + 1}").fetchall()
-        if len(found) > _ZONES_MAX:
-            raise Unrecognised(f"the timestamps name more than {_ZONES_MAX} time zones", "Write the timestamps in UTC")
-        suffixes = sorted(suffix for (suffix,) in found)
-        codes = np.ma.getdata(self._fetch([_code(text, suffixes)])[0])
-        codes = codes if rows is None else codes[rows]
-        table = Table(self._sheet.label, {}, rows)
-        name, utc = self._sheet.names[self._form.time], times.copy()
-        newest_first = np.count_nonzero(times[1:] < times[:-1]) > np.count_nonzero(times[1:] > times[:-1])
-        for code, suffix in enumerate(suffixes):
-            at = np.flatnonzero(codes == code)[:: -1 if newest_first else 1]
-            zone = zone_of_suffix(suffix, suffixes) or (None if "/" in suffix else self._choices.timezone)
-            if not len(at) or suffix == "UTC":
-                continue
-            if zone is None:
-                problem = f"the time zone {suffix} is unknown or ambiguous" if suffix else "this time names no zone"
-                table.refuse(int(at.min()), name, problem, "Correct it" if "/" in suffix else TIMEZONE_REMEDY)
-            local = times[at]
-            before, after = (offsets_ns(local, zone, fold) for fold in (0, 1))
-            if (skipped := first_true(before < after)) is not None:
-                problem = f"this time does not exist in {zone}, where the clocks went forward then"
-                table.refuse(int(at[skipped]), name, problem, "Check that the file is in this time zone")
-            self._said.append(f"times {f'in {suffix} ' if suffix else ''}are converted from {zone}")
-            if len(repeated := np.flatnonzero(before > after)):
-                owner = np.zeros(len(repeated)) if instrument is None else instrument[at[repeated]]
-                bars = self._form.kind in (Kind.PANEL, Kind.WIDE)
-                later = repeated[second_pass(local[repeated], owner.astype(np.int64), bars=bars)]
-                before[later] = after[later]
-                self._said.append(f"times in an hour that repeats are told apart by the order of rows: {len(repeated)}")
-            utc[at] = local - before
-        return utc
-
-    def _report_clock_change(self, times: NDArray[np.int64]) -> None:
-        """Add a notice if the times look like a clock change: sorting would silently interleave the repeated hour."""
-        back = np.flatnonzero(times[1:] < times[:-1])
-        if 2 * len(back) < len(times):
-            back = back[may_be_clock_change(times[back]) & (times[back] - times[back + 1] <= NS_PER_DAY // 24)]
-            if len(back):
-                when = day(times[back[0]])
-                self._said.append(
-                    f"time steps back on {when}, as local time does; timezone= in data_reading converts it"
-                )
-
-    def _time(self) -> tuple[str, str]:
-        """Return two SQL expressions for the time: a fast one for the common format, and a general one."""
-        place, clock = self._form.time, self._form.clock
-        column, kind = self._sheet.identifiers[place], self._sheet.types[place]
-        if kind.startswith("TIMESTAMP WITH TIME ZONE"):
-            return (f"epoch_us({column}) * 1000",) * 2
-        if kind.startswith(("TIMESTAMP", "DATE")) and clock is None:
-            return (f"epoch_ns(CAST({column} AS TIMESTAMP_NS))",) * 2
-        texts = self._texts(place)
-        if clock is None and not any(map(is_date, texts)):
-            return (self._number_of_time(column, texts),) * 2
-        text = without_zone(self._time_text) if self._has_zones else self._time_text
-        every = date_text(text, self._shape(texts, text))
-        usual = clock is None and all(re.fullmatch(USUAL_DATE, value) for value in texts)
-        return usual_date(column) if usual else every, every
-
-    def _number_of_time(self, column: str, texts: Sequence[str]) -> str:
-        """Return SQL that parses a Unix time, or a spreadsheet's count of days since 1900."""
-        first, name = _first_number(texts), self._sheet.names[self._form.time]
-        if self._has_sheet_days:
-            self._said.append(f"the column {name} holds days since 1900")
-            days = f"TRY_CAST({column} AS DOUBLE) - {_SHEET_DAYS_UNTIL_1970}"
-            return f"TRY_CAST(round(({days}) * 86400000) AS BIGINT) * 1000000"
-        unit = unit_ns(first, first)
-        if unit is not None and any("." in text.removesuffix(".0") for text in texts):
-            return f"TRY_CAST(TRY_CAST({column} AS DECIMAL(28, 9)) * {unit} AS BIGINT)"
-        return f"TRY_CAST({column} AS BIGINT)"
-
-    def _texts(self, place: int) -> list[str]:
-        return [text.strip() for row in self._sheet.sample if place < len(row) and (text := row[place])]
-
-    def _shape(self, texts: Sequence[str], text: str) -> str:
-        """Return the date format as a `shape` for `date_text`. Raises MarketDataError if it is ambiguous."""
-        date = next(filter(is_date, texts), texts[0] if texts else "0000") or "0000"
-        if date[:5].isdecimal():
-            return "together"
-        if date[:4].isdecimal():
-            return "year-first"
-        if date[0].isalpha() or re.match(r"\d+[- ][A-Za-z]", date):
-            return "name-first" if date[0].isalpha() else "day-name"
-        found = self._sheet.query(f"SELECT {year_last_evidence(text)} FROM {{}}").fetchone()
-        assert found is not None
-        first = day_comes_first(found[0] or 0, found[1] or 0, found[2], self._choices.dates)
-        if first is None:
-            place = self._form.time
-            raise MarketDataError(
-                self._sheet.label,
-                f"{date!r} could be day-first or month-first, and no other date in the file shows which",
-                "Set data_reading to dates=day-first or dates=month-first",
-                row=1,
-                column=self._sheet.names[place],
-            )
-        return "day-first" if first else "month-first"
 
     @cached_property
     def _has_decimal_comma(self) -> bool:
@@ -623,39 +396,12 @@ class _Reader:
             column=self._sheet.names[doubtful[0]],
         )
 
-    def _in_ns(self, times: NDArray[np.int64], rows: NDArray[np.int64] | None) -> NDArray[np.int64]:
-        """Convert Unix times to nanoseconds, inferring their unit from their magnitude."""
-        place = self._form.time
-        name, kind = self._sheet.names[place], self._sheet.types[place]
-        lowest, highest = int(times.min()), int(times.max())
-        unit = unit_ns(lowest, highest)
-        if unit == 1 or kind.startswith(("TIMESTAMP", "DATE")):
-            return times
-        if self._form.clock is not None or any(map(is_date, self._texts(place))):
-            return times
-        if unit is not None:
-            if name == "ts_ns":
-                self._said.append(f"the column ts_ns holds {_UNITS[unit]}")
-            return times * unit
-        middle = int(np.median(times))
-        usual = unit_ns(middle, middle)
-        if name == "ts_ns" and usual != 1:
-            return times  # the column's name states the unit
-        if usual is not None and _begins_earlier(times, EARLIEST_S * 10**9 // usual, _NS_PER_YEAR // usual):
-            return times * usual
-        extremes = int(times.argmin()), int(times.argmax())
-        wrong = next((row for row in extremes if unit_ns(middle, int(times[row])) is None), extremes[0])
-        as_others = f" in {_UNITS[usual]}, as the others are" if usual else ""
-        problem = f"{times[wrong]} is not a time between 1980 and 2100{as_others}"
-        row = Table(self._sheet.label, {}, rows).row(wrong)
-        raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row, column=name)
-
     def _check_empty(self, places: Sequence[int]) -> None:
         """Raise MarketDataError if a cell holds text that is neither a number nor a marker for a missing price."""
         if not places:
             return
         value = _number("cell", self._has_decimal_comma if self._sheet.is_text else None)
-        wrong = self._fetch(
+        wrong = self._sheet.fetch(
             [f"CASE WHEN {value} IS NULL THEN {_has_value('cell')} ELSE false END"], self._cells(places)
         )
         found = first_true(np.asarray(wrong[0], np.bool_))
@@ -701,36 +447,12 @@ class _Reader:
             raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=found + 1)
 
 
-def _begins_earlier(times: NDArray[np.int64], bound: int, year: int) -> bool:
-    """Return whether some times precede `bound` and lie within a year of the later times, so are not outliers."""
-    early = times < bound
-    return bool(early.any() and times[~early].min() - times[early].max() < year)
-
-
 def _has_gaps(columns: Sequence[Any]) -> bool:
     return any(np.ma.getmaskarray(column).any() for column in columns)
 
 
-def _ns(time: datetime) -> int:
-    return round(time.timestamp() * 10**6) * 1000
-
-
-def _first_number(texts: Sequence[str]) -> float:
-    try:
-        return float(texts[0]) if texts else 0.0
-    except ValueError:
-        return 0.0
-
-
 def _too_long(column: str | None) -> Unrecognised:
     return Unrecognised(f"a value is longer than the limit of {VALUE_BYTES_MAX:,} characters", "Correct it", column)
-
-
-def _code(text: str, names: Sequence[str]) -> str:
-    """Return SQL for the index of `text` in `names`."""
-    return (
-        f"enum_code(TRY_CAST({text} AS ENUM({', '.join(map(literal, names))})))" if names else "CAST(NULL AS INTEGER)"
-    )
 
 
 def _has_value(column: str) -> str:

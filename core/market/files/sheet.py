@@ -87,6 +87,26 @@ class Sheet:
         """Run `sql` with {} standing for the file. Raises duckdb.Error."""
         return self.connection.execute(with_table(sql, self.scan), [file_pattern(self.file)])
 
+    def fetch(self, expressions: Sequence[str], table: str = "{}") -> list[Any]:
+        """Return a masked array for each SQL expression. In `table`, {} stands for the file."""
+        if not expressions:
+            return []
+        selected = ", ".join(f"{expression} AS v{place}" for place, expression in enumerate(expressions))
+        sql = f"SELECT {selected} FROM {table}"
+        try:
+            found = self.query(sql).fetchnumpy()
+        except duckdb.ConversionException:
+            if not self.is_text:
+                raise
+            # DuckDB 2 casts while it splits rows, and fails where TRY_CAST should give NULL; trim() prevents that.
+            trimmed = ", ".join(f"trim({column}) AS {column}" for column in self.identifiers)
+            found = self.query(with_table(sql, f"(SELECT {trimmed} FROM {{}})")).fetchnumpy()
+        return [found[f"v{place}"] for place in range(len(expressions))]
+
+    def texts(self, place: int) -> list[str]:
+        """Return the sample's non-empty values in column `place`."""
+        return [text.strip() for row in self.sample if place < len(row) and (text := row[place])]
+
 
 def is_recording(path: Path) -> bool:
     """Return whether the path is a file with a supported suffix. System files such as `._prices.csv` are excluded."""

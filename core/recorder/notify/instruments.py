@@ -10,7 +10,8 @@ from typing import Final
 
 from core.client.alerts import ALL_HALTED, NO_PRICES, NODE_PRICES, REQUESTS_REFUSED, Alert, instrument_kind
 from core.model.instrument_state import InstrumentState
-from core.model.records import MarketStatus, Severity
+from core.model.node_status import MarketStatus
+from core.model.records import Severity
 from core.runtime.plain_text import plain
 
 LATE_LOOKS: Final = 600

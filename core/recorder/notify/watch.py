@@ -28,9 +28,10 @@ from core.client.alerts import (
 )
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
+from core.model.node_status import NodeStatus, why_no_signals
 from core.model.order_ends import LATE_VETOES, may_follow_rule_change
 from core.model.phase import RunState
-from core.model.records import NodeStatus, OrderRow, OrderState, Severity, SwarmSnapshot, why_no_signals
+from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
 from core.recorder.notify.instruments import InstrumentWatch
 from core.runtime.plain_text import plain
 from net.identity import RosterEntry

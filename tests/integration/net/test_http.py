@@ -19,7 +19,8 @@ from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.events import QuicEvent
 
 from core.model.messages import NodeReport
-from core.model.records import EventRow, NodeStatus, OwnParameter, Severity, StrategyStatus
+from core.model.node_status import NodeStatus, OwnParameter, StrategyStatus
+from core.model.records import EventRow, Severity
 from core.model.toggles import BASELINE
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.venue.binance.rest import HttpParser

@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 from core.commands.members import add_node, remove_node
-from core.model.records import NodeStatus
+from core.model.node_status import NodeStatus
 from core.model.toggles import Consensus
 from core.report.verify import verify
 from core.runtime.session import Session

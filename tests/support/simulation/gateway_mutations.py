@@ -32,8 +32,8 @@ from core.state import late_opinions
 from core.state.deadlines import Deadlines
 from core.state.generations import Generations
 from core.state.handover import Handover
-from core.state.machine import SwarmState
 from core.state.portfolio import Portfolio
+from core.state.reports import apply_reports
 
 Edit = tuple[Callable[..., Any], str, str]
 """A function, a part of its source, and what replaces that part."""
@@ -117,7 +117,7 @@ MUTATIONS = {
         ((SingleRound.complete, "if place not in", "if False and place not in"),), STUCK, 3, kind=SINGLE_ROUND
     ),
     "the log does not count a veto that the gateway reports": Mutation(
-        ((SwarmState._apply_reports, "DENIED and price", "DENIED and False"),),
+        ((apply_reports, "DENIED and price", "DENIED and False"),),
         ("veto not recorded",),
         0,
         kind=SINGLE_ROUND,
@@ -183,7 +183,7 @@ MUTATIONS = {
         ((Term._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
     ),
     "the log books a replaced generation's reports": Mutation(
-        ((SwarmState._apply_reports, "!= (current.number, current.gateway)", "is None"),),
+        ((apply_reports, "!= (current.number, current.gateway)", "is None"),),
         UNCOUNTED + MISCOUNTED + STUCK,
         68,
         Faults._overtake_entries,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.records import StrategyStatus
+from core.model.node_status import StrategyStatus
 from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, settle

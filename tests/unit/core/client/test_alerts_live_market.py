@@ -8,7 +8,8 @@ import pytest
 
 from core.client.alerts import alerts
 from core.launch.run import summary_line
-from core.model.records import MarketStatus, SwarmSnapshot
+from core.model.node_status import MarketStatus
+from core.model.records import SwarmSnapshot
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import CaptionsLine, StatusLine

@@ -9,7 +9,8 @@ import pytest
 from core.client.alerts import alerts, voters
 from core.client.pushes import STALE_AFTER_S, OrderChanges, SwarmNews
 from core.model.messages import GatewayReport, Telemetry, cycle_to_dict, pack, report_message
-from core.model.records import EventRow, Fault, InControl, LogEnd, OrderRow, ResultsRow, Severity
+from core.model.node_status import LogEnd
+from core.model.records import EventRow, Fault, InControl, OrderRow, ResultsRow, Severity
 from core.model.trade_changes import ChangeCount
 from core.runtime.session import GATEWAY_ID
 from tests.support.sessions.node_reports import SESSION, report

@@ -5,8 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from core.gateway.toggles import GatewayToggles
-from core.model.link_toggles import LinkToggles
-from core.model.toggles import BASELINE, OPTIMISED
+from core.model.toggles import BASELINE, OPTIMISED, LinkToggles
 from net.identity import Identity
 from net.transport.endpoint import Endpoint, TransportSettings
 from net.wire.kinds import CodecKind

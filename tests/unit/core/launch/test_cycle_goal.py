@@ -13,7 +13,8 @@ import pytest
 
 from core.launch.cycle_goal import AWAY_S, QUIET_S, CycleGoal
 from core.model.messages import OrderKind
-from core.model.records import CycleRecord, SwarmSnapshot, VenueState, done
+from core.model.node_status import done
+from core.model.records import CycleRecord, SwarmSnapshot, VenueState
 from core.model.toggles import BASELINE
 from core.node.agreement import LeadershipLostError
 from core.node.execution import GatewayAwayError, GatewayTroubleError, OrderFlow

@@ -21,7 +21,8 @@ from core.model.messages import (
     report_message,
     unpack,
 )
-from core.model.records import EventRow, NodeStatus, OrderRow, OrderState, PeerLink, PositionRow, Severity
+from core.model.node_status import NodeStatus, PeerLink
+from core.model.records import EventRow, OrderRow, OrderState, PositionRow, Severity
 from core.model.toggles import OPTIMISED
 from net.consensus.effects import ReplicaStatus
 from net.consensus.epoch import make_epoch, with_fast_path

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from core.model.records import Accusation
+from core.model.node_status import Accusation
 from core.node.accusations import KEPT_PER_CULPRIT, Accusations
 
 PROOF = "signed two NOTARIZE votes in view 4 at height 12"

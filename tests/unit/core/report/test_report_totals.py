@@ -12,9 +12,10 @@ import pytest
 from rich.console import Console
 
 from core.commands.pnl import show_performance
+from core.model.node_status import StrategyStatus
 from core.model.order_ends import LATE_VETO_REASONS
 from core.model.proposals import Veto
-from core.model.records import OrderState, StrategyStatus
+from core.model.records import OrderState
 from core.model.toggles import BASELINE, pressed
 from core.model.trade_changes import ChangeCount
 from core.recorder.process import recording_file

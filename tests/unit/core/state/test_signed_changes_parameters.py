@@ -11,7 +11,7 @@ import pytest
 from nacl.signing import SigningKey
 
 from core.commands.parameters import checked
-from core.model.records import OwnParameter, StrategyStatus
+from core.model.node_status import OwnParameter, StrategyStatus
 from core.node.operators import OperatorCommands
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
 from core.runtime.settings import Settings

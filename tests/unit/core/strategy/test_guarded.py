@@ -16,7 +16,8 @@ import pytest
 from numpy.typing import NDArray
 
 from core.market.load import load_market
-from core.model.records import NodeStatus, OwnParameter, Severity, StrategyStatus, strategy_faults
+from core.model.node_status import NodeStatus, OwnParameter, StrategyStatus, strategy_faults
+from core.model.records import Severity
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, OwnSwitch, Toggles, parse_toggles
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_source

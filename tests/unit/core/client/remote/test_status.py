@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from core.client.remote.status import SwarmState, swarm_state
-from core.model.records import PeerLink, StrategyStatus, SwarmSnapshot, VenueState
+from core.model.node_status import PeerLink, StrategyStatus
+from core.model.records import SwarmSnapshot, VenueState
 from tests.support.sessions.node_reports import SESSION
 
 ALL = (0, 1, 2, 3)

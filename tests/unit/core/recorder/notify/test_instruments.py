@@ -7,7 +7,8 @@ from dataclasses import replace
 from core.client.alerts import alerts
 from core.client.remote.status import SwarmState, swarm_state
 from core.launch.run import MarketTrouble
-from core.model.records import InstrumentStatus, MarketStatus, OrderRow, OrderState, PositionRow, SwarmSnapshot
+from core.model.node_status import InstrumentStatus, MarketStatus
+from core.model.records import OrderRow, OrderState, PositionRow, SwarmSnapshot
 from core.recorder.notify.instruments import LATE_LOOKS, REFUSAL_LOOKS
 from core.recorder.notify.watch import IDLE_LOOKS, RULES_LOOKS, AlertWatch
 from tests.support.tui.fixtures import FakeSession

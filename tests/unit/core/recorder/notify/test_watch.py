@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.records import GatewayRow, LogEnd, MarketStatus, OrderState, RuleNotice, StrategyStatus, VenueState
+from core.model.node_status import LogEnd, MarketStatus, RuleNotice, StrategyStatus
+from core.model.records import GatewayRow, OrderState, VenueState
 from core.model.toggles import Consensus
 from core.recorder.notify.watch import (
     IDLE_LOOKS,

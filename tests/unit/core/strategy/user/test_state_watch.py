@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from core.model.records import strategy_warnings
+from core.model.node_status import strategy_warnings
 from tests.support.state.own_strategy import THREE, run_strategy, write_strategy
 
 BODY = """

@@ -1,0 +1,108 @@
+"""Books a gateway's execution reports in the replicated state: fills, ended orders, transfers and doubts."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from itertools import compress
+from typing import Final, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.order_ends import LATE_VETO_REASONS
+from core.model.orders import TRANSFER
+from core.model.records import OrderState
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_SINGLE_ROUND
+from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
+from core.state.generations import Generations
+from core.state.portfolio import ClosedTrade, Fill, Portfolio, TradingResults
+
+CLOSED_STATES: Final = frozenset(
+    {OrderState.FILLED, OrderState.CANCELLED, OrderState.REJECTED, OrderState.EXPIRED, OrderState.DENIED}
+)
+
+
+class Books(Protocol):
+    """The fields of `core.state.machine.SwarmState` that reports read or change."""
+
+    rules: int
+    generations: Generations
+    portfolio: Portfolio
+    marks: NDArray[np.int64]
+    results: TradingResults
+    open_decisions: OrderedDict[str, OpenDecision]
+    orders_closed: dict[OrderState, int]
+    decisions_denied: int
+    last_report: int
+
+
+def apply_reports(books: Books, batch: ReportBatch) -> Applied:
+    """Book the reports that follow `books.last_report`, if they come from the active gateway generation."""
+    current = books.generations.current
+    if (batch.generation, batch.gateway) != (current.number, current.gateway):
+        return Applied(batch, problem=f"ignored reports of gateway generation {batch.generation}, which is not active")
+    rows = [row for row in batch.reports.tolist() if row[0] > books.last_report]
+    if not rows:
+        return Applied(batch)
+    first = rows[0][0]
+    sequences, _, quantities, prices, _, _, codes = zip(*rows, strict=True)
+    if sequences != tuple(range(books.last_report + 1, books.last_report + 1 + len(rows))):
+        return Applied(batch, problem=f"reports {first}… do not follow report {books.last_report}")
+    if min(quantities) < 0 or min(compress(prices, quantities), default=1) < 1 or max(codes) >= len(REPORT_STATES):
+        return Applied(batch, problem=f"reports {first}… are malformed")
+    portfolio, turnover = books.portfolio, 0
+    closed_trades: list[ClosedTrade] = []
+    strays: list[str] = []
+    fills: list[Fill] = []
+    vetoed: list[tuple[OpenDecision, int]] = []
+    for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
+        name = order.decode(errors="replace")
+        if name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
+            _transfer(books, trade_id, price, -fee)
+            continue
+        decision = books.open_decisions.get(name)
+        if decision is None:
+            strays += [name] if quantity > 0 else []
+            continue
+        # Earlier log versions did not list an open order's fills, so a successor may repeat a booked fill.
+        predates_generations = current.number > 0 and decision.generation == 0
+        if predates_generations and portfolio.has_booked(decision.instrument, trade_id):
+            quantity, rows[at] = 0, (sequence, trade_id, 0, price, 0, order, code)
+        if quantity > 0:
+            fill = Fill(name, trade_id, decision.instrument, decision.side, quantity, price, fee, decision.step)
+            portfolio.book(fill, closed_trades)
+            fills.append(fill)
+            turnover += quantity * price
+        state = REPORT_STATES[code]
+        if state in CLOSED_STATES:
+            portfolio.release(name)
+            del books.open_decisions[name]
+            if state is OrderState.DENIED and price in LATE_VETO_REASONS and books.rules >= RULES_OF_SINGLE_ROUND:
+                vetoed.append((decision, price))
+                rows[at] = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
+            books.orders_closed[state] = books.orders_closed.get(state, 0) + 1
+            if books.generations.counted or books.generations.in_doubt:
+                books.generations.close(name)
+        elif books.rules >= RULES_OF_GENERATIONS:
+            if trade_id:
+                books.generations.count(name, trade_id, quantity, price)
+            if state is OrderState.UNKNOWN and current.number:
+                books.generations.in_doubt[name] = decision.instrument
+    books.results.traded(turnover, closed_trades)
+    books.last_report += len(rows)
+    books.decisions_denied += len(vetoed)
+    return Applied(
+        batch,
+        denied=len(vetoed),
+        closed_trades=tuple(closed_trades),
+        strays=tuple(strays),
+        fills=tuple(fills),
+        reports=tuple(rows),
+        vetoed=tuple(vetoed),
+    )
+
+
+def _transfer(books: Books, instrument: int, lots: int, cash: int) -> None:
+    if instrument < books.portfolio.instruments:
+        mark = max(int(books.marks[instrument]), 1)
+        books.results.transferred(books.portfolio.transfer(instrument, lots, cash, mark))

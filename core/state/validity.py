@@ -1,0 +1,92 @@
+"""Checks whether a payload is well formed. The result depends only on the market, the log version and the members."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from core.market.spec import MarketSpec
+from core.model.instrument_state import Cause
+from core.model.proposals import absent_bar, is_absent
+from core.model.rules import (
+    RULES_OF_GENERATIONS,
+    RULES_OF_INSTRUMENT_STATES,
+    RULES_OF_LOGGED_CUTS,
+    RULES_OF_OWN_UNITS,
+    RULES_OF_SINGLE_ROUND,
+    RULES_OF_VENUE_RULES,
+)
+from core.state.entries import DecisionBatch, LateOpinions, Payload, ReportBatch, opinion_bytes
+from core.state.generations import Candidacy
+from core.state.venue_rules import RulesUpdate
+from net.consensus.membership import Membership, byzantine_quorum
+from net.identity import verify_signature
+
+STEP_MAX: Final = 1 << 62
+"""Largest valid market step. Steps are unsigned on the wire, but must fit an int64 here."""
+PRICE_MAX: Final = 1 << 40
+"""Exclusive upper bound on a bar's prices, in ticks."""
+_ABSENT_BARS: Final = frozenset(absent_bar(cause) for cause in Cause if cause)
+
+
+def is_supported(value: Payload, rules: int) -> bool:
+    """Return whether log version `rules` allows a payload of this kind."""
+    if isinstance(value, LateOpinions):
+        return rules >= RULES_OF_SINGLE_ROUND
+    if isinstance(value, RulesUpdate):
+        return rules >= RULES_OF_VENUE_RULES
+    if rules >= RULES_OF_GENERATIONS:
+        return True
+    return not (isinstance(value, Candidacy) or (isinstance(value, DecisionBatch | ReportBatch) and value.generation))
+
+
+def decisions_are_valid(
+    batch: DecisionBatch, spec: MarketSpec, rules: int, members: Membership, signatures: bool
+) -> bool:
+    """Return whether a batch is well formed and has a quorum's opinions. With `signatures`, verify those too."""
+    rows, voters = batch.proposals, members.voter_keys
+    instruments = set(rows["instrument"].tolist())
+    if rows.size == 0 or max(instruments) >= len(spec.instruments):
+        return False
+    if batch.step > STEP_MAX or set(rows["step"].tolist()) != {batch.step}:
+        return False
+    if len(instruments) != rows.size or not bars_are_valid(batch, spec, rules):
+        return False
+    if batch.cuts and rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
+        return False
+    if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
+        return True  # single-round execution, which is never put to a Byzantine vote
+    peers = {signed.peer for signed in batch.opinions}
+    if len(peers) != len(batch.opinions) or batch.proposer in peers or len(peers) + 1 < byzantine_quorum(len(voters)):
+        return False
+    for signed in batch.opinions:
+        if signed.peer not in voters or signed.opinions.size != rows.size:
+            return False
+        if signatures and not verify_signature(
+            voters[signed.peer],
+            opinion_bytes(signed.peer, rows, signed.opinions, batch.bars, batch.deadline_ms),
+            signed.signature,
+        ):
+            return False
+    return True
+
+
+def bars_are_valid(batch: DecisionBatch, spec: MarketSpec, rules: int) -> bool:
+    """Return whether the batch has one plausible bar per row, or may omit its bars.
+
+    A live market requires bars. A recorded market allows them from log version 2, as release 0.1 cannot read them.
+    An instrument that is not traded at the step must have an absent bar and no order.
+    """
+    bars, rows = batch.bars, batch.proposals
+    if bars is None:
+        return not spec.is_live
+    if not spec.is_live and rules < RULES_OF_OWN_UNITS:
+        return False
+    if bars.size != rows.size or (bars["instrument"] != rows["instrument"]).any() or (bars["step"] != batch.step).any():
+        return False
+    if spec.is_live and rules >= RULES_OF_INSTRUMENT_STATES and (absent := is_absent(bars)).any():
+        if rows["side"][absent].any() or not _ABSENT_BARS.issuperset(row[1:6] for row in bars[absent].tolist()):
+            return False
+        bars = bars[~absent]
+    return bool((bars["low"] >= 1).all() and (bars["high"] < PRICE_MAX).all() and (bars["volume"] >= 0).all()) and all(
+        bool(((bars["low"] <= bars[name]) & (bars[name] <= bars["high"])).all()) for name in ("open", "close")
+    )
