@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from math import isfinite
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import msgpack
 
@@ -60,8 +60,7 @@ class ToggleChange:
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        key = keys.get(self.signer)
-        return key is not None and verify_signature(key, _signed_toggles(self), self.signature)
+        return _is_signed(self, keys)
 
 
 def sign_toggles(
@@ -73,27 +72,20 @@ def sign_toggles(
     """
     mode = MODE_OF[toggles.consensus]
     switch = None if mode is epoch.mode else sign_switch(epoch, mode, signer, sign)
-    bare = ToggleChange(toggles, switch, signed_ns, signer, b"")
-    return replace(bare, signature=sign(_signed_toggles(bare)))
-
-
-def encode_toggles(change: ToggleChange) -> bytes:
-    return _toggles_fields(change) + change.signature
+    return _signed(ToggleChange(toggles, switch, signed_ns, signer, b""), sign)
 
 
 def decode_toggles(data: bytes) -> ToggleChange:
     """Undo `encode_toggles` without checking signatures. Raises ValueError for invalid bytes."""
-    try:
-        toggles, switch, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
-        if type(signed_ns) is not int or type(signer) is not int:
-            raise TypeError("invalid change of the toggles: timestamp and signer must be integers")
+
+    def build(fields: Any, signature: bytes) -> ToggleChange:
+        toggles, switch, signed_ns, signer = fields
+        _check_integers(signed_ns, signer)
         order = None if switch is None else switch_of(switch)
-        change = ToggleChange(from_dict(toggles), order, signed_ns, signer, data[-SIGNATURE_BYTES:])
-    except (ValueError, TypeError, AttributeError, msgpack.UnpackException) as error:
-        raise ValueError(f"invalid change of the toggles ({len(data)} bytes): {error}") from error
-    if encode_toggles(change) != data:
-        raise ValueError("a change of the toggles is not canonically encoded")
-    if order is not None and order.mode is not MODE_OF[change.toggles.consensus]:
+        return ToggleChange(from_dict(toggles), order, signed_ns, signer, signature)
+
+    change = _decode(data, "the toggles", build)
+    if (order := change.switch) is not None and order.mode is not MODE_OF[change.toggles.consensus]:
         raise ValueError(
             f"the toggles select consensus mode {change.toggles.consensus}, but the signed request to switch modes "
             f"selects {order.mode.name}"
@@ -113,15 +105,6 @@ def switch_of(fields: tuple[int, int, bytes]) -> SwitchOrder:
     return SwitchOrder(Mode(mode), author, signature)
 
 
-def _signed_toggles(change: ToggleChange) -> bytes:
-    return b"tradetui toggles" + _toggles_fields(change)
-
-
-def _toggles_fields(change: ToggleChange) -> bytes:
-    switch = None if change.switch is None else switch_fields(change.switch)
-    return bytes(msgpack.packb((toggle_values(change.toggles), switch, change.signed_ns, change.signer)))
-
-
 @dataclass(frozen=True, slots=True)
 class LimitsChange:
     """An operator's signed change of the limits. It holds the new value of every limit.
@@ -138,39 +121,22 @@ class LimitsChange:
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        key = keys.get(self.signer)
-        return key is not None and verify_signature(key, _signed_limits(self), self.signature)
+        return _is_signed(self, keys)
 
 
 def sign_limits(limits: Limits, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]) -> LimitsChange:
-    bare = LimitsChange(limits, signed_ns, signer, b"")
-    return LimitsChange(limits, signed_ns, signer, sign(_signed_limits(bare)))
-
-
-def encode_limits(change: LimitsChange) -> bytes:
-    return _limits_fields(change) + change.signature
+    return _signed(LimitsChange(limits, signed_ns, signer, b""), sign)
 
 
 def decode_limits(data: bytes) -> LimitsChange:
     """Undo `encode_limits` without checking the signature. Raises ValueError for invalid bytes."""
-    try:
-        values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
-        if not all(type(value) is int for value in (*values, signed_ns, signer)):
-            raise TypeError("invalid change of the limits: a limit, the timestamp or the signer is not an integer")
-        change = LimitsChange(Limits(*values), signed_ns, signer, data[-SIGNATURE_BYTES:])
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"invalid change of the limits ({len(data)} bytes): {error}") from error
-    if encode_limits(change) != data:
-        raise ValueError("a change of the limits is not canonically encoded")
-    return change
 
+    def build(fields: Any, signature: bytes) -> LimitsChange:
+        values, signed_ns, signer = fields
+        _check_integers(*values, signed_ns, signer)
+        return LimitsChange(Limits(*values), signed_ns, signer, signature)
 
-def _signed_limits(change: LimitsChange) -> bytes:
-    return b"tradetui limits" + _limits_fields(change)
-
-
-def _limits_fields(change: LimitsChange) -> bytes:
-    return bytes(msgpack.packb((limit_values(change.limits), change.signed_ns, change.signer)))
+    return _decode(data, "the limits", build)
 
 
 PARAMETERS_MAX: Final = 100
@@ -191,47 +157,29 @@ class ParametersChange:
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        key = keys.get(self.signer)
-        return key is not None and verify_signature(key, _signed_parameters(self), self.signature)
+        return _is_signed(self, keys)
 
 
 def sign_parameters(
     values: Mapping[str, float], signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
 ) -> ParametersChange:
     each = tuple(sorted((name, float(value)) for name, value in values.items()))
-    bare = ParametersChange(each, signed_ns, signer, b"")
-    return replace(bare, signature=sign(_signed_parameters(bare)))
-
-
-def encode_parameters(change: ParametersChange) -> bytes:
-    return _parameters_fields(change) + change.signature
+    return _signed(ParametersChange(each, signed_ns, signer, b""), sign)
 
 
 def decode_parameters(data: bytes) -> ParametersChange:
     """Undo `encode_parameters` without checking the signature. Raises ValueError for invalid bytes."""
-    try:
-        values, signed_ns, signer = msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False)
+
+    def build(fields: Any, signature: bytes) -> ParametersChange:
+        values, signed_ns, signer = fields
+        _check_integers(signed_ns, signer)
         if not all(is_parameter(name) and type(value) is float and isfinite(value) for name, value in values):
-            raise TypeError("a change of strategy parameters has an invalid parameter name or value")
-        if (type(signed_ns), type(signer)) != (int, int) or not 0 < len(values) <= PARAMETERS_MAX:
-            raise TypeError(
-                "invalid change of parameters: timestamp and signer must be integers, and there must be 1 to "
-                f"{PARAMETERS_MAX} parameter values"
-            )
-        change = ParametersChange(values, signed_ns, signer, data[-SIGNATURE_BYTES:])
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"invalid change of parameters ({len(data)} bytes): {error}") from error
-    if encode_parameters(change) != data or list(values) != sorted(dict(values).items()):
-        raise ValueError("a change of parameters is not canonically encoded")
-    return change
+            raise ValueError("a parameter's name or value is invalid")
+        if not 0 < len(values) <= PARAMETERS_MAX or list(values) != sorted(dict(values).items()):
+            raise ValueError(f"expected 1 to {PARAMETERS_MAX} different parameters, sorted by name")
+        return ParametersChange(values, signed_ns, signer, signature)
 
-
-def _signed_parameters(change: ParametersChange) -> bytes:
-    return b"tradetui parameters" + _parameters_fields(change)
-
-
-def _parameters_fields(change: ParametersChange) -> bytes:
-    return bytes(msgpack.packb((change.values, change.signed_ns, change.signer)))
+    return _decode(data, "parameters", build)
 
 
 REASON_BYTES_MAX: Final = 200
@@ -266,8 +214,7 @@ class TradingChange:
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
-        key = keys.get(self.signer)
-        return key is not None and verify_signature(key, _signed_trading(self), self.signature)
+        return _is_signed(self, keys)
 
 
 def sign_trading(
@@ -275,33 +222,74 @@ def sign_trading(
 ) -> TradingChange:
     """Return a signed change, with `reason` truncated to `REASON_BYTES_MAX` bytes."""
     cut = reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
-    bare = TradingChange(state, pressed_ns, signer, cut, b"")
-    return TradingChange(state, pressed_ns, signer, cut, sign(_signed_trading(bare)))
-
-
-def encode_trading(change: TradingChange) -> bytes:
-    return _trading_fields(change) + change.signature
+    return _signed(TradingChange(state, pressed_ns, signer, cut, b""), sign)
 
 
 def decode_trading(data: bytes) -> TradingChange:
     """Undo `encode_trading` without checking the signature. Raises ValueError for invalid bytes."""
+
+    def build(fields: Any, signature: bytes) -> TradingChange:
+        state, pressed_ns, signer, reason = fields
+        _check_integers(pressed_ns, signer)
+        if type(reason) is not str:
+            raise TypeError("the reason must be a string")
+        return TradingChange(TradingState(state), pressed_ns, signer, reason, signature)
+
+    return _decode(data, "the trading state", build)
+
+
+SignedChange = ToggleChange | LimitsChange | ParametersChange | TradingChange
+_Change = TypeVar("_Change", ToggleChange, LimitsChange, ParametersChange, TradingChange)
+
+
+def encode_change(change: SignedChange) -> bytes:
+    """Return the change's fields as MessagePack, followed by its signature."""
+    return _content(change)[1] + change.signature
+
+
+encode_toggles = encode_limits = encode_parameters = encode_trading = encode_change
+
+
+def _content(change: SignedChange) -> tuple[bytes, bytes]:
+    """Return the label of the change's kind and its packed fields. The signature covers both."""
+    fields: tuple[object, ...]
+    match change:
+        case ToggleChange():
+            switch = None if change.switch is None else switch_fields(change.switch)
+            label = b"tradetui toggles"
+            fields = toggle_values(change.toggles), switch, change.signed_ns, change.signer
+        case LimitsChange():
+            label = b"tradetui limits"
+            fields = limit_values(change.limits), change.signed_ns, change.signer
+        case ParametersChange():
+            label = b"tradetui parameters"
+            fields = change.values, change.signed_ns, change.signer
+        case TradingChange():
+            label = b"tradetui trading state"
+            fields = str(change.state), change.pressed_ns, change.signer, change.reason
+    return label, bytes(msgpack.packb(fields))
+
+
+def _signed(change: _Change, sign: Callable[[bytes], bytes]) -> _Change:
+    return replace(change, signature=sign(b"".join(_content(change))))
+
+
+def _is_signed(change: SignedChange, keys: Mapping[int, bytes]) -> bool:
+    key = keys.get(change.signer)
+    return key is not None and verify_signature(key, b"".join(_content(change)), change.signature)
+
+
+def _decode(data: bytes, subject: str, build: Callable[[Any, bytes], _Change]) -> _Change:
+    """Return the change that `build` makes of the fields and the signature, if it encodes to exactly `data`."""
     try:
-        state, pressed_ns, signer, reason = msgpack.unpackb(data[:-SIGNATURE_BYTES])
-        if (type(pressed_ns), type(signer), type(reason)) != (int, int, str):
-            raise TypeError(
-                "invalid change of the trading state: timestamp and signer must be integers, and the reason a string"
-            )
-        change = TradingChange(TradingState(state), pressed_ns, signer, reason, data[-SIGNATURE_BYTES:])
-    except (ValueError, TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"invalid change of the trading state ({len(data)} bytes): {error}") from error
-    if encode_trading(change) != data:
-        raise ValueError("a change of the trading state is not canonically encoded")
+        change = build(msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False), data[-SIGNATURE_BYTES:])
+    except (ValueError, TypeError, AttributeError, msgpack.UnpackException) as error:
+        raise ValueError(f"invalid change of {subject} ({len(data)} bytes): {error}") from error
+    if encode_change(change) != data:
+        raise ValueError(f"a change of {subject} is not canonically encoded")
     return change
 
 
-def _signed_trading(change: TradingChange) -> bytes:
-    return b"tradetui trading state" + _trading_fields(change)
-
-
-def _trading_fields(change: TradingChange) -> bytes:
-    return bytes(msgpack.packb((str(change.state), change.pressed_ns, change.signer, change.reason)))
+def _check_integers(*values: object) -> None:
+    if any(type(value) is not int for value in values):
+        raise TypeError("a timestamp, signer or limit is not an integer")
