@@ -146,11 +146,10 @@ class SymbolRules:
         """
         if self.status != TRADING:
             return f"{self.symbol} is not traded now ({self.status})"
-        if not self.quantity.holds(quantity) or (price is None and not self.market_quantity.holds(quantity)):
-            name, bounds = (
-                ("LOT_SIZE", self.quantity) if price is not None else ("MARKET_LOT_SIZE", self.market_quantity)
-            )
-            return f"{name}: a quantity of {quantity.normalize():f} is not {_words(bounds)}"
+        if not self.quantity.holds(quantity):
+            return f"LOT_SIZE: a quantity of {quantity.normalize():f} is not {_words(self.quantity)}"
+        if price is None and not self.market_quantity.holds(quantity):
+            return f"MARKET_LOT_SIZE: a quantity of {quantity.normalize():f} is not {_words(self.market_quantity)}"
         if price is not None and not self.price.holds(price):
             return f"PRICE_FILTER: a price of {price.normalize():f} is not {_words(self.price)}"
         band = self.buying if side > 0 else self.selling

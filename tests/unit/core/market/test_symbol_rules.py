@@ -58,6 +58,7 @@ AVERAGE = D(60_000)
         (1, "200", "60000", "NOTIONAL"),
         (1, "0.001", None, ""),
         (1, "51", None, "MARKET_LOT_SIZE"),
+        (1, "0.001005", None, "LOT_SIZE"),
         (1, "0.00008", None, "NOTIONAL"),
     ],
 )
