@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
+from core.commands.usage.overview import COMMANDS, overview
 from core.runtime.interrupts import ended_by_interrupt
-from tui.cli.overview import COMMANDS, overview
 
 _STARTING_SWARMS: Final = ("monitor", "tour", "run")
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
@@ -26,7 +26,7 @@ def _halt_first() -> None:
     """Halt the gateways as early as possible. Garbage collection and BLAS threads cost a sixth of the time to that."""
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()
-    from core.commands.remote.first_halt import halt_gateways
+    from core.commands.hosts.first_halt import halt_gateways
 
     halt_gateways(sys.argv[2:])
     gc.enable()

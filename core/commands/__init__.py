@@ -1,1 +1,1 @@
-"""The logic of the `tradetui` commands, without the user interface."""
+"""The arguments and handlers of every `tradetui` command that needs no screen."""

@@ -10,7 +10,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from core.commands.remote.gather import add_local_flag, gathered
+from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session, running_session
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import plain
@@ -48,7 +48,7 @@ def add_order_commands(commands: Any) -> None:
 
 
 def _show_performance(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.pnl import show_performance, trading_parts
+    from core.commands.results.pnl import show_performance, trading_parts
 
     session = newest_session(arguments.session, console)
     with gathered(session, trading_parts(session), console, local=arguments.local) as found:
@@ -92,7 +92,7 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _change_trading(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.trading import STATE_OF, change_trading
+    from core.commands.swarm.trading import STATE_OF, change_trading
 
     session = running_session(arguments.session)
     work = change_trading(session, STATE_OF[arguments.command], arguments.reason, console)

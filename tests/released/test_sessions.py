@@ -9,13 +9,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from rich.console import Console
-
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.client.replay import Replay
-from core.commands.export import export_recording
-from core.commands.pnl import show_performance
+from rich.console import Console
+
+from core.commands.results.export import export_recording
+from core.commands.results.pnl import show_performance
 from core.report.node_book import replay_node
 from core.report.verify import verify
 from core.runtime.session import Session

@@ -1,1 +1,1 @@
-"""The command line: argument parser, shell completion, generated reference, and the commands that open the monitor."""
+"""The entry point of the command line, the commands that open the monitor, and the generated reference."""

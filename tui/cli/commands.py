@@ -10,49 +10,49 @@ from typing import Final
 
 from core.commands.attach import add_attach_command
 from core.commands.profile import add_profile_command
+from core.commands.usage.completion import add_completion_command
+from core.commands.usage.help import add_help_command
+from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
+from core.commands.usage.parser import CommandParser, Commands
 from core.runtime.consoles import ResultsConsole, print_error, show_every_character
 from core.runtime.disk_trouble import explained
 from core.runtime.settings import ConfigError
-from tui.cli.completion import add_completion_command
-from tui.cli.help import add_help_command
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
-from tui.cli.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
-from tui.cli.parser import CommandParser, Commands
 from tui.cli.profile import profile_with_monitor
 
 _ADDERS: Final = {
-    "run": "tui.cli.swarm.add_run_command",
-    "status": "core.commands.remote.status.add_status_command",
-    "stop": "tui.cli.swarm.add_stop_command",
-    "backtest": "tui.cli.backtest.add_backtest_command",
-    "bench": "tui.cli.measure.add_bench_command",
-    "experiment": "tui.cli.measure.add_experiment_command",
+    "run": "core.commands.swarm.arguments.add_run_command",
+    "status": "core.commands.hosts.status.add_status_command",
+    "stop": "core.commands.swarm.arguments.add_stop_command",
+    "backtest": "core.commands.research.backtest.add_backtest_command",
+    "bench": "core.commands.bench.add_bench_command",
+    "experiment": "core.commands.research.arguments.add_experiment_command",
     "serve": "tui.cli.serve.add_serve_command",
-    "replay": "tui.cli.recordings.add_replay_command",
-    "export": "tui.cli.recordings.add_export_command",
-    "sim": "tui.cli.measure.add_sim_command",
-    "resolve": "tui.cli.resolve.add_resolve_command",
-    "limits": "tui.cli.swarm.add_limits_command",
-    "members": "tui.cli.swarm.add_members_command",
-    "init": "tui.cli.init.add_init_command",
+    "replay": "tui.cli.replay.add_replay_command",
+    "export": "core.commands.results.export.add_export_command",
+    "sim": "core.commands.research.arguments.add_sim_command",
+    "resolve": "core.commands.swarm.resolve.add_resolve_command",
+    "limits": "core.commands.swarm.arguments.add_limits_command",
+    "members": "core.commands.swarm.arguments.add_members_command",
+    "init": "core.commands.hosts.arguments.add_init_command",
     "invite join admit revoke move": "core.commands.hosts.arguments.add_host_commands",
     "node gateway venue recorder": "core.commands.processes.add_process_commands",
-    "start": "core.commands.unattended.start.add_start_command",
-    "service": "core.commands.unattended.service.add_service_command",
-    "permit": "core.commands.unattended.permit.add_permit_command",
+    "start": "core.commands.hosts.start.add_start_command",
+    "service": "core.commands.hosts.service.add_service_command",
+    "permit": "core.commands.hosts.permit.add_permit_command",
     "keys": "core.commands.keys.add_keys_command",
     "sessions": "core.commands.sessions.add_sessions_command",
     "exchange": "core.commands.exchange.add_exchange_command",
     "kill reduce resume verify pnl": "core.commands.orders.add_order_commands",
-    "risk mine": "core.commands.kernel_commands.add_kernel_commands",
-    "report": "core.commands.report.add_report_command",
-    "watch": "core.commands.watch.add_watch_command",
-    "otlp": "core.commands.otlp.add_otlp_command",
-    "sweep": "core.commands.sweep.add_sweep_command",
-    "compare": "core.commands.compare.add_compare_command",
-    "parameters": "core.commands.parameters.add_parameters_command",
+    "risk mine": "core.commands.research.arguments.add_kernel_commands",
+    "report": "core.commands.results.report.add_report_command",
+    "watch": "core.commands.swarm.watch.add_watch_command",
+    "otlp": "core.commands.swarm.otlp.add_otlp_command",
+    "sweep": "core.commands.research.sweep.add_sweep_command",
+    "compare": "core.commands.results.compare.add_compare_command",
+    "parameters": "core.commands.swarm.parameters.add_parameters_command",
     "new": "core.commands.new.add_new_command",
-    "doctor": "tui.cli.doctor.add_doctor_command",
+    "doctor": "core.commands.doctor.arguments.add_doctor_command",
 }
 """Commands, and the function that adds them to the parser. It is imported only if one of them may be needed."""
 

@@ -17,13 +17,13 @@ from rich.console import Console
 from core.commands.attach import add_trust_flag
 from core.commands.processes import add_live_flag
 from core.commands.session_argument import profiled_program, running_session, session_directory
+from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.phase import RunState
 from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
-from tui.cli.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 
 if TYPE_CHECKING:
     from core.client.place import RemotePlace

@@ -11,12 +11,12 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from core.commands.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_settings_flags
+from core.commands.usage.overview import GROUPS
 from core.model.spans import DEPTH, MEANING, NAMES
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.runtime.settings import ENVIRONMENT_PREFIX, Settings
 from tui.cli.commands import build_parser
-from tui.cli.overview import GROUPS
-from tui.cli.settings_flags import SETTINGS_FLAGS, SETTINGS_GROUP, add_settings_flags
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS
 from tui.widgets.toggles import value_word
 

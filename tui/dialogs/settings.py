@@ -16,10 +16,10 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
+from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import ConfigError, Settings, shown_value
 from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
-from tui.setting_groups import grouped_settings
 from tui.web.privacy import PAGE_SETTINGS
 
 NAME_CELLS = 30

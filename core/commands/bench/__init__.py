@@ -1,11 +1,12 @@
 """Arguments and handlers of the benchmarks under `tradetui bench`."""
 
 from core.commands.bench.consensus import add_consensus_benches
-from core.commands.bench.cycles import add_bench_cycles, add_bench_timers, add_order_benchmark
+from core.commands.bench.cycles import add_bench_cycles, add_bench_timers, add_monitor_bench, add_order_benchmark
 from core.commands.bench.kernels import GROUPS, ONE_THREAD, add_kernel_bench, run_kernel_bench
 from core.commands.bench.published import add_bench_all
-from core.commands.bench.speed import add_speed_benches
+from core.commands.bench.speed import add_backtest_bench, add_speed_benches
 from core.commands.bench.transport import QUIC_CASES, add_transport_benches
+from core.commands.usage.parser import Commands
 
 __all__ = [
     "GROUPS",
@@ -21,3 +22,19 @@ __all__ = [
     "add_transport_benches",
     "run_kernel_bench",
 ]
+
+
+def add_bench_command(commands: Commands) -> None:
+    """Add `tradetui bench`."""
+    bench = commands.add_parser("bench", help="benchmark parts of tradetui on this machine")
+    subjects = bench.add_subparsers(dest="subject", metavar="SUBJECT", required=True)
+    add_bench_all(subjects)
+    add_bench_timers(subjects)
+    add_bench_cycles(subjects)
+    add_speed_benches(subjects)
+    add_consensus_benches(subjects)
+    add_kernel_bench(subjects)
+    add_transport_benches(subjects)
+    add_order_benchmark(subjects)
+    add_backtest_bench(subjects)
+    add_monitor_bench(subjects)

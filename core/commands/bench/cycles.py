@@ -1,4 +1,4 @@
-"""`tradetui bench orders`, `timers` and `cycles`."""
+"""`tradetui bench orders`, `timers`, `cycles` and `monitor`."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from typing import Any
 from rich.console import Console
 
 from core.commands.bench.rounds import check_rounds
+from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.usage.parser import Commands
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError, load_settings
 
@@ -180,4 +182,57 @@ def _cycles(arguments: argparse.Namespace, console: Console) -> int:
         console,
     )
     asyncio.run(work)
+    return 0
+
+
+def add_monitor_bench(subjects: Commands) -> None:
+    """Add `tradetui bench monitor`."""
+    monitor = subjects.add_parser(
+        "monitor", help="measure the overhead of an attached monitor, by alternating runs with and without it"
+    )
+    monitor.add_argument(
+        "--replicates",
+        type=int,
+        default=6,
+        metavar="N",
+        help="number of repetitions, 6 or more; each has four timed segments, the middle two with the monitor attached",
+    )
+    monitor.add_argument(
+        "--recorder",
+        action="store_true",
+        help="measure the overhead of recording the session instead of the overhead of the monitor",
+    )
+    monitor.add_argument(
+        "--soak-s",
+        type=float,
+        default=0.0,
+        metavar="S",
+        help="run a soak test instead of the comparison: keep the monitor attached for this many seconds",
+    )
+    monitor.add_argument(
+        "--seconds", type=float, default=10.0, metavar="S", help="length of each timed segment, in seconds"
+    )
+    add_json_flag(monitor)
+    add_settings_flags(monitor)
+    monitor.set_defaults(run=_bench_monitor)
+
+
+def _bench_monitor(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.rows import ROUNDS_MIN
+
+    settings = settings_of(arguments)
+    if arguments.soak_s:
+        from core.bench.monitor import soak_monitor
+
+        asyncio.run(soak_monitor(settings, arguments.soak_s, arguments.json, console))
+        return 0
+    if arguments.replicates < ROUNDS_MIN:
+        raise ConfigError(
+            f"--replicates {arguments.replicates}: must be {ROUNDS_MIN} or more for a confidence interval"
+        )
+    if arguments.recorder:
+        from core.bench.recorder import bench_recorder as measure
+    else:
+        from core.bench.monitor import bench_monitor as measure
+    asyncio.run(measure(settings, arguments.replicates, arguments.seconds, arguments.json, console))
     return 0

@@ -1,4 +1,4 @@
-"""`tradetui bench calls`, `against`, `latency` and `probe`."""
+"""`tradetui bench calls`, `against`, `latency`, `probe` and `backtest`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from rich.console import Console
 
 from core.commands.bench.rounds import check_rounds
-from core.runtime.consoles import remarks
+from core.commands.usage.parser import Commands
+from core.runtime.consoles import print_error, remarks
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
 
@@ -250,3 +251,51 @@ def _publish(title: str, rows: list[Row], settings: dict[str, Any], json_file: P
         console.print(table_of(title, rows))
         if json_file is not None:
             write_rows(json_file, settings, rows)
+
+
+def add_backtest_bench(subjects: Commands) -> None:
+    """Add `tradetui bench backtest`."""
+    bench = subjects.add_parser(
+        "backtest",
+        help="compare backtest speed with backtesting.py, and measure time and memory on years of minute bars",
+    )
+    bench.add_argument(
+        "--bars",
+        type=int,
+        default=20_000,
+        metavar="N",
+        help="number of bars per instrument in the speed comparison with backtesting.py",
+    )
+    bench.add_argument(
+        "--rounds",
+        type=int,
+        default=6,
+        help="number of rounds in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
+    )
+    bench.add_argument(
+        "--years",
+        nargs="*",
+        type=float,
+        default=[1.0],
+        metavar="Y",
+        help="lengths of the backtests whose time and memory are measured, in years of minute bars; `--years 1 10` "
+        "runs two",
+    )
+    add_json_flag(bench)
+    bench.set_defaults(run=_backtest)
+
+
+def _backtest(arguments: argparse.Namespace, console: Console) -> int:
+    from core.bench.backtest.measure import bench_backtest
+    from core.bench.rows import ROUNDS_MIN, DisagreementError
+
+    if arguments.rounds and arguments.rounds < ROUNDS_MIN:
+        raise ConfigError(f"--rounds {arguments.rounds}: must be at least {ROUNDS_MIN}, or 0 to skip the comparison")
+    if not 1_000 <= arguments.bars <= 500_000 or not all(0.01 <= years <= 20 for years in arguments.years):
+        raise ConfigError("bench backtest needs --bars of 1,000 to 500,000, and --years of 0.01 to 20")
+    try:
+        bench_backtest(arguments.bars, arguments.rounds, arguments.years, arguments.json, console)
+    except DisagreementError as error:
+        print_error(error, console)
+        return 1
+    return 0

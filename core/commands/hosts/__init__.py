@@ -1,1 +1,1 @@
-"""The commands that set up a swarm on several hosts, and change its members."""
+"""The commands that set up a swarm on several hosts, run it unattended, and contact its members."""

@@ -1,4 +1,4 @@
-"""Arguments and handlers of `tradetui invite`, `join`, `admit`, `revoke` and `move`.
+"""Arguments and handlers of `tradetui init`, `invite`, `join`, `admit`, `revoke` and `move`.
 
 The commands pipe into each other, so invitations and requests go to standard output, and remarks to standard error.
 """
@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 from rich.console import Console
 
 from core.commands.session_argument import add_session_argument, running_session
+from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.usage.parser import Commands
 from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError
 
@@ -27,11 +29,48 @@ ROLES: Final = ("node", "gateway", "recorder", "operator", "observer")
 _LINE_CHARACTERS_MAX: Final = 4_096
 _LINES_MAX: Final = 1_000
 """Most lines to search for a join request, which may follow a login banner."""
+NEXT_STEPS = """\
+Admit {nodes} nodes, a gateway and any further hosts, each with its own role and address:
+  tradetui invite | ssh HOST tradetui join - --role node --address HOST:PORT | tradetui admit -
+Admit a second operator too (--role operator): if this machine is lost, nobody else can control the swarm.
+Then, for each host:
+  tradetui invite --found | ssh HOST tradetui join -
+  ssh HOST tradetui start"""
 
 
 def say(text: str) -> None:
     """Print a remark for the user on standard error."""
     PlainConsole(stderr=True).print(text, highlight=False, markup=False, soft_wrap=True)
+
+
+def add_init_command(commands: Commands) -> None:
+    """Add `tradetui init`."""
+    init = commands.add_parser("init", help="create a swarm for several hosts, and its first operator; trades nothing")
+    init.add_argument("name", nargs="?", default="swarm", metavar="NAME", help="name of the swarm; default: swarm")
+    init.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
+    add_settings_flags(init)
+    init.set_defaults(run=_init)
+
+
+def _init(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.founding import init_swarm
+    from core.gateway.adapters.live_venue import why_kept_here
+    from core.launch.start import check_data, take_from_exchange
+    from core.runtime.session import sessions_root
+    from core.strategy.load import check_strategies
+
+    name = arguments.name
+    if "/" in name or name.startswith(".") or not name.isprintable() or not name:
+        raise ConfigError(f"{name!r} cannot name a swarm; use a word such as desk, or give a folder with --session")
+    settings = settings_of(arguments)
+    if reason := why_kept_here(settings):
+        raise ConfigError(reason)
+    check_strategies(settings)
+    settings, traded = take_from_exchange(settings, check_data(settings, say=say), say)
+    session = init_swarm(settings, arguments.session or sessions_root() / name, traded)
+    console.print(f"created {session.directory} with the key of operator-0", highlight=False, markup=False)
+    say(NEXT_STEPS.format(nodes=settings.nodes))
+    return 0
 
 
 def add_host_commands(commands: Any) -> None:

@@ -17,7 +17,7 @@ import pytest
 from core.commands.hosts.admitting import _RosterEditor, admit, new_entry, revoke
 from core.commands.hosts.founding import found, init_swarm, invite, known_members, operator_of
 from core.commands.hosts.joining import accept
-from core.commands.unattended.start import absent_members
+from core.commands.hosts.start import absent_members
 from core.launch.host import host_processes
 from core.launch.process import _member_name, _run, run_supervised
 from core.launch.supervisor import in_words

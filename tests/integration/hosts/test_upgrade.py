@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from core.commands.hosts.admitting import admit
-from core.commands.members import begin_rules
+from core.commands.swarm.members import begin_rules
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session
 from tests.support.paths import REPOSITORY

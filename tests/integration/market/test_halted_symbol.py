@@ -10,8 +10,8 @@ import pytest
 from rich.console import Console
 
 from core.client.alerts import instruments_out
-from core.commands.pnl import show_performance
-from core.commands.remote.status import read_status
+from core.commands.hosts.status import read_status
+from core.commands.results.pnl import show_performance
 from core.market.live.market_file import NAME
 from core.market.load import load_market
 from core.model.records import OrderState

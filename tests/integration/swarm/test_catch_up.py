@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.commands.members import add_node, remove_node
+from core.commands.swarm.members import add_node, remove_node
 from core.model.node_status import NodeStatus
 from core.model.toggles import Consensus
 from core.report.verify import verify

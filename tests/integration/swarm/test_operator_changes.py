@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.commands.limits import set_limits, show_limits
-from core.commands.members import add_node
+from core.commands.swarm.limits import set_limits, show_limits
+from core.commands.swarm.members import add_node
 from core.model.toggles import Consensus, Toggles
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import CONSENSUS_OF

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.commands.parameters import parameters_command
+from core.commands.swarm.parameters import parameters_command
 from core.report.verify import verify
 from core.runtime.session import Session, SessionError
 from tests.support.processes.books import check_books

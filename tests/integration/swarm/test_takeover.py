@@ -19,9 +19,9 @@ from statistics import median
 import duckdb
 import pytest
 
-from core.commands.export import export_recording
-from core.commands.members import begin_rules
-from core.commands.trading import is_obeyed
+from core.commands.results.export import export_recording
+from core.commands.swarm.members import begin_rules
+from core.commands.swarm.trading import is_obeyed
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.report.node_book import replay_node
 from core.report.trading_record import performance_of

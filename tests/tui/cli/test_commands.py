@@ -17,8 +17,9 @@ from rich.text import Text
 
 import tui.cli.commands
 from core.commands import keys
-from core.commands.kernel_commands import market_of
+from core.commands.research.arguments import market_of
 from core.commands.session_argument import named_session, newest_session, running_session, session_directory
+from core.commands.usage.completion import SHELLS, script
 from core.runtime.consoles import ResultsConsole, print_error, remarks
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
@@ -26,7 +27,6 @@ from net.identity import ROLES
 from tests.support.command_line import said
 from tests.support.sessions.running import session_that_runs
 from tui.cli.commands import GROUPS, build_parser
-from tui.cli.completion import SHELLS, script
 
 COMMAND = [sys.executable, "-m", "tui.cli.commands"]
 
@@ -264,7 +264,7 @@ def test_an_experiment_takes_its_session_as_a_word_too(
         asked.append((session and session.directory, keys))
         return keys == ["s"]
 
-    monkeypatch.setattr("core.commands.experiment.run_experiments", note)
+    monkeypatch.setattr("core.commands.research.experiment.run_experiments", note)
     older = sessions[0].directory
     for words in (("b", "aa"), (older.name, "b", "bp"), ("b", "--session", older.name)):
         assert said(capsys, monkeypatch, "experiment", *words) == (0, "", "")
@@ -317,7 +317,9 @@ def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple
 def test_an_experiment_checks_its_arguments_before_a_swarm_starts(
     words: tuple[str, ...], answer: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("core.commands.experiment.new_session", lambda *_, **__: pytest.fail("a swarm was started"))
+    monkeypatch.setattr(
+        "core.commands.research.experiment.new_session", lambda *_, **__: pytest.fail("a swarm was started")
+    )
     code, _, err = said(capsys, monkeypatch, "experiment", *words)
     assert code == 2
     assert answer in err

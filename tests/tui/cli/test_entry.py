@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
+from core.commands.usage.overview import COMMANDS, overview
 from core.launch import early_supervisor
 from tests.support.paths import REPOSITORY
 from tui import entry
 from tui.cli import commands
-from tui.cli.overview import COMMANDS, overview
 
 IMPORTED = """
 import atexit, sys

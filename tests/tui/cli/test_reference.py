@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
 from core.runtime.settings import Settings
 from tests.support.paths import REPOSITORY
 from tui.cli.commands import build_parser
 from tui.cli.reference import monitor_page, reference
-from tui.cli.settings_flags import SETTINGS_FLAGS, flags_of
 
 DOCS = REPOSITORY / "docs"
 

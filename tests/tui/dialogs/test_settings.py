@@ -10,6 +10,7 @@ import pytest
 from textual import events
 from textual.widgets import Input
 
+from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import Settings, load_settings, read_settings, write_settings
 from core.runtime.settings.editing import settings_of
 from tests.support.tui.fixtures import FakeClient, FakeSession
@@ -18,7 +19,6 @@ from tui.app import MonitorApp
 from tui.dialogs.settings import SettingsScreen
 from tui.dialogs.tour import TourScreen, is_first_start
 from tui.keys import keys_file, own_keys
-from tui.setting_groups import grouped_settings
 
 
 def monitor(path: Path, tour: bool = False) -> tuple[MonitorApp, FakeClient]:

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from core.commands.risk import show_risk
+from core.commands.research.risk import show_risk
 from core.market.load import load_market
 from core.runtime.settings import Settings
 from core.strategy.trader import GPU_CAPTION, Trader

@@ -16,7 +16,7 @@ from rich.console import Console
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.drift import IN_A_ROW, WINDOW_CYCLES, DriftTracker, SlowdownTracker
 from core.client.alerts import alerts
-from core.commands.watch import watch
+from core.commands.swarm.watch import watch
 from core.model.records import CycleRecord, Severity
 from core.model.spans import INDEX
 from core.model.toggles import OPTIMISED
@@ -184,7 +184,7 @@ def test_watch_begins_with_the_next_cycles_and_has_a_line_for_each_window(
 
 
 def test_watch_says_so_where_the_swarm_does_not_run_or_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.commands.watch.POLL_S", 0.0)
+    monkeypatch.setattr("core.commands.swarm.watch.POLL_S", 0.0)
     swarm = Swarm([], [])
     monkeypatch.setattr("core.client.client.SwarmClient", lambda *_, **__: swarm)
     session = session_that_runs(tmp_path / "session", monkeypatch, looks=3)

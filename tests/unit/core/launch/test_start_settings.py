@@ -7,6 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from core.commands.settings_flags import settings_of
 from core.launch.start import dates_traded
 from core.market.events import MarketData, PanelEvents
 from core.market.layout import Layout
@@ -18,7 +19,6 @@ from core.venue.process import exchange_settings
 from core.venue.settings import ExchangeSettings, FeeSchedule
 from tests.support.state.machine import SPEC
 from tui.cli.commands import build_parser
-from tui.cli.settings_flags import settings_of
 
 EQUITY = 100_000_000
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.commands.compare import size, verdict, word
+from core.commands.results.compare import size, verdict, word
 from core.model.spans import INDEX
 from core.model.toggles import BASELINE, OPTIMISED
 from core.report.comparison import FORMAT, ROWS, Regression, SpanChange, compare, load_series, own_times, save_series

@@ -13,7 +13,7 @@ import pytest
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
 from core.client.place import LocalPlace
-from core.commands.report import parse_days
+from core.commands.results.report import parse_days
 from core.model.records import CoordinationSample
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, pressed

@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from core.commands.pnl import show_performance
+from core.commands.results.pnl import show_performance
 from core.model.node_status import StrategyStatus
 from core.model.order_ends import LATE_VETO_REASONS
 from core.model.proposals import Veto

@@ -9,7 +9,7 @@ from importlib.metadata import PackageNotFoundError
 
 import pytest
 
-from core.commands.doctor import DoctorError, _links, _vectors
+from core.commands.doctor.machine import DoctorError, _links, _vectors
 from core.launch.start import start_swarm
 from core.runtime import libraries
 from core.runtime.libraries import KNOWN_VERSIONS, fast_path, path_taken

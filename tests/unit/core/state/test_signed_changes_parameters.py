@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from nacl.signing import SigningKey
 
-from core.commands.parameters import checked
+from core.commands.swarm.parameters import checked
 from core.model.node_status import OwnParameter, StrategyStatus
 from core.node.operators import OperatorCommands
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError

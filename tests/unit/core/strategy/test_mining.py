@@ -14,7 +14,7 @@ import pytest
 from numpy.typing import NDArray
 from rich.console import Console
 
-from core.commands.mine import _verdict, mine_library
+from core.commands.research.mine import _verdict, mine_library
 from core.market.events import MarketData
 from core.market.load import load_market
 from core.market.spec import Instrument

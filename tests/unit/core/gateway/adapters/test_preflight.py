@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from core.commands.doctor_venue import doctor_venue
+from core.commands.doctor.venue import doctor_venue
 from core.launch.start import check_data, take_from_exchange
 from core.market.load import load_market
 from core.runtime.settings import ConfigError, load_settings

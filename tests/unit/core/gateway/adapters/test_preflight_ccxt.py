@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from rich.console import Console
 
-from core.commands.doctor_venue import doctor_venue
+from core.commands.doctor.venue import doctor_venue
 from core.gateway.adapters.factory import look_at
 from core.launch.start import check_data, take_from_exchange
 from core.runtime.settings import ConfigError, Settings, load_settings

@@ -1,0 +1,60 @@
+"""Arguments and handler of `tradetui doctor`."""
+
+from __future__ import annotations
+
+import argparse
+
+from rich.console import Console
+
+from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.usage.parser import Commands
+
+
+def add_doctor_command(commands: Commands) -> None:
+    """Add `tradetui doctor`."""
+    doctor = commands.add_parser(
+        "doctor",
+        help="check that this machine can run a swarm: Python environment, ports, market data, clock and kernels",
+    )
+    doctor.add_argument(
+        "--warm", action="store_true", help="compile every numerical kernel now, and check nothing else"
+    )
+    doctor.add_argument(
+        "--venue",
+        action="store_true",
+        help="check that the exchange at venue_address would accept orders; nothing is traded",
+    )
+    doctor.add_argument(
+        "--alert",
+        nargs="?",
+        const="",
+        metavar="SESSION",
+        help="send a test message to on_alert, and check nothing else; on_alert is SESSION's, or else that of "
+        "--config or the environment, or else the newest session's",
+    )
+    add_settings_flags(doctor)
+    doctor.set_defaults(run=_doctor)
+
+
+def _doctor(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.doctor.machine import doctor, warm
+
+    if arguments.warm:
+        warm(console)
+        return 0
+    settings = settings_of(arguments)
+    if arguments.alert is not None:
+        from core.commands.doctor.alerts import check_alerts
+
+        return 0 if check_alerts(settings, arguments.alert, console, has_file=arguments.config is not None) else 1
+    if arguments.venue:
+        from core.commands.doctor.venue import doctor_venue
+
+        passed = doctor_venue(settings, console)
+    else:
+        passed = doctor(settings, console)
+    if settings.market:
+        from core.commands.doctor.market import doctor_market
+
+        passed = doctor_market(settings, console) and passed
+    return 0 if passed else 1

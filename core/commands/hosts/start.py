@@ -1,0 +1,129 @@
+"""`tradetui start`: runs this host's processes of a session in the background, without a terminal."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+
+from core.commands.attach import add_trust_flag
+from core.commands.hosts.permit import add_permit_flag, take_permit
+from core.commands.processes import add_live_flag
+from core.commands.session_argument import NEWEST, add_session_argument, newest_session
+from core.model.phase import RunState
+
+if TYPE_CHECKING:
+    from core.launch.start import StartedSwarm
+    from core.runtime.session import Session, SupervisorStatus
+    from core.runtime.settings import Settings
+
+POLL_S = 0.1
+
+
+def add_start_command(commands: Any) -> None:
+    start = commands.add_parser("start", help="start this host's processes of a session in the background")
+    add_session_argument(start, NEWEST)
+    start.add_argument("--restart", action="store_true", help="stop the processes first if they are running")
+    add_permit_flag(start)
+    add_live_flag(start)
+    add_trust_flag(start)
+    start.set_defaults(run=_start)
+
+
+def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, tuple[str, ...]]:
+    """Check that the session may run unattended, and return its settings and this host's processes."""
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.host import host_processes
+    from core.runtime.session import SessionError
+
+    settings = session.settings(to_run=True)
+    processes = host_processes(session, settings)
+    if not processes:
+        raise SessionError(
+            f"there is nothing to run: {session.directory} has no key of a current node, gateway or recorder; "
+            "`tradetui join --role ROLE` creates one"
+        )
+    take_permit(session, settings, arguments.permit)
+    if any(name.startswith("gateway") for name in processes):
+        confirm_live(settings, getattr(arguments, "live", False), session=session)
+    return settings, processes
+
+
+def _start(arguments: argparse.Namespace, console: Console) -> int:
+    import asyncio
+
+    from core.commands.trust import confirm_trust
+    from core.launch.start import start_swarm
+    from core.runtime.hosts.admission import awaited
+    from core.runtime.session import stop_session
+
+    session = newest_session(arguments.session, console)
+    state = session.running()
+    is_idle = state is None or {each.state for each in state.processes} == {"stopped"}
+    if state is not None and not is_idle and not arguments.restart:
+        if not (absent := absent_members(session, state)):
+            take_permit(session, session.settings(), arguments.permit)
+            console.print(f"{session.directory.name}: already running; --restart restarts it", markup=False)
+            return 0
+        console.print(f"restarting this host's processes, to start its {' and '.join(absent)}", highlight=False)
+    confirm_trust(session, getattr(arguments, "trust", False), console)
+    settings, processes = prepare(session, arguments)
+    asyncio.run(stop_session(session))
+    _refuse_second_copies(session)
+    phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
+    has_failed = RunState.of(phase) is RunState.FAILED
+    outcome = phase if has_failed else f"started {', '.join(processes)}"
+    console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
+    if has_failed:
+        return 1
+    for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
+        if text:
+            console.print(text, highlight=False, markup=False, soft_wrap=True)
+    return 0
+
+
+def _refuse_second_copies(session: Session) -> None:
+    """Raise SessionError if the session's processes run without a supervisor."""
+    from core.launch.taken_ports import LET_GO_S
+    from core.runtime.session import SessionError
+    from core.runtime.session.use import is_in_use
+
+    deadline_s = time.monotonic() + LET_GO_S
+    while is_in_use(session.directory):
+        if time.monotonic() > deadline_s:
+            raise SessionError(
+                f"processes of {session.directory.name} already run on this host, as services or in the foreground; "
+                f"stop them first, or under systemd run `sudo tradetui service {session.directory} --start`"
+            )
+        time.sleep(POLL_S)
+
+
+def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
+    """Return a joined host's roles that its supervisor stopped restarting, or whose key is newer than the
+    supervisor."""
+    from core.runtime.hosts.own_keys import usable_key_files
+
+    absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}
+    for role in ("node", "gateway", "recorder") if session.is_joined else ():
+        keys = usable_key_files(session, role)
+        if any(role in given_up or key.stat().st_mtime_ns > state.started_ns for key in keys):
+            absent.append(role)
+    return absent
+
+
+def _wait_until_up(swarm: StartedSwarm) -> str:
+    """Return the supervisor's phase once each process is running or stopped. Raises SessionError if it exits first."""
+    from core.launch.start import why_it_stopped
+    from core.runtime.session import SessionError
+
+    while swarm.supervisor.poll() is None:
+        state = swarm.session.running()
+        if state is not None and state.ready and all(each.state in ("running", "stopped") for each in state.processes):
+            lost = [each.name for each in state.processes if each.state == "stopped"]
+            if lost and state.run_state is not RunState.FAILED:
+                return f"failed: {', '.join(lost)} could not start; see {swarm.session.directory / 'log'}"
+            return state.phase
+        time.sleep(POLL_S)
+    raise SessionError(f"the session did not start: {why_it_stopped(swarm.session).removeprefix('failed: ')}")

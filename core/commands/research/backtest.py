@@ -1,0 +1,130 @@
+"""`tradetui backtest`: runs a strategy on recorded prices in one process, and prints the result."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+from rich.table import Table
+
+from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
+from core.commands.usage.parser import Commands
+from core.runtime.consoles import print_error, remarks
+from core.runtime.output_file import add_json_flag, output_file
+
+if TYPE_CHECKING:
+    from core.backtest.grid import Search
+    from core.backtest.outcome import Outcome
+
+SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lot_sizes", "patterns", *TRADING_FLAGS)
+
+
+def add_backtest_command(commands: Commands) -> None:
+    """Add `tradetui backtest`."""
+    backtest = commands.add_parser(
+        "backtest", help="test your strategy on recorded prices in a single process, without starting a swarm"
+    )
+    backtest.add_argument(
+        "--from",
+        dest="start",
+        default="",
+        metavar="DATE",
+        help="first bar to trade, such as 2020-01-31 or 2020-01-31T14:30 (UTC); earlier bars serve as history; "
+        "default: as soon as the strategy has enough history",
+    )
+    backtest.add_argument(
+        "--until",
+        default="",
+        metavar="DATE",
+        help="last bar of the backtest, at which all positions are closed; default: the end of the data",
+    )
+    backtest.add_argument(
+        "--fill",
+        choices=("next-open", "close"),
+        default="next-open",
+        help="when the backtest fills an order: at the next bar's open, or at the current bar's close as a swarm does",
+    )
+    add_json_flag(backtest)
+    backtest.add_argument(
+        "--orders", type=output_file, metavar="FILE", help="write every order of the backtest to this file as CSV"
+    )
+    backtest.add_argument(
+        "--html", type=output_file, metavar="FILE", help="write a report of the backtest to this file as HTML"
+    )
+    backtest.add_argument(
+        "--grid",
+        metavar="RANGES",
+        help="search these ranges of strategy parameters, such as fast=5:50:5,slow=100/200: choose the values with the "
+        "best Sharpe ratio on the first part of the period, and report the result on the rest",
+    )
+    backtest.add_argument(
+        "--train-fraction",
+        type=float,
+        metavar="F",
+        help="share of the backtest period that --grid uses to choose parameter values; the rest tests them; "
+        "default: 0.7",
+    )
+    workers = backtest.add_mutually_exclusive_group()
+    workers.add_argument(
+        "--processes",
+        type=int,
+        metavar="N",
+        help="number of processes for the parameter search (--grid); default: one per core",
+    )
+    workers.add_argument(
+        "--scheduler",
+        default="",
+        metavar="tcp://HOST:PORT",
+        help="run the parameter search (--grid) on the workers of this Dask scheduler",
+    )
+    add_settings_flags(backtest, SETTINGS_FLAGS)
+    backtest.set_defaults(run=_backtest)
+
+
+def _backtest(arguments: argparse.Namespace, console: Console) -> int:
+    from core.backtest.presentation import Outputs
+    from core.backtest.request import Request, carry_out
+    from core.strategy.load import StrategyError
+
+    request = Request(
+        settings_of(arguments),
+        start=arguments.start,
+        until=arguments.until,
+        fill=arguments.fill,
+        outputs=Outputs(arguments.json, arguments.orders, arguments.html),
+        grid=arguments.grid,
+        train_fraction=arguments.train_fraction,
+        processes=arguments.processes,
+        scheduler=arguments.scheduler,
+    )
+    try:
+        outcome, search = carry_out(request, remarks(console))
+    except StrategyError as error:
+        print_error(error, console)
+        return 2
+    _show(outcome, search, console)
+    return 0
+
+
+def _show(outcome: Outcome, search: Search | None, console: Console) -> None:
+    from core.backtest.presentation import conditions, notes, search_table, summary_rows, title
+
+    if search is not None:
+        found = search_table(search)
+        console.print(_table(found.columns, found.rows))
+        console.print(f"{found.caption}\n", highlight=False)
+    console.print(title(outcome), style="bold", highlight=False)
+    console.print(conditions(outcome), highlight=False)
+    console.print(_table(("", ""), summary_rows(outcome)))
+    for sentence in notes(outcome, search):
+        console.print(sentence, style="yellow", highlight=False)
+
+
+def _table(columns: tuple[str, ...], rows: tuple[tuple[str, ...], ...]) -> Table:
+    table = Table(show_header=any(columns), show_edge=False)
+    for at, name in enumerate(columns):
+        table.add_column(name, justify="right" if at else "left", overflow="fold")
+    for row in rows:
+        table.add_row(*row)
+    return table

@@ -1,0 +1,1 @@
+"""The commands that read a session's records: `pnl`, `report`, `compare` and `export`."""

@@ -1,0 +1,93 @@
+"""`tradetui export`: writes a session's recording and settled orders to Parquet files."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from core.commands.hosts.gather import add_local_flag, gathered
+from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
+from core.commands.usage.parser import Commands
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
+
+
+def add_export_command(commands: Commands) -> None:
+    """Add `tradetui export`."""
+    export = commands.add_parser("export", help="export a session's recording as Parquet files")
+    add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
+    export.add_argument(
+        "directory", type=Path, metavar="DIR", help="directory for the Parquet files; created if missing"
+    )
+    add_local_flag(export)
+    export.set_defaults(run=_export)
+
+
+def _export(arguments: argparse.Namespace, console: Console) -> int:
+    from core.runtime.hosts.records import Part
+    from core.runtime.session import Session
+
+    file = recording_to_open(arguments.session, console)
+    session, parts = Session(file.parent.resolve()), (Part.LOG, Part.JOURNAL, Part.RECORDING)
+    with gathered(session, parts, console, local=arguments.local or file == arguments.session) as found:
+        found.warn(console)
+        export_recording(file if found.session is session else found.session.directory, arguments.directory, console)
+    return 0
+
+
+def recording_of(path: Path) -> Path:
+    """Return the session's recording if `path` is a directory, otherwise `path` itself."""
+    from core.recorder.process import recording_file
+    from core.runtime.session import Session
+
+    return recording_file(Session(path)) if path.is_dir() else path
+
+
+def recording_to_open(path: Path | None, console: Console) -> Path:
+    """Return the recording that `path` names, as a file or a session. None selects the newest session that has ended.
+
+    Raises SessionError if there is no such recording.
+    """
+    from core.recorder.process import recording_file
+
+    if path is None:
+        return recording_file(newest_session(None, console, ended=True, programs=True))
+    return recording_of(path) if path.exists() else recording_file(named_session(path))
+
+
+def export_recording(path: Path, directory: Path, console: Console) -> None:
+    """Write every table to `directory`, and the settled orders if the recording is in its session.
+
+    Raises RecordingError or SessionError.
+    """
+    from core.recorder.recording import SessionRecording
+    from core.runtime.session import Session
+
+    recording = SessionRecording(recording_of(path), read_only=True)
+    try:
+        for written in recording.export_parquet(directory):
+            console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+    finally:
+        recording.close()
+    session = Session(recording_of(path).resolve().parent)
+    if session.settings_file.exists() and any(session.directory.glob("node-*/log")):
+        written = _export_orders(session, directory)
+        console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+
+
+def _export_orders(session: Session, directory: Path) -> Path:
+    import sqlite3
+
+    from core.market.errors import MarketDataError
+    from core.report.orders.export import export_settled_orders
+    from core.runtime.session import SessionError
+    from core.runtime.session.market import market_spec
+
+    try:
+        return export_settled_orders(session, market_spec(session, session.settings()).traded, directory)
+    except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
+        raise SessionError(f"the recording was exported, but the settled orders were not: {error}") from error

@@ -1,0 +1,146 @@
+"""`tradetui report`: a session's profile as text, Markdown, JSON or one HTML file."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rich.console import Console
+
+from core.commands.hosts.gather import add_local_flag, gathered
+from core.commands.results.compare import toggles_of
+from core.commands.session_argument import FINISHED, add_session_argument, newest_session
+from core.model.toggles import ANY_FIELD_OF_KEY, key_of
+from core.runtime.consoles import remarks
+from core.runtime.output_file import add_json_flag, write_json
+from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.report.layout import Document
+    from core.runtime.session import Session
+
+_WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and write the report again."
+
+
+def add_report_command(commands: Any) -> None:
+    report = commands.add_parser(
+        "report", help="report where a session's cycles spend their time, and which optimisations would help"
+    )
+    add_session_argument(report, FINISHED)
+    report.add_argument(
+        "--html", type=Path, metavar="FILE", help="write the report as one HTML file; its plots need the extra `report`"
+    )
+    report.add_argument("--md", type=Path, metavar="FILE", help="write the report as a Markdown file")
+    add_json_flag(report)
+    add_local_flag(report)
+    report.add_argument(
+        "--toggles",
+        metavar="TOGGLES",
+        help="report on the cycles that ran with these toggles; default: the toggles at the start of the last"
+        " experiment",
+    )
+    report.add_argument(
+        "--days",
+        metavar="KEY=N,...",
+        default="",
+        help="your estimate of the days of work that each optimisation would take, such as x=2 for two days on toggle "
+        "x; the report ranks them by time saved per day",
+    )
+    report.set_defaults(run=_report)
+
+
+def _report(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.results.pnl import trading_parts
+    from core.market.errors import MarketDataError
+    from core.recorder.recording import RecordingError
+    from core.report.document import document_of
+    from core.report.evidence import read_evidence
+    from core.report.plots import draw
+    from core.report.profit import equity_curve
+    from core.report.report import make_report, to_dict
+    from core.runtime.hosts.records import Part
+    from core.runtime.session import SessionError
+
+    session = newest_session(arguments.session, console, ended=True, programs=True)
+    if session.is_program:
+        return _report_on_program(session, arguments, console)
+    with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
+        found.warn(console)
+        evidence = read_evidence(found.session, toggles_of(arguments.toggles))
+        try:
+            earned = equity_curve(found.session)
+        except (SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
+            earned = None
+    report = make_report(evidence, parse_days(arguments.days), earned)
+    about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
+    return _write(document_of(report), lambda: to_dict(report), lambda: draw(report), about, arguments, console)
+
+
+def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
+    from core.report.plots import draw_program
+    from core.report.program.document import document_of, short_names
+    from core.report.program.findings import make_program_report, to_dict
+
+    if arguments.days:
+        raise ConfigError("--days ranks a swarm's optimisations, and this session is a profiled program; omit it")
+    report = make_program_report(session, toggles_of(arguments.toggles))
+    about = f"{len(report.cycles):,} cycles of {report.session}"
+    plots = partial(draw_program, report, short_names(report))
+    return _write(document_of(report), partial(to_dict, report), plots, about, arguments, console)
+
+
+def _write(
+    document: Document,
+    values: Callable[[], dict[str, Any]],
+    plots: Callable[[], dict[str, str]],
+    about: str,
+    arguments: argparse.Namespace,
+    console: Console,
+) -> int:
+    """Write the files that `arguments` name, or else print the report."""
+    from core.report.layout import to_html, to_markdown
+    from core.report.plots import PlotLibraryError
+
+    if arguments.md is not None:
+        arguments.md.write_text(to_markdown(document), encoding="utf-8")
+    if arguments.json is not None:
+        write_json(arguments.json, values())
+    if arguments.html is not None:
+        page, drawn = document, {}
+        try:
+            drawn = plots()
+        except PlotLibraryError as error:
+            remarks(console).print(f"{arguments.html} has no plots; {error}", style="yellow", highlight=False)
+            # The page may be shared, so it omits the error text, which names this machine's Python.
+            page = replace(document, subtitle=f"{document.subtitle}. {_WITHOUT_PLOTS}")
+        arguments.html.write_text(to_html(page, drawn), encoding="utf-8")
+    written = [str(path) for path in (arguments.html, arguments.md, arguments.json) if path is not None]
+    if written:
+        remarks(console).print(f"{', '.join(written)}: {about}", highlight=False)
+    else:
+        from rich.markdown import Markdown
+
+        console.print(Markdown(to_markdown(document)))
+    return 0
+
+
+def parse_days(text: str) -> dict[str, float]:
+    """Parse `x=2,z=0.5` into days by toggle key. Raises ConfigError that names the invalid part."""
+    found: dict[str, float] = {}
+    for part in filter(None, text.split(",")):
+        key, _, value = part.strip().partition("=")
+        try:
+            days = float(value)
+        except ValueError:
+            days = 0.0
+        if (key := key_of(key)) not in ANY_FIELD_OF_KEY or not 0.0 < days < 10_000.0:
+            raise ConfigError(
+                f"--days {part!r}: expected KEY=DAYS, a toggle's key or name and a number of days above 0 and below "
+                "10,000, such as x=2"
+            )
+        found[key] = days
+    return found

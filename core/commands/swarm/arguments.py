@@ -1,0 +1,141 @@
+"""Arguments and handlers of `tradetui run`, `stop`, `limits` and `members`."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from pathlib import Path
+
+from rich.console import Console
+
+from core.commands.processes import add_live_flag
+from core.commands.profile import stop_program
+from core.commands.session_argument import (
+    add_session_argument,
+    profiled_program,
+    running_session,
+    session_and_changes,
+)
+from core.commands.settings_flags import add_settings_flags, settings_of
+from core.commands.usage.parser import Commands
+from core.runtime.consoles import remarks
+from core.runtime.output_file import add_json_flag
+from core.runtime.settings import ConfigError
+
+
+def add_run_command(commands: Commands) -> None:
+    """Add `tradetui run`."""
+    run = commands.add_parser(
+        "run", help="trade without the monitor; --json records how long each stage of the cycle took"
+    )
+    run.add_argument(
+        "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
+    )
+    add_json_flag(run)
+    run.add_argument("--session", type=Path, metavar="DIR", help="store the new session's files in this directory")
+    add_live_flag(run)
+    add_settings_flags(run)
+    run.set_defaults(run=_run)
+
+
+def _run(arguments: argparse.Namespace, console: Console) -> int:
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.run import run_cycles
+    from core.launch.start import check_data, take_from_exchange
+    from core.strategy.load import check_strategies
+
+    if arguments.cycles < 1:
+        raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
+    settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
+    check_strategies(settings)
+
+    def say(text: str) -> None:
+        remarks(console).print(text, style="dim", highlight=False, markup=False)
+
+    traded = check_data(settings, say=say, with_dates=True)
+    confirm_live(settings, arguments.live)
+    settings, traded = take_from_exchange(settings, traded, say)
+    work = run_cycles(
+        settings, arguments.cycles, arguments.json, arguments.session, console, live=arguments.live, traded=traded
+    )
+    return 0 if asyncio.run(work) else 1
+
+
+def add_stop_command(commands: Commands) -> None:
+    """Add `tradetui stop`."""
+    stop = commands.add_parser("stop", help="stop a running swarm, on all its hosts, or a profiled program by name")
+    add_session_argument(stop)
+    stop.add_argument(
+        "--local", action="store_true", help="for a swarm on several hosts: stop only what `start` runs on this host"
+    )
+    stop.set_defaults(run=_stop)
+
+
+def _stop(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.hosts.stop import stop
+
+    if (program := profiled_program(arguments.session)) is not None:
+        asyncio.run(stop_program(program, console))
+        return 0
+    return 0 if asyncio.run(stop(running_session(arguments.session), console, local=arguments.local)) else 1
+
+
+def add_limits_command(commands: Commands) -> None:
+    """Add `tradetui limits`."""
+    limits = commands.add_parser(
+        "limits", help="show the trading limits of a running swarm; change them while it trades"
+    )
+    limits.add_argument(
+        "changes",
+        nargs="*",
+        metavar="SESSION|NAME=VALUE",
+        help="the session, followed by any trading limits to change, as NAME=VALUE; amounts are in the quote "
+        "currency, price_band_bps in basis points",
+    )
+    add_session_argument(limits, word=False)
+    limits.set_defaults(run=_limits)
+
+
+def _limits(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.swarm.limits import parse_changes, set_limits, show_limits
+
+    session, changes = session_and_changes(arguments)
+    if changes:
+        asyncio.run(set_limits(session, parse_changes(changes), console))
+    else:
+        asyncio.run(show_limits(session, console))
+    return 0
+
+
+def add_members_command(commands: Commands) -> None:
+    """Add `tradetui members`."""
+    members = commands.add_parser("members", help="show the voting nodes (the default), or add and remove nodes")
+    actions = members.add_subparsers(dest="action", metavar="ACTION")
+    for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):
+        add_session_argument(actions.add_parser(name, help=text))
+    remove = actions.add_parser("remove", help="remove a node from the swarm and end its process")
+    remove.add_argument("--id", type=int, required=True, metavar="N", help="number of the node")
+    add_session_argument(remove)
+    add_session_argument(
+        actions.add_parser(
+            "rules",
+            help="upgrade the swarm to the newest version of the rules by which nodes apply log entries; every "
+            "voting node must support it",
+        )
+    )
+    members.set_defaults(run=_members, session=None)
+
+
+def _members(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.swarm.members import add_node, begin_rules, remove_node, show_members
+
+    session = running_session(arguments.session)
+    if arguments.action == "add":
+        asyncio.run(add_node(session, console))
+    elif arguments.action == "remove":
+        asyncio.run(remove_node(session, arguments.id, console))
+    elif arguments.action == "rules":
+        asyncio.run(begin_rules(session, console))
+    else:
+        asyncio.run(show_members(session, console))
+    return 0

@@ -1,0 +1,124 @@
+"""`tradetui resolve`: lists the orders in doubt, and ends those that the venue cannot settle by itself."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+from rich.table import Table
+
+from core.commands.session_argument import add_session_argument, running_session
+from core.commands.usage.parser import Commands
+from core.runtime.consoles import remarks
+from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.client.client import SwarmClient
+    from core.model.resolution import OrderInDoubt
+    from core.runtime.session import Session
+
+CONNECT_TIMEOUT_S = 10.0
+HOW_TO_RESOLVE = (
+    "First make sure that the order can no longer arrive: stop the gateway process that sent it if that was replaced, "
+    "or revoke its credentials at the venue. Then run `tradetui resolve --order ID` or `tradetui resolve --all`."
+)
+
+
+def add_resolve_command(commands: Commands) -> None:
+    """Add `tradetui resolve`."""
+    resolve = commands.add_parser(
+        "resolve", help="list the orders in doubt (the venue may or may not have them), and settle them by hand"
+    )
+    add_session_argument(resolve)
+    which = resolve.add_mutually_exclusive_group()
+    which.add_argument(
+        "--order",
+        metavar="ID",
+        help="confirm that this order can no longer reach the venue; the gateway looks it up once more, and books its "
+        "fills or closes it",
+    )
+    which.add_argument(
+        "--all",
+        action="store_true",
+        help="apply --order to every order in doubt that the gateway cannot settle by itself",
+    )
+    resolve.add_argument(
+        "--filled",
+        default="",
+        metavar="QUANTITY",
+        help="with --order: the filled quantity that your account statement shows, or 0; used only if the gateway "
+        "cannot find the order at the venue",
+    )
+    resolve.add_argument("--price", default="", metavar="PRICE", help="average price of the fill given with --filled")
+    resolve.add_argument(
+        "--fee", default="", metavar="AMOUNT", help="fee paid for the fill given with --filled, in the quote currency"
+    )
+    resolve.set_defaults(run=_resolve)
+
+
+def _resolve(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.filled and not arguments.order:
+        raise ConfigError("--filled describes a single order; name it with --order ID")
+    if (arguments.price or arguments.fee) and not arguments.filled:
+        raise ConfigError("--price and --fee describe a fill; give its quantity with --filled")
+    return asyncio.run(_connected(running_session(arguments.session), arguments, console))
+
+
+async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
+    from core.client.client import linked
+
+    async with linked(session, read_only=session.is_remote() and not (arguments.order or arguments.all)) as client:
+        return await resolve_orders(client, arguments, console)
+
+
+async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, console: Console) -> int:
+    """Do what the arguments ask and return the exit code. Raises SessionError if the gateway does not respond."""
+    from core.runtime.session import SessionError
+
+    await _until_a_gateway_is_active(client)
+    if arguments.order:
+        console.print(await client.resolve_order(arguments.order, arguments.filled, arguments.price, arguments.fee))
+        return 0
+    orders = await client.orders_in_doubt()
+    stuck = [each for each in orders if each.expires_ms is None]
+    if not orders:
+        console.print("no order is in doubt")
+    elif not arguments.all or not stuck:
+        console.print(_table(orders))
+        remarks(console).print(
+            HOW_TO_RESOLVE if stuck else "No action is needed: the gateway settles these orders itself."
+        )
+    failed = 0
+    for each in stuck if arguments.all else ():
+        try:
+            console.print(await client.resolve_order(each.order))
+        except SessionError as error:
+            remarks(console).print(str(error))
+            failed += 1
+    return 1 if failed else 0
+
+
+async def _until_a_gateway_is_active(client: SwarmClient) -> None:
+    """A link is not enough: only the gateways' first reports say which of them is the standby."""
+    deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    while all(each.state != "active" for each in client.snapshot().gateways) and time.monotonic() < deadline:
+        await asyncio.sleep(0.02)
+
+
+def _table(orders: Sequence[OrderInDoubt]) -> Table:
+    table = Table(show_edge=False)
+    table.add_column("order", no_wrap=True)
+    for name in ("terms", "in doubt because", "ends"):
+        table.add_column(name, overflow="fold")
+    for each in orders:
+        ends = "needs an operator"
+        if each.expires_ms is not None:
+            ends = time.strftime("by itself at %H:%M:%S UTC", time.gmtime(each.expires_ms / 1e3))
+        table.add_row(
+            each.order, f"{each.side} {each.quantity} {each.instrument} at {each.limit_price}", each.reason, ends
+        )
+    return table

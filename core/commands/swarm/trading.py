@@ -1,0 +1,62 @@
+"""`tradetui kill`, `reduce` and `resume`: change the trading state from the command line."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from rich.console import Console
+
+from core.client.client import SwarmClient, TradingAnswer, linked
+from core.commands.hosts.first_halt import default_reason
+from core.runtime.session import Session, SessionError
+from core.state.signed_changes import TradingState
+
+CONNECT_TIMEOUT_S = 10.0
+STATE_OF = {"kill": TradingState.HALTED, "reduce": TradingState.REDUCING, "resume": TradingState.ACTIVE}
+
+
+async def change_trading(session: Session, state: TradingState, reason: str, console: Console) -> bool:
+    """Change the trading state of a running swarm and print the outcome. Return whether the change took effect.
+
+    Raises SessionError if the swarm is not running or cannot be reached.
+    """
+    if session.running() is None and not session.is_remote():
+        raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
+    async with linked(session, past_cycles=False) as client:
+        if state is TradingState.ACTIVE:  # A stricter state is sent without waiting.
+            await _hear_swarm(client)
+        answer = await client.change_trading(
+            state, reason or default_reason(), lambda text: console.print(text, highlight=False)
+        )
+    console.print(f"swarm: {answer.swarm}", highlight=False)
+    if answer.unconfirmed and state is not TradingState.ACTIVE:
+        names = " and ".join(answer.unconfirmed)
+        if is_obeyed(answer, state):
+            console.print(
+                f"{names} did not confirm the command, but the swarm committed it, so it applies to every gateway",
+                highlight=False,
+            )
+        else:
+            console.print(
+                f"{names} did not confirm the command and may still send orders; repeat this command", highlight=False
+            )
+    return is_obeyed(answer, state)
+
+
+def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
+    """Return whether every gateway is in this state, or the swarm has committed it."""
+    if answer.unconfirmed is not None:
+        by_gateways = not answer.unconfirmed and state is not TradingState.ACTIVE
+        return by_gateways or answer.swarm.endswith(f" is {state}")
+    return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
+
+
+async def _hear_swarm(client: SwarmClient) -> None:
+    """Wait for the leader's and gateway's status: a looser state needs a later timestamp than their last change."""
+    deadline = time.monotonic() + CONNECT_TIMEOUT_S
+    while time.monotonic() < deadline:
+        snapshot = client.snapshot()
+        if snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked:
+            return
+        await asyncio.sleep(0.02)

@@ -1,1 +1,0 @@
-"""Commands for running without a person at the terminal."""

@@ -1,0 +1,48 @@
+"""`tradetui help [COMMAND ...]` and `tradetui help settings`."""
+
+from __future__ import annotations
+
+import argparse
+from functools import partial
+
+from rich.console import Console
+
+from core.commands.settings_flags import add_settings_flags
+from core.commands.usage.overview import help_row
+from core.commands.usage.parser import Commands
+from core.commands.usage.setting_groups import grouped_settings
+from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
+
+
+def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
+    """Add `tradetui help`, which explains the commands of the parser `whole`."""
+    parser = commands.add_parser("help", help="explain a command, or all settings")
+    parser.add_argument("topic", nargs="*", metavar="TOPIC", help="a command such as `bench quic`, or `settings`")
+    parser.set_defaults(run=partial(_help, whole))
+
+
+def _help(whole: argparse.ArgumentParser, arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.topic in (["settings"], ["setting"]):
+        console.out(_settings_help(), highlight=False)
+        return 0
+    whole.parse_args([*arguments.topic, "--help"])  # prints and exits, unless the command takes the flag as a value
+    raise ConfigError(f"there is no help on {' '.join(arguments.topic)!r}; try `tradetui help {arguments.topic[0]}`")
+
+
+def _settings_help() -> str:
+    parser = argparse.ArgumentParser(add_help=False)
+    add_settings_flags(parser)
+    flags = {action.dest: ", ".join(action.option_strings) for action in parser._actions}
+    sources = (
+        "Give a setting in a TOML file (`--config FILE`, with lines such as `starting_cash = 5000`), as an environment "
+        f"variable (`{ENVIRONMENT_PREFIX}STARTING_CASH`) or, if it is shown with dashes, as a flag. Flags override the "
+        "environment, which overrides the file."
+    )
+    lines = [help_row("", sources, 0)]
+    for heading, names in grouped_settings().items():
+        lines += ["", f"{heading}:"]
+        for name in names:
+            field = Settings.model_fields[name]
+            default = "" if field.default == "" else f" Default: {field.default}."
+            lines.append(help_row(flags.get(name, name), f"{field.description}{default}"))
+    return "\n".join(lines)

@@ -1,0 +1,100 @@
+"""An argparse parser with one-line errors, suggestions for mistyped commands and flags, and grouped help."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from difflib import get_close_matches
+from itertools import takewhile
+from typing import Any, NoReturn, TypeAlias
+
+from core.commands.settings_flags import SETTINGS_GROUP
+from core.commands.usage.overview import help_row, overview
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import without_controls
+from net.bounded import shorten
+
+
+class CommandParser(argparse.ArgumentParser):
+    """Subcommands get parsers of this class too."""
+
+    groups: Mapping[str, Sequence[str]] = {}
+    """Subcommands by the heading under which the help lists them. By default they share one heading."""
+    is_top_level = False
+    _words: Sequence[str] = ()
+
+    def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
+        """Parse like argparse, but report an unknown flag before any missing argument."""
+        words = self._words = sys.argv[1:] if args is None else list(args)
+        commands = {name for action in self._commands() for name in action.choices}
+        for word in takewhile(lambda word: word != "--" and word not in commands, words):
+            name = word.partition("=")[0]
+            known = self._option_string_actions
+            if name.startswith("--") and " " not in name and not any(flag.startswith(name) for flag in known):
+                self.error(f"there is no {name}{_nearest(name, known)}")
+        return super().parse_known_args(words, namespace)
+
+    def _get_option_tuples(self, option_string: str) -> Any:
+        """Leave an ambiguous abbreviation to the chosen subcommand, if that has a flag which begins with it."""
+        found = super()._get_option_tuples(option_string)
+        chosen = (
+            parser for action in self._commands() for name, parser in action.choices.items() if name in self._words
+        )
+        flags = (flag for parser in chosen for flag in parser._option_string_actions)
+        return [] if len(found) > 1 and any(flag.startswith(option_string) for flag in flags) else found
+
+    def error(self, message: str) -> NoReturn:
+        """Print a one-line error and exit with code 2."""
+        hint = "" if message.endswith("?") else f"; see `{self.prog} --help`"
+        message = shorten(mask_text(without_controls(message)), 1_000)  # it quotes the arguments
+        self.exit(2, f"{self.prog}: {message}{hint}\n")
+
+    def format_help(self) -> str:
+        """Format the help. Settings flags are only named, because `tradetui help settings` explains them."""
+        if self.is_top_level:
+            return overview()
+        settings = [a for group in self._action_groups if group.title == SETTINGS_GROUP for a in group._group_actions]
+        formatter = self._get_formatter()
+        formatter.add_usage(
+            self.usage, [a for a in self._actions if a not in settings], self._mutually_exclusive_groups
+        )
+        formatter.add_text(self.description)
+        for action in self._commands():
+            helps = {each.dest: each for each in action._get_subactions()}
+            for heading, names in (self.groups or {"commands": tuple(helps)}).items():
+                formatter.start_section(heading)
+                formatter.add_arguments([helps[name] for name in names])
+                formatter.end_section()
+        hidden = [*settings, *self._commands()]
+        for group in self._action_groups:
+            formatter.start_section(group.title)
+            formatter.add_text(group.description)
+            formatter.add_arguments([action for action in group._group_actions if action not in hidden])
+            formatter.end_section()
+        formatter.add_text(self.epilog)
+        if not settings:
+            return formatter.format_help()
+        flags = " ".join(flag for action in settings for flag in action.option_strings)
+        return f"{formatter.format_help()}\nsettings: see `tradetui help settings`\n{help_row('', flags, 2)}\n"
+
+    def _commands(self) -> list[argparse._SubParsersAction[Any]]:
+        return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        if action.choices is None or value in action.choices:
+            return
+        names = [str(choice) for choice in action.choices]
+        hint = _nearest(str(value), names) or f"; there are {', '.join(names)}"
+        if isinstance(action, argparse._SubParsersAction):
+            raise argparse.ArgumentError(None, f"there is no {str(action.metavar).lower()} {value!r}{hint}")
+        raise argparse.ArgumentError(action, f"there is no {value!r}{hint}")
+
+
+Commands: TypeAlias = "argparse._SubParsersAction[CommandParser]"
+"""The collection that subcommands are added to."""
+
+
+def _nearest(word: str, known: Iterable[str]) -> str:
+    found = get_close_matches(word, list(known), 1)
+    return f"; did you mean {found[0]}?" if found else ""

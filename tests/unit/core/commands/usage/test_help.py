@@ -1,0 +1,52 @@
+"""`tradetui --help` is short, and `tradetui help` reaches everything that it leaves out."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from core.commands.usage.setting_groups import grouped_settings
+from core.runtime.settings import Settings
+from tests.support.command_line import said
+from tui.cli.commands import GROUPS, build_parser
+
+
+@pytest.fixture
+def tradetui(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    return partial(said, capsys, monkeypatch)
+
+
+def test_the_overview_fits_a_screen_and_names_every_command(tradetui):
+    code, out, _ = tradetui("--help")
+    assert code == 0
+    assert len(out.splitlines()) <= 40
+    assert max(map(len, out.splitlines())) <= 80
+    assert {name for names in GROUPS.values() for name in names} <= set(out.split())
+
+
+def test_every_help_names_all_flags_of_its_command(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    whole = build_parser()
+    commands = next(action.choices for action in whole._actions if action.dest == "command")
+    for parser in (whole, *commands.values()):
+        assert set(parser._option_string_actions) <= set(parser.format_help().replace(",", " ").split()), parser.prog
+
+
+@pytest.mark.parametrize("words", [(), ("run",), ("monitor",), ("profile",), ("bench", "quic")])
+def test_the_help_command_prints_what_the_flag_prints(words, tradetui):
+    assert tradetui("help", *words) == tradetui(*words, "--help")
+
+
+def test_a_mistyped_topic_gets_a_suggestion(tradetui):
+    assert tradetui("help", "verfy") == (2, "", "tradetui: there is no command 'verfy'; did you mean verify?\n")
+
+
+def test_every_setting_is_explained_under_a_heading(tradetui):
+    code, out, _ = tradetui("help", "settings")
+    assert code == 0
+    assert set(Settings.model_fields) <= {word.lstrip("-").replace("-", "_") for word in out.split()}
+    assert out.index("Market data:") < out.index("--data ") < out.index("Strategy:")
+    assert sorted(name for names in grouped_settings().values() for name in names) == sorted(Settings.model_fields)
+    assert "Other" not in grouped_settings(), "give the new setting a heading in core/commands/usage/setting_groups.py"

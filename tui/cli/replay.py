@@ -1,0 +1,65 @@
+"""`tradetui replay`: opens the monitor on a session's recording."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from rich.console import Console
+
+from core.commands.session_argument import (
+    FINISHED,
+    add_session_argument,
+)
+from core.commands.usage.parser import Commands
+from core.runtime.consoles import remarks
+from core.runtime.settings import ConfigError
+
+
+def add_replay_command(commands: Commands) -> None:
+    """Add `tradetui replay`."""
+    replay = commands.add_parser("replay", help="open the monitor on the recording of a session")
+    add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
+    replay.add_argument(
+        "--speed",
+        type=float,
+        default=1.0,
+        metavar="X",
+        help="playback speed of the recording, as a multiple of real time; 0 starts paused",
+    )
+    replay.add_argument("--cycle", type=int, metavar="N", help="start the replay at the end of this cycle")
+    replay.add_argument(
+        "--csv",
+        type=Path,
+        metavar="FILE",
+        help="write the timings of the recorded spans up to --cycle (or the end) as CSV instead of opening the monitor",
+    )
+    replay.set_defaults(run=_replay)
+
+
+def _replay(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.results.export import recording_to_open
+    from core.recorder.recording import SessionRecording
+    from core.recorder.replay import Replay, write_csv
+
+    if arguments.speed < 0:
+        raise ConfigError(f"--speed {arguments.speed:g}: must be 0 or more")
+    file = recording_to_open(arguments.session, console)
+    client = Replay(SessionRecording(file, read_only=True), arguments.speed)
+    if arguments.csv is not None:
+        write_csv(client, arguments.cycle, arguments.csv)
+        remarks(console).print(f"{arguments.csv}: written", style="dim", highlight=False)
+        return 0
+    from core.analysis.experiment_log import read_experiments
+    from core.runtime.session import Session, sessions_root
+    from tui.app import FRAME_S, MonitorApp
+    from tui.keys import own_keys
+
+    if arguments.cycle is not None:
+        client.seek_to_cycle(arguments.cycle)
+    theme = sessions_root().parent / "theme"
+    kept, _ = read_experiments(Session(file.parent).experiments_file)
+    MonitorApp(
+        client, clock_ns=lambda: client.now_ns, tick_s=FRAME_S, keymap=own_keys(), theme_file=theme, experiments=kept
+    ).run()
+    return 0
