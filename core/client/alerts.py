@@ -9,10 +9,10 @@ from core.analysis.drift import Look
 from core.client.clock_skew import clock_warning
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
-    NO_SIGNALS,
     InstrumentStatus,
     MarketStatus,
     RuleNotice,
+    strategy_differences,
     strategy_faults,
     strategy_warnings,
 )
@@ -31,6 +31,8 @@ FAILED, HALTED = "failed", "halted"
 NO_PRICES, ALL_HALTED, NODE_PRICES = "no prices", "all instruments halted", "prices of node"
 REQUESTS_REFUSED = "requests refused"
 """Prefix of an alert kind that ends with the HTTP status, so that a ban after a 429 is a new alert."""
+AWAY = "away"
+"""Prefix of an alert kind that ends with the unreachable nodes."""
 _BANNED = 418
 _SILENCE_MS = 2_000
 """A price stream counts as silent if it has sent nothing for one step plus this long."""
@@ -109,7 +111,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += _nodes(snapshot)
     found += _prices(snapshot)
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
-    faults = enumerate(each for each in strategy_faults(snapshot.nodes) if not (mended and each.startswith(NO_SIGNALS)))
+    faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
     found += _accusations(snapshot)  # these are permanent, so they come after the current problems
     if snapshot.venue is VenueState.RECONCILING:
@@ -347,8 +349,8 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         left = sum(node in reachable for node in voting)
         if left < needed:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
-            found.append(Alert(Severity.ERROR, text, f"away: {away}"))
+            found.append(Alert(Severity.ERROR, text, f"{AWAY}: {away}"))
         else:
             text = f"{subject} unreachable: {left} of {total} keep trading ({needed} needed to agree)"
-            found.append(Alert(Severity.WARNING, text, f"away: {away}"))
+            found.append(Alert(Severity.WARNING, text, f"{AWAY}: {away}"))
     return found

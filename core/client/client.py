@@ -30,7 +30,7 @@ from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
 from core.client.remote.stop import stop_members
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
-from core.model.records import Fault, Severity, SwarmSnapshot
+from core.model.records import INJECTED_FAULT, Fault, Severity, SwarmSnapshot
 from core.model.resolution import OrderInDoubt, Resolution
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
@@ -361,7 +361,7 @@ class SwarmClient(SwarmLink):
         Raises SessionError if no such process runs on this machine.
         """
         self._signal(node, signal.SIGKILL)
-        self._place.add_event(Severity.WARNING, f"injected fault: {peer_name(node)} was killed")
+        self._place.add_event(Severity.WARNING, f"{INJECTED_FAULT}: {peer_name(node)} was killed")
         if self._news.faults.get(node) is Fault.PAUSED:
             self._note_fault(node, Fault.NONE)
         return f"{peer_name(node)} was killed; the supervisor will restart it"
@@ -375,7 +375,7 @@ class SwarmClient(SwarmLink):
             raise SessionError(READ_ONLY)
         if fault is Fault.PAUSED:
             self._signal(node, signal.SIGSTOP)
-            self._place.add_event(Severity.WARNING, f"injected fault: node {node} was paused")
+            self._place.add_event(Severity.WARNING, f"{INJECTED_FAULT}: node {node} was paused")
             self._note_fault(node, fault)
             return f"node {node} is paused"
         if self._news.faults.get(node) is Fault.PAUSED:

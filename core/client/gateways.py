@@ -56,9 +56,7 @@ class GatewayNews:
 def confirms(reply: Any, state: TradingState) -> bool:
     """Return whether a gateway's reply to a change of the trading state says that it is now at least that strict."""
     text = str(reply["text"]) if isinstance(reply, dict) else ""
-    return any(
-        text.startswith(f"the gateway is {each}") for each in TradingState if STRICTNESS[each] >= STRICTNESS[state]
-    )
+    return any(text.startswith(each.confirmation) for each in TradingState if STRICTNESS[each] >= STRICTNESS[state])
 
 
 def reply_text(gateway: int, reply: Any, *, is_alone: bool) -> str:

@@ -35,7 +35,7 @@ from net.transport.endpoint import Endpoint
 from net.transport.loopback import any_address_for, host_port
 from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.follower import RosterFollower
-from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
+from net.transport.settings import LEAVING, PeerEvent, PeerEventKind, is_refusal
 
 REPLY_TIMEOUT_S = 60.0
 
@@ -474,7 +474,7 @@ class SwarmLink:
             self._greet(event.peer)
         elif event.kind is PeerEventKind.DISCONNECTED:
             self._news.connected.discard(event.peer)
-            (self._left.add if event.reason == "the peer is leaving" else self._left.discard)(event.peer)
+            (self._left.add if event.reason == LEAVING else self._left.discard)(event.peer)
             self._questions.link_lost(event.peer)
         elif is_refusal(event):
             self._refusals[event.peer] = event.reason

@@ -118,7 +118,7 @@ class KillSwitch:
                 raise ValueError(f"command refused: operator {sender} sent a command signed by {change.signer}")
             self._take(lambda: self._gate.hear(change))
             waits = "" if self._gate.state is change.state else ", until the swarm has committed this"
-            text = f"the gateway is {self._gate.state}{waits}"
+            text = self._gate.state.confirmation + waits
         except (ValueError, KeyError, TypeError) as error:
             text = f"refused: {error}"
         gateway = self._gateway

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final
+from enum import StrEnum
 
 from core.model.toggles import OwnSwitch
 from net.consensus.effects import ReplicaStatus
@@ -96,9 +96,20 @@ def mode_name(mode: Mode) -> str:
     return {Mode.BFT: "Byzantine", Mode.RAFT: "Raft", Mode.AUTO: "auto"}[mode]
 
 
+class Duty(StrEnum):
+    """What a leader is doing. The value is the first word of `NodeStatus.activity`, which nodes send and recordings
+    store, so it must not change."""
+
+    LEADING = "leading"
+    RECONCILING = "reconciling"
+    SWITCHING = "switching"
+    DONE = "done"
+    """The leader has traded all the requested cycles."""
+
+
 def done(cycles: int) -> str:
     """Return the activity text of a leader that has traded all the requested cycles."""
-    return f"done: {cycles} cycles"
+    return f"{Duty.DONE}: {cycles} cycles"
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +210,11 @@ class NodeStatus:
     """Notices about the venue's order rules; None unless the log carries those rules."""
 
     @property
+    def duty(self) -> Duty | None:
+        """The duty that `activity` names; None while the node follows, waits or is paused."""
+        return next((duty for duty in Duty if self.activity.startswith(duty)), None)
+
+    @property
     def lag_entries(self) -> int | None:
         """Number of entries that the leader had committed and this node had not, at this status; None if unknown."""
         if self.replica is None or self.leader_log is None:
@@ -225,10 +241,6 @@ def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
     return [warning for status in fullest for warning in status.warnings]
 
 
-NO_SIGNALS: Final = "no signals"
-"""Prefix of the `strategy_faults` message about a strategy that failed at some steps."""
-
-
 def why_no_signals(leader: NodeStatus) -> str:
     """Explain why the leader proposes nothing if all its strategies have failed at every step; otherwise return ""."""
     if leader.strategies and all(0 < each.steps == each.silent for each in leader.strategies):
@@ -237,22 +249,28 @@ def why_no_signals(leader: NodeStatus) -> str:
 
 
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
-    """Return a message for each user strategy that failed at some steps, and for each node that runs different code."""
-    found = []
-    trading = [node for node in nodes if node.strategies]
-    by_strategy = list(zip(*(node.strategies for node in trading), strict=False))
+    """Return a message for each user strategy that failed at some steps, then `strategy_differences`."""
+    by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
     worst_of_each = [max(told, key=lambda each: each.silent) for told in by_strategy]
-    for told, worst in zip(by_strategy, worst_of_each, strict=True):
+    found = []
+    for worst in worst_of_each:
         if worst.silent:
             # The fault comes last, so that a narrow screen cuts off only its end.
             others = ", ".join(each.name for each in worst_of_each if each is not worst and each.silent < each.steps)
             traded = f"only {others} traded" if others else "nothing traded"
-            found.append(f"{NO_SIGNALS} at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
+            found.append(f"no signals at {worst.silent:,} of {worst.steps:,} steps, {traded}: {worst.fault}")
+    return found + strategy_differences(nodes)
+
+
+def strategy_differences(nodes: Sequence[NodeStatus]) -> list[str]:
+    """Return a message for each node whose code of a user strategy differs from that of most nodes."""
+    found = []
+    trading = [node for node in nodes if node.strategies]
+    for told in zip(*(node.strategies for node in trading), strict=False):
         common = Counter(each.digest for each in told).most_common(1)[0][0]
-        for node, each in zip(trading, told, strict=True):
-            if each.digest != common:
-                text = (
-                    f"node {node.node} runs a different {each.name} ({each.digest[:8]}) than the others ({common[:8]})"
-                )
-                found.append(text)
+        found += [
+            f"node {node.node} runs a different {each.name} ({each.digest[:8]}) than the others ({common[:8]})"
+            for node, each in zip(trading, told, strict=True)
+            if each.digest != common
+        ]
     return found

@@ -351,6 +351,8 @@ class SwarmSnapshot:
 
 
 SLOW_MS: Final = 20.0
+INJECTED_FAULT: Final = "injected fault"
+"""Start of the event about an injected fault. A replay finds the faults in a stored recording by it."""
 
 
 class Fault(StrEnum):

@@ -19,7 +19,7 @@ from typing import Any, Final
 from core.client.profile_rendering import pack_session, render_in_child
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
 from core.model.node_status import StrategyStatus
-from core.model.records import CAPTIONS, CycleRecord, Fault, InControl, Severity
+from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, Severity
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory
@@ -268,7 +268,7 @@ class OperatorCommands:
             raise ValueError("cannot inject the fault: a process cannot pause itself")
         self.faults.fault = fault
         if fault is not Fault.NONE:
-            self.event(Severity.WARNING, f"injected fault: {CAPTIONS[fault]}")
+            self.event(Severity.WARNING, f"{INJECTED_FAULT}: {CAPTIONS[fault]}")
             return f"node {self.node} {CAPTIONS[fault]}"
         self.event(Severity.INFO, "the injected fault was cleared")
         return f"node {self.node} behaves normally again"

@@ -26,7 +26,7 @@ from core.market import sql
 from core.model.loop import Span, SpanTree
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
-from core.model.records import CycleRecord, EventRow, OrderRow, SwarmSnapshot
+from core.model.records import INJECTED_FAULT, CycleRecord, EventRow, OrderRow, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict
 from core.recorder.cycle_table import ARRAYS as ARRAYS
 from core.recorder.cycle_table import (
@@ -337,9 +337,9 @@ class SessionRecording:
         return [(int(at_ns), from_dict(json.loads(old)), from_dict(json.loads(new))) for at_ns, old, new in found]
 
     def fault_times_ns(self) -> list[int]:
-        """Return the Unix times of errors and of injected faults, which are recognised by their event's text."""
+        """Return the Unix times of errors and of injected faults."""
         found = self._db.execute(
-            "SELECT time_ns FROM events WHERE severity = 'error' OR starts_with(text, 'injected fault') ORDER BY 1"
+            "SELECT time_ns FROM events WHERE severity = 'error' OR starts_with(text, ?) ORDER BY 1", (INJECTED_FAULT,)
         ).fetchall()
         return [int(time_ns) for (time_ns,) in found]
 

@@ -328,7 +328,7 @@ class Faults:
 
         def on_reply(gateway: SimulatedGateway, reply: Application) -> None:
             if reply.channel is Channel.CONTROL and pressed_ns > self._resumed_ns:
-                gateway.has_confirmed_halt |= unpack(reply.body)["text"] == f"the gateway is {TradingState.HALTED}"
+                gateway.has_confirmed_halt |= unpack(reply.body)["text"] == TradingState.HALTED.confirmation
 
         request = application(Channel.CONTROL, Control.TRADING, {"change": encode_trading(change)})
         for gateway in self._hosts.values():

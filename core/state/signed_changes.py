@@ -192,6 +192,11 @@ class TradingState(StrEnum):
     HALTED = "halted"
     """No orders are allowed, and open orders are cancelled."""
 
+    @property
+    def confirmation(self) -> str:
+        """The start of a gateway's response in this state. Monitors of every release look for it."""
+        return f"the gateway is {self}"
+
 
 STRICTNESS: Final = {TradingState.ACTIVE: 0, TradingState.REDUCING: 1, TradingState.HALTED: 2}
 

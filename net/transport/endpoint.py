@@ -29,6 +29,7 @@ from net.transport.link import CLOSED, UP, Connection, Link, stream_kind
 from net.transport.peers import Peer, PeerLinks
 from net.transport.settings import (
     HANDLING,
+    LEAVING,
     LOOPBACK_DATAGRAM_BYTES_MAX,
     RECEIVING,
     SENDING,
@@ -110,7 +111,7 @@ class Endpoint(PeerLinks):
         for task in self._resolving:
             task.cancel()
         for link in list(self._links):
-            link.close("the peer is leaving", refused=False)
+            link.close(LEAVING, refused=False)
         self.flush()
         if self._sweep_timer is not None:
             self._sweep_timer.cancel()

@@ -92,6 +92,10 @@ class PeerEvent:
     address: tuple[str, int] | None = None
 
 
+LEAVING: Final = "the peer is leaving"
+"""The reason with which an endpoint closes its links when it ends. It is sent to peers, which compare it."""
+
+
 def is_refusal(event: PeerEvent) -> bool:
     """Return whether `event` is a handshake that was refused with a stated reason.
 

@@ -7,15 +7,13 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from core.client.remote.contacts import Contact
-from core.model.node_status import NodeStatus, why_no_signals
+from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.records import SwarmSnapshot, VenueState
 from core.state.signed_changes import TradingState
 from net.consensus.membership import byzantine_quorum, majority
 from net.messages import Mode
 
 UNKNOWN = "unknown"
-_AT_WORK = ("leading", "reconciling", "switching")
-"""Prefixes of the leader's `activity` that mean that it is trading."""
 
 
 class SwarmState(StrEnum):
@@ -49,7 +47,7 @@ def swarm_state(snapshot: SwarmSnapshot) -> tuple[SwarmState, str]:
     leader = next((node for node in nodes if node.node == snapshot.leader), None)
     if leader is None or not _has_quorum(leader):
         return _without_leader(nodes)
-    if not leader.activity.startswith(_AT_WORK):
+    if leader.duty not in (Duty.LEADING, Duty.RECONCILING, Duty.SWITCHING):
         return SwarmState.NOT_TRADING, leader.activity
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
         return SwarmState.NOT_TRADING, f"the venue is {snapshot.venue}"

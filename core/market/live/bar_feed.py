@@ -33,6 +33,8 @@ UNHURRIED_MS: Final = 5_000
 """Interval between an instrument's requests if steps are so short that a requested bar is too late to trade."""
 REQUESTED_STEP_MS_MIN: Final = 15_000
 """Minimum step length that leaves time to wait for a bar that has to be requested."""
+CONNECTING: Final = "connecting"
+"""The feed's `problem` until its first connection succeeds or fails."""
 SLOW_REQUEST_S: Final = 1.0
 """After this long, a pending request stops holding up the requests for other instruments."""
 
@@ -73,7 +75,7 @@ class BarFeed:
         self._has_shifted_bars = False
         self._priceless: set[int] = set()
         """Instruments for which a bar without prices has been reported."""
-        self.problem = "connecting"
+        self.problem = CONNECTING
         """Why no data is arriving; empty while it is."""
         self.pass_on: Callable[[Callable[[Bar], None], Bar], None] = lambda take, bar: take(bar)
         """Lets an injected fault change, delay or drop each bar."""
@@ -106,7 +108,7 @@ class BarFeed:
     def heard(self) -> None:
         self._heard_s = time.monotonic()
         if self.problem:
-            self._event("receiving prices again" if self.problem != "connecting" else "receiving prices")
+            self._event("receiving prices again" if self.problem != CONNECTING else "receiving prices")
             self.problem = ""
 
     def closed(self, instrument: int, opened: OpenedBar) -> None:

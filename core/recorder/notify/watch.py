@@ -14,6 +14,7 @@ from typing import Final
 from core.analysis.drift import DriftTracker
 from core.client.alerts import (
     ALL_HALTED,
+    AWAY,
     FAILED,
     HALTED,
     NO_PRICES,
@@ -28,7 +29,7 @@ from core.client.alerts import (
 )
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
-from core.model.node_status import NodeStatus, why_no_signals
+from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.order_ends import LATE_VETOES, may_follow_rule_change
 from core.model.phase import RunState
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
@@ -175,11 +176,11 @@ class AlertWatch:
     def _look_at_progress(self, snapshot: SwarmSnapshot, found: dict[str, Alert]) -> list[Alert]:
         """Update `is_trading`, and return alerts about a swarm that runs but misses steps or sends no order."""
         leader = _leader(snapshot)
-        activity = leader.activity if leader is not None else ""
+        activity, duty = ("", None) if leader is None else (leader.activity, leader.duty)
         market = market_of(snapshot)
         is_all_out = market is not None and market.is_all_out
-        is_paused = bool(_PAUSES & found.keys()) or activity.startswith("done") or is_all_out
-        step_s = _step_s(snapshot) if activity.startswith("leading") else 0.0
+        is_paused = bool(_PAUSES & found.keys()) or duty is Duty.DONE or is_all_out
+        step_s = _step_s(snapshot) if duty is Duty.LEADING else 0.0
         has_advanced = self._cycles is not None and snapshot.cycles_total > self._cycles
         self._cycles = snapshot.cycles_total if snapshot.nodes else None
         self._idle_looks = 0 if has_advanced or is_paused else self._idle_looks + 1
@@ -274,7 +275,7 @@ def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str,
     ]
     if len(working) != quorum(len(voting), snapshot.toggles.consensus):
         return {}
-    away = next((each for kind, each in found.items() if kind.startswith("away")), None)
+    away = next((each for kind, each in found.items() if kind.startswith(AWAY)), None)
     if away is not None and len(working) == sum(node.reachable and node.node in voting for node in snapshot.nodes):
         return {away.kind: replace(away, severity=Severity.ERROR, text=f"{away.text}; {_NO_SPARE}")}
     text = f"{_NO_SPARE}: only nodes {', '.join(map(str, working))} keep up, and all of them are needed to agree"
