@@ -16,7 +16,7 @@ from net.messages import Mode
 UNKNOWN = "unknown"
 
 
-class SwarmState(StrEnum):
+class TradingStatus(StrEnum):
     TRADING = "trading"
     NOT_TRADING = "not trading"
     UNKNOWN = "unknown"
@@ -39,45 +39,48 @@ class MemberStatus:
     detail: str
 
 
-def swarm_state(snapshot: SwarmSnapshot) -> tuple[SwarmState, str]:
+def swarm_state(snapshot: SwarmSnapshot) -> tuple[TradingStatus, str]:
     """Return whether orders can be decided and sent right now, and the reason."""
     nodes = [node for node in snapshot.nodes if node.reachable and node.replica is not None]
     if snapshot.trading == TradingState.HALTED and (nodes or snapshot.gateway_connected):
-        return SwarmState.NOT_TRADING, f"halted: {snapshot.trading_reason}"
+        return TradingStatus.NOT_TRADING, f"halted: {snapshot.trading_reason}"
     leader = next((node for node in nodes if node.node == snapshot.leader), None)
     if leader is None or not _has_quorum(leader):
         return _without_leader(nodes)
     if leader.duty not in (Duty.LEADING, Duty.RECONCILING, Duty.SWITCHING):
-        return SwarmState.NOT_TRADING, leader.activity
+        return TradingStatus.NOT_TRADING, leader.activity
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
-        return SwarmState.NOT_TRADING, f"the venue is {snapshot.venue}"
+        return TradingStatus.NOT_TRADING, f"the venue is {snapshot.venue}"
     market_problem = leader.market.problem if leader.market is not None else ""
     if leader.market is not None and leader.market.is_all_out:
         market_problem = market_problem or "every instrument is late, halted or delisted"
     if problem := leader.denied_cycles or market_problem or why_no_signals(leader):
-        return SwarmState.NOT_TRADING, problem
+        return TradingStatus.NOT_TRADING, problem
     if snapshot.trading == TradingState.REDUCING:
-        return SwarmState.TRADING, f"only orders that reduce positions: {snapshot.trading_reason}"
-    return SwarmState.TRADING, f"node {leader.node} leads"
+        return TradingStatus.TRADING, f"only orders that reduce positions: {snapshot.trading_reason}"
+    return TradingStatus.TRADING, f"node {leader.node} leads"
 
 
-def _without_leader(nodes: Sequence[NodeStatus]) -> tuple[SwarmState, str]:
+def _without_leader(nodes: Sequence[NodeStatus]) -> tuple[TradingStatus, str]:
     if not nodes:
-        return SwarmState.UNKNOWN, "no node responded"
+        return TradingStatus.UNKNOWN, "no node responded"
     newest = max(nodes, key=lambda node: node.replica.commit_index if node.replica else 0)
     assert newest.replica is not None
     voters = newest.replica.voters
     heard = [node for node in nodes if node.node in voters]
     # The silent voters may be trading without those that responded.
     if len(voters) - len(heard) >= _quorum(newest):
-        return SwarmState.UNKNOWN, f"only {len(heard)} of {len(voters)} voting nodes responded"
+        return TradingStatus.UNKNOWN, f"only {len(heard)} of {len(voters)} voting nodes responded"
     for node in filter(_has_quorum, heard):
         leader = node.replica.leader if node.replica else None
         if leader not in {each.node for each in nodes} and any(to.peer == leader and to.connected for to in node.links):
-            return SwarmState.UNKNOWN, f"the leader, node {leader}, did not respond to this machine"
+            return TradingStatus.UNKNOWN, f"the leader, node {leader}, did not respond to this machine"
     if any(map(_has_quorum, heard)):
-        return SwarmState.NOT_TRADING, "the nodes are electing a leader"
-    return SwarmState.NOT_TRADING, f"no quorum: {_quorum(newest)} of {len(voters)} voting nodes must reach each other"
+        return TradingStatus.NOT_TRADING, "the nodes are electing a leader"
+    return (
+        TradingStatus.NOT_TRADING,
+        f"no quorum: {_quorum(newest)} of {len(voters)} voting nodes must reach each other",
+    )
 
 
 def _quorum(node: NodeStatus) -> int:

@@ -73,12 +73,12 @@ async def read_status(session: Session) -> dict[str, Any]:
     from core.client.alerts import instruments_out
     from core.client.link import SwarmLink, UnreachableError
     from core.client.remote.contacts import Contact, contact_members
-    from core.client.remote.status import UNKNOWN, SwarmState, member_status, swarm_state
+    from core.client.remote.status import UNKNOWN, TradingStatus, member_status, swarm_state
     from core.runtime.hosts.own_keys import role_of
 
     document: dict[str, Any] = {
         "session": session.directory.name,
-        "state": SwarmState.NOT_TRADING,
+        "state": TradingStatus.NOT_TRADING,
         "reason": "the swarm is not running",
     }
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
@@ -97,7 +97,7 @@ async def read_status(session: Session) -> dict[str, Any]:
         state, reason = swarm_state(snapshot)
     except UnreachableError as error:
         contacts = [Contact.of(link, entry, responds=False) for entry in link.members()]
-        snapshot, state, reason = link.snapshot(), SwarmState.UNKNOWN, str(error)
+        snapshot, state, reason = link.snapshot(), TradingStatus.UNKNOWN, str(error)
     finally:
         await link.close()
     if any(node.reachable for node in snapshot.nodes):

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.remote.status import SwarmState, swarm_state
+from core.client.remote.status import TradingStatus, swarm_state
 from core.model.node_status import PeerLink, StrategyStatus
 from core.model.records import SwarmSnapshot, VenueState
 from tests.support.sessions.node_reports import SESSION
@@ -33,27 +33,27 @@ def swarm(seen=ALL, linked=ALL, activity="leading", **changes) -> SwarmSnapshot:
 @pytest.mark.parametrize(
     ("snapshot", "state", "reason"),
     [
-        (swarm(), SwarmState.TRADING, "node 0 leads"),
-        (swarm(seen=(0,)), SwarmState.TRADING, "node 0 leads"),
-        (swarm(trading="reducing"), SwarmState.TRADING, "reduce positions"),
-        (swarm(seen=(), trading="halted", trading_reason="by ann"), SwarmState.NOT_TRADING, "halted: by ann"),
-        (swarm(venue=VenueState.DOWN), SwarmState.NOT_TRADING, "the venue is down"),
-        (swarm(activity="paused: the gateway is unreachable"), SwarmState.NOT_TRADING, "gateway is unreachable"),
-        (swarm(seen=(0, 1), linked=(0, 1)), SwarmState.NOT_TRADING, "no quorum: 3 of 4"),
-        (swarm(seen=(1, 2, 3), linked=(1, 2, 3)), SwarmState.NOT_TRADING, "electing"),
-        (swarm(seen=(1, 2, 3)), SwarmState.UNKNOWN, "node 0, did not respond"),
-        (swarm(seen=(0,), linked=(1, 2, 3)), SwarmState.UNKNOWN, "only 1 of 4"),
-        (swarm(seen=()), SwarmState.UNKNOWN, "no node responded"),
+        (swarm(), TradingStatus.TRADING, "node 0 leads"),
+        (swarm(seen=(0,)), TradingStatus.TRADING, "node 0 leads"),
+        (swarm(trading="reducing"), TradingStatus.TRADING, "reduce positions"),
+        (swarm(seen=(), trading="halted", trading_reason="by ann"), TradingStatus.NOT_TRADING, "halted: by ann"),
+        (swarm(venue=VenueState.DOWN), TradingStatus.NOT_TRADING, "the venue is down"),
+        (swarm(activity="paused: the gateway is unreachable"), TradingStatus.NOT_TRADING, "gateway is unreachable"),
+        (swarm(seen=(0, 1), linked=(0, 1)), TradingStatus.NOT_TRADING, "no quorum: 3 of 4"),
+        (swarm(seen=(1, 2, 3), linked=(1, 2, 3)), TradingStatus.NOT_TRADING, "electing"),
+        (swarm(seen=(1, 2, 3)), TradingStatus.UNKNOWN, "node 0, did not respond"),
+        (swarm(seen=(0,), linked=(1, 2, 3)), TradingStatus.UNKNOWN, "only 1 of 4"),
+        (swarm(seen=()), TradingStatus.UNKNOWN, "no node responded"),
     ],
 )
-def test_the_state_of_the_swarm(snapshot: SwarmSnapshot, state: SwarmState, reason: str) -> None:
+def test_the_state_of_the_swarm(snapshot: SwarmSnapshot, state: TradingStatus, reason: str) -> None:
     found = swarm_state(snapshot)
     assert found[0] is state
     assert reason in found[1]
 
 
-@pytest.mark.parametrize(("silent", "state"), [(9, SwarmState.NOT_TRADING), (8, SwarmState.TRADING)])
-def test_a_leader_whose_strategy_never_works_does_not_trade(silent: int, state: SwarmState) -> None:
+@pytest.mark.parametrize(("silent", "state"), [(9, TradingStatus.NOT_TRADING), (8, TradingStatus.TRADING)])
+def test_a_leader_whose_strategy_never_works_does_not_trade(silent: int, state: TradingStatus) -> None:
     snapshot, strategy = swarm(), StrategyStatus("idea.py", "", 9, silent, "No module named 'model'", 0)
     nodes = (replace(snapshot.nodes[0], strategies=(strategy,)), *snapshot.nodes[1:])
     assert swarm_state(replace(snapshot, nodes=nodes))[0] is state
