@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from core.analysis.drift import Look
-from core.client.clock_skew import clock_warning
+from core.market.live.exchange_clock import skew_text
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
     InstrumentStatus,
@@ -195,7 +195,7 @@ def _instruments(snapshot: SwarmSnapshot, market: MarketStatus) -> list[Alert]:
     if market.is_all_out and len(out) > 1 and not any(is_late):
         text = f"every instrument is halted or delisted ({names}): {out[0].reason}; positions are kept at stale prices"
         return [Alert(Severity.ERROR, text, ALL_HALTED)]
-    problems = [node.market.problem for node in snapshot.nodes if node.reachable and node.market is not None]
+    problems = [each.problem for each in _markets(snapshot).values()]
     found = []
     if market.is_all_out and any(is_late):
         why = plain(market.problem) or "the exchange's bars do not arrive in time"
@@ -225,9 +225,31 @@ def _about_the_others(snapshot: SwarmSnapshot, market: MarketStatus) -> str:
     return "" if is_stopped or not can_send or market.problem or market.steps_behind > 1 else "; the others trade on"
 
 
+def worst_skew(snapshot: SwarmSnapshot) -> int:
+    """Return the largest skew of a reachable node in milliseconds, positive if its machine is ahead."""
+    return max((market.clock_skew_ms for market in _markets(snapshot).values()), key=abs, default=0)
+
+
+def clock_warning(snapshot: SwarmSnapshot) -> str:
+    """Return one sentence about all nodes whose skew is beyond the limit; empty if there is none."""
+    markets = _markets(snapshot)
+    skewed = [str(node) for node, market in markets.items() if market.is_clock_skewed]
+    if not skewed:
+        return ""
+    whose = "the swarm's clock"
+    if len(skewed) < len(markets):
+        whose = f"the clock of node{'s' if len(skewed) > 1 else ''} {', '.join(skewed)}"
+    return f"{whose} is {skew_text(worst_skew(snapshot))}; trading follows the exchange's clock; check NTP"
+
+
+def _markets(snapshot: SwarmSnapshot) -> dict[int, MarketStatus]:
+    """Return the live market's status on each reachable node."""
+    return {node.node: node.market for node in snapshot.nodes if node.reachable and node.market is not None}
+
+
 def _refusals(snapshot: SwarmSnapshot) -> list[Alert]:
     """Return one alert for all nodes if the exchange refuses requests for market data. A ban takes precedence."""
-    markets = [node.market for node in snapshot.nodes if node.reachable and node.market is not None]
+    markets = _markets(snapshot).values()
     refusals = [(each.refusal_status, each.refusal_pause_s) for each in markets if each.refusal_pause_s]
     if not refusals:
         return []

@@ -14,8 +14,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
-from core.client.alerts import NO_PRICES, REQUESTS_REFUSED, instruments_out, market_of
-from core.client.clock_skew import clock_warning, worst_skew
+from core.client.alerts import NO_PRICES, REQUESTS_REFUSED, clock_warning, instruments_out, market_of, worst_skew
 from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments

@@ -9,15 +9,14 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Collection
+from dataclasses import dataclass
 from typing import Final
 
 from core.market.layout import HISTORY
-from core.market.live.gaps import Gap
 from core.market.live.link import keep_linked
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
-from core.market.live.punctuality import Punctuality
 from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
 
 LOOK_S: Final = 0.1
@@ -33,10 +32,102 @@ UNHURRIED_MS: Final = 5_000
 """Interval between an instrument's requests if steps are so short that a requested bar is too late to trade."""
 REQUESTED_STEP_MS_MIN: Final = 15_000
 """Minimum step length that leaves time to wait for a bar that has to be requested."""
+FIRST_RETRY_MS: Final = 600
+RETRY_MS_MAX: Final = 30_000
+"""Longest back-off between requests. For steps over two minutes, a quarter of the step applies instead."""
+PATIENCE_MS: Final = 60_000
+"""How long a bar may be missing from the exchange's responses before `Gap.lost_until` gives it up."""
+GRACE_MS_MAX: Final = 5_000
+"""After a step's first bar, the others have a quarter of a step to arrive, and at most this long."""
+PROBATION_STEPS: Final = 2
+"""A late instrument is waited for again after this many consecutive bars on time."""
+_STEPS_KEPT: Final = 8
 CONNECTING: Final = "connecting"
 """The feed's `problem` until its first connection succeeds or fails."""
 SLOW_REQUEST_S: Final = 1.0
 """After this long, a pending request stops holding up the requests for other instruments."""
+
+
+@dataclass(slots=True)
+class Gap:
+    """Tracks one instrument's missing bars, and decides when to request them again. Times are the exchange's."""
+
+    step_ms: int
+    first: int = 0
+    """The first step whose bar is missing and may still be fetched."""
+    examined: int = 0
+    """Before this step, each missing bar was requested without success, or the nodes agreed that it is unknown."""
+    complete: int = 0
+    """Before this step, every bar has arrived or is covered by `examined`."""
+    due_ms: int = 0
+    """The earliest time for the next request."""
+    stalled_ms: int | None = None
+    """The time since which requests have returned no bars; None if they are not stalled."""
+    begun: int = -1
+    """The latest step in which the stream showed a trade before the bar had closed."""
+    _hurried: int = -1
+    _retry_ms: int = FIRST_RETRY_MS
+
+    def restart(self, due_ms: int = 0) -> None:
+        """End the back-off, because bars have arrived."""
+        self.due_ms, self.stalled_ms, self._retry_ms = due_ms, None, FIRST_RETRY_MS
+
+    def hurry(self, step: int) -> None:
+        """End the back-off, once per step, if the closed `step` is known to have had a trade."""
+        if step == self.begun != self._hurried:
+            self._hurried = step
+            self.restart()
+
+    def back_off(self, now_ms: int) -> None:
+        self.due_ms = now_ms + self._retry_ms
+        self._retry_ms = min(3 * self._retry_ms, max(RETRY_MS_MAX, self.step_ms // 4))
+
+    def stall(self, now_ms: int, until: int) -> None:
+        """Record that a request for the steps before `until` returned no bars, although the exchange is responding."""
+        self.examined = max(self.examined, until)
+        if self.stalled_ms is None:
+            self.stalled_ms = now_ms
+
+    def lost_until(self, now_ms: int, step_now: int, *, is_halted: bool) -> int:
+        """Return the step before which it is not worth waiting for missing bars."""
+        patience = max(2, PATIENCE_MS // self.step_ms)
+        if self.stalled_ms is None or not (is_halted or now_ms - self.stalled_ms >= patience * self.step_ms):
+            return self.first
+        return max(self.first, self.examined if is_halted else min(self.examined, step_now - patience))
+
+
+class Punctuality:
+    """Decides how long a step waits for each instrument's bar. Times are the exchange's.
+
+    The wait starts with the step's first bar, so a delay that all symbols share makes none of them late. A step does
+    not wait for an instrument that was late just before, so one slow symbol cannot delay the others step after step.
+    """
+
+    def __init__(self, market: LiveMarket) -> None:
+        self._market = market
+        self._grace_ms = min(market.step_ms // 4, GRACE_MS_MAX)
+        self._steps: dict[int, tuple[int, set[int]]] = {}
+        """For each recent step that has a bar: its deadline, and the instruments that met it."""
+
+    def arrived(self, step: int, instrument: int, now_ms: int) -> None:
+        if step not in self._steps:
+            self._steps[step] = max(now_ms, self._market.closing_ms(step)) + self._grace_ms, set()
+        deadline_ms, on_time = self._steps[step]
+        if now_ms <= deadline_ms:
+            on_time.add(instrument)
+        if len(self._steps) > _STEPS_KEPT:
+            del self._steps[min(self._steps)]
+
+    def deadline_ms(self, step: int) -> int | None:
+        """Return when the wait for a step's bars ends; None until the first has arrived."""
+        return self._steps[step][0] if step in self._steps else None
+
+    def is_awaited(self, step: int, instrument: int) -> bool:
+        before = (self._steps.get(earlier) for earlier in range(step - PROBATION_STEPS, step))
+        return all(each is None or instrument in each[1] for each in before)
+
+    def was_on_time(self, step: int, instrument: int) -> bool:
+        return step in self._steps and instrument in self._steps[step][1]
 
 
 class BarFeed:

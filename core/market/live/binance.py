@@ -10,14 +10,13 @@ import asyncio
 import json
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
 from core.market.intervals import INTERVALS, length_ms
 from core.market.live.exchange_address import REST_ADDRESS as REST_ADDRESS
 from core.market.live.exchange_address import STREAM_ADDRESS as STREAM_ADDRESS
 from core.market.live.exchange_clock import ExchangeClock
-from core.market.live.first_quotes import FirstQuotes
 from core.market.live.pause import Pause
 from core.market.live.public_client import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
 from core.market.live.public_client import TIMEOUT_S as TIMEOUT_S
@@ -50,6 +49,9 @@ KLINE_SETTLED_MS: Final = 10_000
 SILENCE_S: Final = 20.0
 """A stream that has sent no event for this long after one was due is replaced."""
 ANSWER_BYTES_MAX: Final = RESPONSE_BYTES_MAX
+QUOTES_GATHER_S: Final = 0.1
+"""Delay that lets the first events of all symbols arrive, so that one request covers them all."""
+QUOTES_RETRY_S: Final = 5.0
 _STREAMS_MAX: Final = 1_024
 _DEPTHS: Final = (5, 10, 20)
 _LIMITS: Final = "rateLimits"
@@ -245,6 +247,45 @@ class BinanceMarket:
                 newest.forget(link)
 
         await follow_renewed(read)
+
+
+class FirstQuotes:
+    """Fetches an initial quote for each instrument that has had events on a connection, but no quote.
+
+    Binance's `bookTicker` stream reports only changes.
+    """
+
+    def __init__(self, fetch: Callable[[Sequence[int]], Awaitable[Mapping[int, Book]]], told: BookTeller) -> None:
+        """`fetch` returns the current quotes of some instruments, or raises SourceError."""
+        self._fetch = fetch
+        self._told = told
+        self._quoted: set[int] = set()
+        self._wanted: set[int] = set()
+        self._is_due = asyncio.Event()
+
+    def streamed(self, instrument: int, *, is_quote: bool) -> None:
+        """Record a stream event. Silent symbols are never requested, because a delisted one would fail the request."""
+        if is_quote:
+            self._quoted.add(instrument)
+        elif instrument not in self._quoted:
+            self._wanted.add(instrument)
+            self._is_due.set()
+
+    async def run(self) -> NoReturn:
+        while True:
+            await self._is_due.wait()
+            await asyncio.sleep(QUOTES_GATHER_S)
+            self._is_due.clear()
+            wanted, self._wanted = sorted(self._wanted - self._quoted), set()
+            try:
+                found = await self._fetch(wanted) if wanted else {}
+            except SourceError as error:  # meanwhile the gateway denies these symbols' orders for lack of a quote
+                await asyncio.sleep(max(QUOTES_RETRY_S, error.wait_s))
+                continue
+            for instrument, book in found.items():
+                if instrument not in self._quoted:  # a quote from the stream is newer
+                    self._quoted.add(instrument)
+                    self._told(instrument, *book)
 
 
 def _is_invalid_symbol(error: SourceError) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NoReturn
 
 from core.market.intervals import length_ms
@@ -13,7 +14,6 @@ from core.market.live.binance import SETTLED_MS
 from core.market.live.budget.ccxt_budget import PAUSE_S as PAUSE_S
 from core.market.live.budget.ccxt_budget import WAIT_S_MAX, CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
-from core.market.live.dry_run import stream_obstacle
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.pause import Pause
 from core.market.live.renewal import NewestLink, StreamLink, follow_renewed
@@ -30,6 +30,7 @@ from core.market.live.source import (
     reading,
 )
 from core.market.spec import Instruments
+from net.bounded import shorten
 from net.extras import install_command
 from net.transport.proxy import proxy_failure
 
@@ -50,6 +51,7 @@ PAGE_LEAST: Final = 100
 """Bars to request at a time if ccxt does not know the exchange's page size."""
 FEE: Final = 0.001
 """Fee rate assumed if ccxt does not know a market's fee."""
+DRY_RUN_S: Final = 1.0
 _SYMBOLS_PER_CONNECTION: Final = 100
 
 
@@ -363,3 +365,45 @@ class _Stream:
 
 def _said(error: Exception) -> str:
     return str(proxy_failure(error) or str(error)[:200]) or type(error).__name__
+
+
+class _WouldSend(Exception):
+    """Raised instead of sending, which shows that ccxt has accepted the subscription so far."""
+
+
+def _refuse_to_send(*arguments: object, **named: object) -> NoReturn:
+    raise _WouldSend
+
+
+async def stream_obstacle(exchange: Any, symbol: str, step: str) -> str:
+    """Return why ccxt refuses the streams of `symbol`; empty if it does not. `exchange` is unusable afterwards.
+
+    An exchange's `has` and `timeframes` are not reliable: some streams need API keys, or lack spot markets or intervals
+    that requests support. ccxt refuses those before it sends anything, so this subscribes with sending disabled.
+    """
+    from ccxt import ArgumentsRequired, AuthenticationError, BadRequest, NotSupported
+
+    exchange.enableRateLimit, exchange.timeout_on_exit = False, 0
+    exchange.fetch = exchange.watch = exchange.watch_multiple = _refuse_to_send
+    exchange.client = _without_connecting(exchange.client)
+    try:
+        for subscribe in (partial(exchange.watch_ohlcv, symbol, step), partial(exchange.watch_order_book, symbol)):
+            try:
+                async with asyncio.timeout(DRY_RUN_S):
+                    await subscribe()
+            except (ArgumentsRequired, AuthenticationError, BadRequest, NotSupported) as error:
+                return shorten(error, 150)
+            except Exception:
+                continue  # inconclusive without a real connection
+        return ""
+    finally:
+        await exchange.close()
+
+
+def _without_connecting(client_for: Any) -> Any:
+    def client(url: str) -> Any:
+        found = client_for(url)
+        found.connect = _refuse_to_send
+        return found
+
+    return client
