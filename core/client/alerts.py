@@ -23,6 +23,7 @@ from core.model.toggles import Consensus
 from core.runtime.disk_trouble import full_disk_in
 from core.runtime.plain_text import age, plain
 from core.state.signed_changes import TradingState
+from net.consensus.membership import byzantine_faults, byzantine_quorum, majority
 
 STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
@@ -49,10 +50,7 @@ class Alert:
 
 def quorum(nodes: int, consensus: Consensus) -> int:
     """Return the quorum size: a majority in Raft, otherwise ceil((n + f + 1) / 2) with f = (n - 1) // 3."""
-    if consensus is Consensus.RAFT:
-        return nodes // 2 + 1
-    faulty = (nodes - 1) // 3
-    return -(-(nodes + faulty + 1) // 2)
+    return majority(nodes) if consensus is Consensus.RAFT else byzantine_quorum(nodes)
 
 
 def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
@@ -298,7 +296,7 @@ def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
         for accusation in node.accusations:
             if accusation.proven:
                 found.setdefault(accusation.culprit, []).append(node.node)
-    honest_one = (len(snapshot.nodes) - 1) // 3 + 1
+    honest_one = byzantine_faults(len(snapshot.nodes)) + 1
     return {culprit: accusers for culprit, accusers in found.items() if len(accusers) >= honest_one}
 
 

@@ -12,22 +12,15 @@ import time
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Unpack
 
 from core.client.gateways import confirms, reply_text
-from core.client.link import (
-    FOLLOW_INTERVAL_S,
-    REPLY_TIMEOUT_S,
-    LinkLost,
-    LinkOptions,
-    NotTaken,
-    SwarmLink,
-    is_to_be_repeated,
-    obeyed,
-)
+from core.client.link import FOLLOW_INTERVAL_S, LinkOptions, SwarmLink
 from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
+from core.client.questions import REPLY_TIMEOUT_S, LinkLost, NotTaken, is_to_be_repeated, obeyed
 from core.client.remote.stop import stop_members
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
 from core.model.records import INJECTED_FAULT, Fault, Severity, SwarmSnapshot
@@ -39,12 +32,10 @@ from core.runtime.settings import Settings
 from core.state.limits import Limits
 from core.state.signed_changes import (
     CONSENSUS_OF,
+    SignedChange,
     ToggleChange,
     TradingState,
-    encode_limits,
-    encode_parameters,
-    encode_toggles,
-    encode_trading,
+    encode_change,
     sign_limits,
     sign_parameters,
     sign_toggles,
@@ -97,6 +88,10 @@ class SwarmClient(SwarmLink):
         self._changing = asyncio.Lock()
         self._claim: Claim | None = None
 
+    def _must_be_operator(self) -> None:
+        if self.read_only:
+            raise SessionError(READ_ONLY)
+
     async def stop_swarm(self) -> None:
         """Stop every process and wait until they have ended. Raises SessionError if some may still run."""
         if self.session is not None and not self.is_remote:
@@ -110,8 +105,7 @@ class SwarmClient(SwarmLink):
 
     async def take_control(self) -> str:
         """Take control on every node, even from another operator, and describe the result. Raises SessionError."""
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         await self._hear_dates()
         self._claim = Claim(self._news.dates.for_claim(self.identity.id), True, _label())
         return await self._tell_claim(self._claim)
@@ -163,8 +157,7 @@ class SwarmClient(SwarmLink):
 
         Raises SessionError if this monitor is read-only or not in control, or if the swarm cannot run with them.
         """
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         return await self._change_toggles(lambda _: toggles)
 
     async def _change_toggles(self, change: Callable[[Toggles], Toggles]) -> str:
@@ -254,8 +247,7 @@ class SwarmClient(SwarmLink):
         `on_gateway` receives each gateway's response immediately, since the leader's may take longer. Raises
         SessionError if the monitor is read-only or not yet connected.
         """
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         to_gateway = self._signed_trading(state, reason)
         committing = asyncio.create_task(self._commit_trading(state, reason))
 
@@ -288,7 +280,7 @@ class SwarmClient(SwarmLink):
     def _signed_trading(self, state: TradingState, reason: str) -> dict[str, Any]:
         identity = self.identity
         pressed_ns = self._news.dates.for_change(identity.id)
-        return {"change": encode_trading(sign_trading(state, pressed_ns, identity.id, reason, identity.sign))}
+        return {"change": encode_change(sign_trading(state, pressed_ns, identity.id, reason, identity.sign))}
 
     async def _commit_trading(self, state: TradingState, reason: str) -> Any:
         """Have the leader commit a change of the trading state, and return its response.
@@ -318,22 +310,18 @@ class SwarmClient(SwarmLink):
 
         Raises SessionError if the monitor is read-only or not yet connected, or if the swarm refuses them.
         """
-        if self.read_only:
-            raise SessionError(READ_ONLY)
-        await self._hear_dates()
-        signed_ns = self._news.dates.for_change(self.identity.id)
-        change = sign_limits(limits, signed_ns, self.identity.id, self.identity.sign)
-        reply = await self._ask_leader_until_taken(Control.LIMITS, {"change": encode_limits(change)})
-        return str(obeyed(reply)["text"])
+        return await self._commit(Control.LIMITS, partial(sign_limits, limits))
 
     async def change_parameters(self, values: Mapping[str, float]) -> str:
         """Change parameters of the user's strategy, like `change_limits`. Parameters not named keep their values."""
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        return await self._commit(Control.PARAMETERS, partial(sign_parameters, values))
+
+    async def _commit(self, kind: Control, sign: Callable[[int, int, Callable[[bytes], bytes]], SignedChange]) -> str:
+        self._must_be_operator()
         await self._hear_dates()
         signed_ns = self._news.dates.for_change(self.identity.id)
-        change = sign_parameters(values, signed_ns, self.identity.id, self.identity.sign)
-        reply = await self._ask_leader_until_taken(Control.PARAMETERS, {"change": encode_parameters(change)})
+        change = sign(signed_ns, self.identity.id, self.identity.sign)
+        reply = await self._ask_leader_until_taken(kind, {"change": encode_change(change)})
         return str(obeyed(reply)["text"])
 
     # Orders in doubt
@@ -345,8 +333,7 @@ class SwarmClient(SwarmLink):
 
     async def resolve_order(self, order: str, filled: str = "", price: str = "", fee: str = "") -> str:
         """Sign a `Resolution` and return its outcome in a sentence. Raises SessionError if the gateway refuses it."""
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         signed = Resolution(order, self.identity.id, filled, price, fee).signed(self.identity.sign)
         reply = await self._ask(
             self._news.gateway_id, Control.RESOLVE, {"resolution": asdict(signed)}, RESOLVE_TIMEOUT_S
@@ -371,8 +358,7 @@ class SwarmClient(SwarmLink):
 
         The captions name the fault while it lasts. Raises SessionError if the node does not accept the request.
         """
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         if fault is Fault.PAUSED:
             self._signal(node, signal.SIGSTOP)
             self._place.add_event(Severity.WARNING, f"{INJECTED_FAULT}: node {node} was paused")
@@ -397,8 +383,7 @@ class SwarmClient(SwarmLink):
         self._news.faults = self._place.read_faults()
 
     def _signal(self, node: int, number: signal.Signals) -> None:
-        if self.read_only:
-            raise SessionError(READ_ONLY)
+        self._must_be_operator()
         holder = self.holder()
         if holder is not None and holder.operator != self.operator:
             raise SessionError(f"{holder.name} is in control; press C to take over")
@@ -476,7 +461,7 @@ async def change_toggles(
         # the same reason the wanted toggles are computed for this epoch only, and not reused for another.
         wanted = change(replace(from_dict(running["toggles"]), consensus=CONSENSUS_OF[epoch.mode]))
         try:
-            signed = encode_toggles(sign(wanted, epoch))
+            signed = encode_change(sign(wanted, epoch))
         except SwitchError as error:
             raise SessionError(str(error)) from None
         reply = await ask_leader(Control.SET_TOGGLES, {"change": signed})

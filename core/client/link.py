@@ -8,16 +8,23 @@ changes nothing in the swarm.
 from __future__ import annotations
 
 import asyncio
-import itertools
 import time
 from collections import deque
 from collections.abc import Mapping
-from typing import Any, Final, Required, TypedDict
+from typing import Any, Required, TypedDict
 
 from core.client.place import Address, LocalPlace, RemotePlace, SwarmPlace
 from core.client.pushes import CYCLES_KEPT, STALE_AFTER_S, OrderChanges, SwarmNews
+from core.client.questions import REPEATABLE as REPEATABLE
+from core.client.questions import REPLY_TIMEOUT_S as REPLY_TIMEOUT_S
+from core.client.questions import LinkLost as LinkLost
+from core.client.questions import NotTaken as NotTaken
+from core.client.questions import Questions as Questions
+from core.client.questions import is_to_be_repeated as is_to_be_repeated
+from core.client.questions import obeyed as obeyed
+from core.client.questions import with_field
 from core.model.book_ladder import BookLadder
-from core.model.messages import Control, Telemetry, application, unpack
+from core.model.messages import Control, Telemetry, application
 from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.phase import RunState
 from core.model.price_chart import PriceChart
@@ -37,87 +44,15 @@ from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.follower import RosterFollower
 from net.transport.settings import LEAVING, PeerEvent, PeerEventKind, is_refusal
 
-REPLY_TIMEOUT_S = 60.0
-
 REACH_S = 4.0
 """How long a command waits for a member's link before it considers that member unreachable."""
 
 STOPPING_S = 60.0
 """How long a recorder that received a stop request waits for the other members to end."""
 
-REPEATABLE: Final = frozenset({Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS})
-"""Idempotent requests, which are repeated if the response was lost."""
-
 
 class UnreachableError(SessionError):
     """No member of a remote swarm accepted a link."""
-
-
-class NotTaken(str):
-    """An error text returned in place of a response: the request was not delivered, so it can safely be repeated."""
-
-
-class LinkLost(str):
-    """An error text returned in place of a response: the link was lost, and the request may or may not have arrived."""
-
-
-class Questions:
-    """Sends requests to nodes and gateways, and matches the responses to them by request id."""
-
-    def __init__(self) -> None:
-        self.endpoint: Endpoint | None = None
-        self._replies: dict[int, tuple[int, asyncio.Future[Any]]] = {}
-        self._numbers = itertools.count(1)
-
-    def awaits(self, sender: int, message: Application) -> bool:
-        """Return whether `sender` was asked. A faulty node could otherwise confirm a halt in a gateway's place."""
-        return message.request_id in self._replies and self._replies[message.request_id][0] == sender
-
-    def answered(self, message: Application) -> None:
-        """Resolve the request that a `Control.REPLY` belongs to."""
-        _, future = self._replies.get(message.request_id, (0, None))
-        if future is not None and not future.done():
-            future.set_result(unpack(message.body))
-
-    def link_lost(self, peer: int) -> None:
-        """Resolve all pending requests to `peer` with `LinkLost`."""
-        for asked, future in self._replies.values():
-            if asked == peer and not future.done():
-                future.set_result(LinkLost(f"the link to {peer_name(peer)} was lost before it answered"))
-
-    async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
-        """Send a request and return the response, a dict, or else a sentence that explains why there is none."""
-        if self.endpoint is None:
-            return "not connected yet"
-        name = peer_name(peer)
-        number = next(self._numbers)
-        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._replies[number] = (peer, future)
-        try:
-            if not self.endpoint.send(peer, application(Channel.CONTROL, kind, values, request_id=number)):
-                return NotTaken(f"{name} cannot be reached")
-            async with asyncio.timeout(timeout_s):
-                return await future
-        except TimeoutError:
-            return f"{name} did not respond within {timeout_s:g} s"
-        finally:
-            del self._replies[number]
-
-
-def obeyed(reply: Any) -> dict[str, Any]:
-    """Return `reply` if it is a successful response. Otherwise raise SessionError with the reason."""
-    if not isinstance(reply, dict):
-        raise SessionError(str(reply))
-    if reply.get("refused"):
-        raise SessionError(str(reply["text"]))
-    return reply
-
-
-def is_to_be_repeated(kind: Control, reply: Any) -> bool:
-    """Return whether to retry a request: it was not accepted, or it is idempotent and its response was lost."""
-    if isinstance(reply, LinkLost):
-        return kind in REPEATABLE
-    return isinstance(reply, NotTaken) or (isinstance(reply, dict) and bool(reply.get("again")))
 
 
 FOLLOW_INTERVAL_S = 0.25
@@ -388,22 +323,14 @@ class SwarmLink:
 
     async def recent_trace(self, window_ns: int) -> SwarmTrace:
         """Return what the reachable nodes did in the last `window_ns`, without gateway and venue."""
-        body = {"after_ns": -max(1, window_ns)}
-        asked = (
-            self._ask(each.node, Control.TRACE, body, TRACE_TIMEOUT_S)
-            for each in self.snapshot().nodes
-            if each.reachable
-        )
-        return gathered(
-            each for each in await asyncio.gather(*asked) if isinstance(each, dict) and not each.get("refused")
-        )
+        marks = {node.node: -max(1, window_ns) for node in self.snapshot().nodes if node.reachable}
+        return gathered(await self._ask_traces(marks, with_gateway=False))
 
-    async def _ask_traces(self, marks: Mapping[int, int]) -> list[dict[str, Any]]:
+    async def _ask_traces(self, marks: Mapping[int, int], *, with_gateway: bool = True) -> list[dict[str, Any]]:
         snapshot = self.snapshot()
         reached = [node.node for node in snapshot.nodes if node.reachable]
-        reached += [self._news.gateway_id] if snapshot.gateway_connected else []
-        bodies = ((peer, {"after_ns": marks.get(peer, 0)}) for peer in reached)
-        asked = (self._ask(peer, Control.TRACE, body, TRACE_TIMEOUT_S) for peer, body in bodies)
+        reached += [self._news.gateway_id] if with_gateway and snapshot.gateway_connected else []
+        asked = (self._ask(peer, Control.TRACE, {"after_ns": marks.get(peer, 0)}, TRACE_TIMEOUT_S) for peer in reached)
         answers = await asyncio.gather(*asked)
         return [answer for answer in answers if isinstance(answer, dict) and not answer.get("refused")]
 
@@ -417,9 +344,7 @@ class SwarmLink:
     async def chart(self, instrument: str, steps: int) -> PriceChart:
         """Fetch an instrument's latest prices, with the equity and our fills. Raises SessionError if unavailable."""
         body = {"instrument": instrument, "steps": steps}
-        reply = obeyed(await self.ask_leader(Control.CHART, body, CHART_TIMEOUT_S))
-        if "closes" not in reply:  # a node of an earlier release
-            raise SessionError(str(reply.get("text")))
+        reply = with_field("closes", await self.ask_leader(Control.CHART, body, CHART_TIMEOUT_S))
         return PriceChart.from_dict(reply, self._news.fills(instrument))
 
     async def order_history(self, order: str) -> OrderHistory:
@@ -434,16 +359,12 @@ class SwarmLink:
 
     async def denied_decisions(self) -> list[DeniedDecision]:
         """Fetch the latest denied decisions, newest first. Raises SessionError if they are unavailable."""
-        reply = obeyed(await self.ask_leader(Control.DENIED, {}, ORDER_TIMEOUT_S))
-        if "decisions" not in reply:  # a node of an earlier release
-            raise SessionError(str(reply.get("text")))
+        reply = with_field("decisions", await self.ask_leader(Control.DENIED, {}, ORDER_TIMEOUT_S))
         return denied_decisions(reply["decisions"])
 
     async def process_use(self, node: int) -> ProcessUse:
         """Fetch the memory use and CPU time of a node's process. Raises SessionError if they are unavailable."""
-        reply = obeyed(await self._ask(node, Control.PROCESS, {}, PROCESS_TIMEOUT_S))
-        if "processor_s" not in reply:  # a node of an earlier release
-            raise SessionError(str(reply.get("text")))
+        reply = with_field("processor_s", await self._ask(node, Control.PROCESS, {}, PROCESS_TIMEOUT_S))
         return ProcessUse(**reply)
 
     @property
@@ -547,7 +468,7 @@ class SwarmLink:
                 told = self._place.read_news()
             except (OSError, ValueError, KeyError, SessionError) as error:
                 if failure != (failure := f"the session's files cannot be read: {type(error).__name__}: {error}"):
-                    self._news.add_events([EventRow(time.time_ns(), Severity.ERROR, "monitor", failure)])
+                    self.add_event(Severity.ERROR, failure)
             else:
                 failure = ""
                 self._news.phase = RunState.STOPPING.value if self._is_stopping else told.phase

@@ -16,6 +16,7 @@ import duckdb
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
+from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
 from core.market.files.limits import UnpackBudget
 from core.market.files.panel import load_panel, panel_of
@@ -68,7 +69,7 @@ def load_market(
     except (MemoryError, duckdb.OutOfMemoryException) as error:
         raise MarketDataError(source, "there is not enough memory for the market data's rows", SPAN_REMEDY) from error
     if traded is not None and data.spec.symbols != traded.symbols:
-        problem = f"the market data holds {_named(data.spec.symbols)}, the session trades {_named(traded.symbols)}"
+        problem = f"the market data holds {named(data.spec.symbols)}, the session trades {named(traded.symbols)}"
         raise MarketDataError(source, problem, "Restore the data that the session was created with")
     return data
 
@@ -155,10 +156,6 @@ def _symbol_of(file: Path) -> str:
     if archived is None and ".json" in file.suffixes:
         archived = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-futures)?", name)
     return archived[1] if archived else name.upper()
-
-
-def _named(symbols: tuple[str, ...]) -> str:
-    return ", ".join(symbols[:5]) + (f" and {len(symbols) - 5} more" if len(symbols) > 5 else "")
 
 
 def market_files(source: str | Path) -> list[Path]:

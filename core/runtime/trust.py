@@ -8,7 +8,6 @@ exactly what was listed: a changed strategy, command or address needs consent ag
 from __future__ import annotations
 
 import hashlib
-import ipaddress
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from core.runtime.session import Session
 from core.runtime.session.market import live_market
 from core.runtime.settings import Settings
 from net.identity import Roster
+from net.transport.loopback import is_loopback
 
 _NAMES_SHOWN = 10
 
@@ -121,15 +121,8 @@ def _addresses(session: Session, settings: Settings, roster: Roster) -> Iterator
     if settings.headlines != "sample":
         yield Action(f"read headlines from {mask_url(settings.headlines)}", settings.headlines)
     hosts = {entry.address[0] for entry in roster if entry.address is not None}
-    for host in sorted(host for host in hosts if not _is_loopback(host)):
+    for host in sorted(host for host in hosts if not is_loopback(host)):
         yield Action(f"connect to members of the swarm at {host}", host)
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _links(directory: Path) -> Iterator[Action]:

@@ -81,3 +81,12 @@ def check_columns(source: str | Path, count: int) -> None:
     if count > COLUMNS_MAX:
         problem = f"the file has {count:,} columns, over the limit of {COLUMNS_MAX:,}"
         raise MarketDataError(source, problem, "Write one row per price, with the columns date, instrument, close")
+
+
+def check_readable(path: Path) -> None:
+    """Raise MarketDataError if the file cannot be opened."""
+    try:
+        path.open("rb").close()
+    except OSError as error:
+        remedy = "Change the file's permissions, or give another file"
+        raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error

@@ -18,15 +18,14 @@ from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, first_repeat, first_true, read_table
 from core.market.files.times import TIMEZONE_REMEDY
-from core.market.files.zones import may_be_clock_change
+from core.market.files.zones import NS_PER_DAY, may_be_clock_change
 from core.market.spec import Instruments
 from core.market.units import PriceRange
 
-_NS_PER_DAY: Final = 86_400_000_000_000
 _BARS: Final = ("open", "high", "low", "volume")
 _TICKS_MOST: Final = 1 << 50
 _UNITS_NS: Final = (
-    ("day", _NS_PER_DAY),
+    ("day", NS_PER_DAY),
     ("hour", 3_600_000_000_000),
     ("minute", 60_000_000_000),
     ("second", 1_000_000_000),
@@ -189,7 +188,7 @@ def _finished(recording: Recording, units: Instruments, ts_ns: NDArray[np.int64]
 
 def _step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:
     """Describe the median interval between rows as a unit and a text, such as `day` and `1 day`."""
-    gap = int(np.median(np.diff(ts_ns))) if len(ts_ns) > 1 else _NS_PER_DAY
+    gap = int(np.median(np.diff(ts_ns))) if len(ts_ns) > 1 else NS_PER_DAY
     label, unit = next(((label, unit) for label, unit in _UNITS_NS if gap >= unit), _UNITS_NS[-1])
     count = max(1, round(gap / unit))
     return label, f"{count} {label}{'' if count == 1 else 's'}"

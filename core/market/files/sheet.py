@@ -18,7 +18,7 @@ from typing import Any, Final
 import duckdb
 
 from core.market.errors import MarketDataError
-from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, long_line
+from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
     NO_VALUE,
     Form,
@@ -143,11 +143,7 @@ def open_sheet(
             problem,
             "Save the file in one of the supported formats, for example with pandas' to_parquet or to_csv",
         )
-    try:
-        path.open("rb").close()
-    except OSError as error:
-        remedy = "Change the file's permissions, or give another file"
-        raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
+    check_readable(path)
     budget = budget or UnpackBudget(path.stat().st_size)
     file = extract(path, _only_member(path), scratch, budget) if _suffix(path) == _ARCHIVE else path
     try:

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
-from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, check_columns
+from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, check_columns, check_readable
 from core.market.files.sheet import check_parquet_size
 from core.market.sql import file_pattern, identifier, input_file, with_table
 
@@ -204,11 +204,7 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
     """Open a file for SQL queries. Raises MarketDataError unless it is a readable Parquet or CSV file."""
     if path.suffix.lower() not in FORMATS:
         raise MarketDataError(path, "the file is neither .parquet nor .csv", "Convert it")
-    try:
-        path.open("rb").close()
-    except OSError as error:
-        remedy = "Change the file's permissions, or give another file"
-        raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
+    check_readable(path)
     if path.suffix.lower() == ".parquet":
         described = _query(connection, path, "SELECT * FROM read_parquet(?) LIMIT 0").description or ()
         names = [str(row[0]) for row in described]

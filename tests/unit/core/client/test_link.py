@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from core.client.link import LinkLost, Questions, is_to_be_repeated, obeyed
+from core.client.questions import LinkLost, Questions, is_to_be_repeated, obeyed
 from core.model.messages import Control, application
 from core.runtime.session import GATEWAY_ID, SessionError
 from net.messages import Application, Channel
