@@ -33,7 +33,7 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
 from net.bounded import KIB, LimitError, parse_toml, read_bytes, read_text, shorten, size_text
-from net.storage.files import sync_file, sync_folder
+from net.storage.files import create_synced, replace_shared_file, sync_folder
 
 ROLES: Final = ("node", "gateway", "operator", "observer")
 MONITOR_ROLES: Final = ("operator", "observer")
@@ -290,13 +290,7 @@ class Roster:
         text = "\n".join(_entry_as_toml(entry) for entry in self)
         if len(text.encode()) > ROSTER_BYTES_MAX:
             raise IdentityError(f"{path} would be larger than {size_text(ROSTER_BYTES_MAX)}, the limit for a roster")
-        temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-        try:
-            _write_synced(temporary, text.encode(), 0o644)
-            temporary.replace(path)
-        finally:
-            temporary.unlink(missing_ok=True)
-        sync_folder(path.parent)
+        replace_shared_file(path, text.encode(), 0o644)
 
 
 def _create_key_file(path: Path, key: SigningKey) -> None:
@@ -306,7 +300,7 @@ def _create_key_file(path: Path, key: SigningKey) -> None:
     )
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
-        _write_synced(temporary, pem, 0o600)
+        create_synced(temporary, pem, 0o600)
         # A link fails if the file exists; a rename would replace a key that another process has just created.
         with contextlib.suppress(FileExistsError):
             os.link(temporary, path)
@@ -334,14 +328,6 @@ def _read_key_file(path: Path) -> SigningKey:
     if not isinstance(key, Ed25519PrivateKey):
         raise IdentityError(f"{path}: holds a {type(key).__name__}, expected an Ed25519 key")
     return SigningKey(key.private_bytes_raw())
-
-
-def _write_synced(path: Path, data: bytes, mode: int) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(data)
-        file.flush()
-        sync_file(file.fileno())
 
 
 def _check_entry(entry: RosterEntry) -> None:

@@ -6,7 +6,6 @@ Each seat gives the key a distinct link id, so that several processes can use it
 from __future__ import annotations
 
 import asyncio
-import fcntl
 from concurrent.futures import ThreadPoolExecutor
 from typing import IO
 
@@ -14,6 +13,7 @@ from core.runtime.hosts.admission import learn_of_admission
 from core.runtime.hosts.own_keys import joining_key_file, own_identities
 from core.runtime.session import Session, SessionError
 from net.identity import MONITOR_ROLES, SEAT_STRIDE, SEATS, Identity, RosterEntry
+from net.storage.files import try_lock_file
 
 
 class MissingKeyError(SessionError):
@@ -29,13 +29,8 @@ def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bo
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them
         for identity, entry in keys:
             name = f"{entry.name}.{seat}.lock" if seat else f"{entry.name}.lock"
-            lock = (session.directory / "keys" / name).open("a", encoding="utf-8")
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except OSError:
-                lock.close()
-                continue
-            return Identity(identity.id + seat * SEAT_STRIDE, identity.signing_key), lock
+            if (lock := try_lock_file(session.directory / "keys" / name)) is not None:
+                return Identity(identity.id + seat * SEAT_STRIDE, identity.signing_key), lock
     role = "observer" if read_only else "operator"
     raise SessionError(
         f"all {role} keys are in use: {len(keys) * seats} {role}s are attached to {session.directory}; detach one first"

@@ -1,4 +1,4 @@
-"""File writes that are atomic across a crash."""
+"""File writes that are atomic across a crash, and lock files."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import fcntl
 import os
 import zlib
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 """Makes a SQLite connection sync as `sync_file` does, in commits and checkpoints. It has an effect only on macOS."""
@@ -51,6 +51,40 @@ def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
     temporary.replace(path)
     if durable:
         sync_folder(path.parent)
+
+
+def replace_shared_file(path: Path, data: bytes, mode: int = 0o666) -> None:
+    """Replace `path` like a durable `replace_file`, although other processes may do so at the same time."""
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
+    try:
+        create_synced(temporary, data, mode)
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    sync_folder(path.parent)
+
+
+def create_synced(path: Path, data: bytes, mode: int) -> None:
+    """Write and sync a new file that has `mode` from the start. Raises FileExistsError if `path` exists."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    with os.fdopen(descriptor, "wb") as file:
+        file.write(data)
+        file.flush()
+        sync_file(file.fileno())
+
+
+def try_lock_file(path: Path) -> IO[str] | None:
+    """Return `path`, open and locked until it is closed or the process ends; None if it cannot be locked.
+
+    The file is created if needed. Raises OSError if it cannot be opened.
+    """
+    lock = path.open("a", encoding="utf-8")
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        lock.close()
+        return None
+    return lock
 
 
 def with_checksum(data: bytes) -> bytes:

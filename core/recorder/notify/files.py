@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import io
 import time
 import zlib
@@ -17,7 +16,7 @@ from core.runtime.private_file import write_private
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings, read_settings, read_text, read_toml
 from net.bounded import MIB, read_bytes
-from net.storage.files import replace_file
+from net.storage.files import replace_file, try_lock_file
 
 FOLDER: Final = "alerts"
 
@@ -77,12 +76,6 @@ class ForgivingSession(Session):
 def try_lock(session: Session, name: str = "recorder") -> IO[str] | None:
     """Return an open file that holds the lock of this name until it is closed; None if another process holds it."""
     try:
-        lock = (session.folder(FOLDER) / f"{name}.lock").open("w", encoding="utf-8")
+        return try_lock_file(session.folder(FOLDER) / f"{name}.lock")
     except OSError:  # A full disk must be reported, even without the lock.
         return io.StringIO()
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        lock.close()
-        return None
-    return lock

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import math
 import secrets
@@ -25,7 +24,7 @@ from core.runtime.session.use import is_in_use
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import IdentityError, Roster
-from net.storage.files import replace_file
+from net.storage.files import replace_file, try_lock_file
 from net.storage.rotation import append_line, read_lines, rotation_note
 from net.transport.loopback import is_loopback
 from net.transport.roster.chain import RosterChain
@@ -323,14 +322,12 @@ class Session:
 
         Raises SessionError if the lock is taken. The system releases it however the process ends.
         """
-        with (self.directory / "supervisor.lock").open("w", encoding="utf-8") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except OSError:
-                raise SessionError(
-                    f"{self.directory} is already running under a supervisor process; `tradetui attach --session "
-                    f"{self.directory}` shows its swarm, `tradetui stop` ends it"
-                ) from None
+        if (lock := try_lock_file(self.directory / "supervisor.lock")) is None:
+            raise SessionError(
+                f"{self.directory} is already running under a supervisor process; `tradetui attach --session "
+                f"{self.directory}` shows its swarm, `tradetui stop` ends it"
+            )
+        with lock:
             yield
 
     def write_swarm(self, state: SupervisorStatus) -> None:

@@ -8,7 +8,6 @@ from any source, and a process that was down can follow the chain even if all th
 from __future__ import annotations
 
 import hashlib
-import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -18,7 +17,7 @@ import msgspec
 
 from net.bounded import read_bytes
 from net.identity import Identity, Roster, RosterEntry, verify_signature
-from net.storage.files import sync_file, sync_folder
+from net.storage.files import replace_shared_file
 
 CHANGE_BYTES_MAX: Final = 640
 """Size limit of an encoded change, which must fit one datagram together with its witnesses."""
@@ -165,13 +164,4 @@ def _file(folder: Path, revision: int) -> Path:
 
 def _store(path: Path, data: bytes) -> None:
     path.parent.mkdir(exist_ok=True)
-    temporary = path.with_name(f".{os.getpid()}-{id(data)}")  # another process may store the same change right now
-    try:
-        with temporary.open("wb") as file:
-            file.write(data)
-            file.flush()
-            sync_file(file.fileno())
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
-    sync_folder(path.parent)
+    replace_shared_file(path, data)  # another process may store the same change right now

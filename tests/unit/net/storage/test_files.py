@@ -12,7 +12,7 @@ import pytest
 
 from core.gateway.journal import OrderJournal
 from core.protocols.fix_store import MessageStore
-from net.storage.files import sync_file
+from net.storage.files import replace_shared_file, sync_file, try_lock_file
 
 
 def _as_on_macos(monkeypatch: pytest.MonkeyPatch, failure: int = 0) -> list[str]:
@@ -48,3 +48,15 @@ def test_a_failed_full_sync_is_not_hidden(monkeypatch: pytest.MonkeyPatch) -> No
 def test_the_order_journal_and_the_fix_store_ask_sqlite_for_a_full_sync(tmp_path: Path) -> None:
     with closing(OrderJournal(tmp_path)) as journal, closing(MessageStore(tmp_path / "fix")) as store:
         assert [each._db.execute("PRAGMA fullfsync").fetchone() for each in (journal, store)] == [(1,), (1,)]
+
+
+def test_a_lock_file_has_one_holder_at_a_time(tmp_path: Path) -> None:
+    with try_lock_file(tmp_path / "lock"):
+        assert try_lock_file(tmp_path / "lock") is None
+    try_lock_file(tmp_path / "lock").close()
+
+
+def test_a_shared_file_is_replaced_with_its_mode_and_leaves_nothing_behind(tmp_path: Path) -> None:
+    for data in (b"old", b"new"):
+        replace_shared_file(tmp_path / "file", data, 0o600)
+    assert [(each.read_bytes(), each.stat().st_mode & 0o777) for each in tmp_path.iterdir()] == [(b"new", 0o600)]
