@@ -78,7 +78,7 @@ def absolute_path(text: str) -> Path:
     try:
         return Path(text).expanduser().resolve()
     except (RuntimeError, OSError) as error:
-        raise ValueError(f"the strategy's path cannot be resolved: {error}") from None
+        raise ValueError(f"the path cannot be resolved: {error}") from None
 
 
 def strategy_sources(text: str) -> tuple[StrategySource, ...]:

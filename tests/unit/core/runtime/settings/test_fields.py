@@ -65,7 +65,7 @@ REFUSED = {
     "_env_file: there is no such setting": '_env_file = "other.env"',
     "finite": "starting_cash = inf",
     "less than or equal": f"cycles = {10**30}",
-    "cannot be resolved": 'data = "~no-such-user/prices.csv"',
+    "the path cannot be resolved": 'data = "~no-such-user/prices.csv"',
     "NUL": 'headlines = "a\\u0000"',
     "only strings and numbers": "strategy = [[1]]",
 }
