@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from core.market.pace import parse_pace
-from core.model.node_status import done
+from core.model.node_status import Duty, done
 from core.model.records import CycleRecord, Severity, VenueState
 from core.model.toggles import Toggles, differences, in_words
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
@@ -249,7 +249,7 @@ class Leader:
 
     async def _next_step(self, prices: LivePrices) -> int | None:
         """Wait for the next live step and return it. Return None early if toggles must change or trading must pause."""
-        self.activity = "leading, live"
+        self.activity = f"{Duty.LEADING}, live"
         self._cycle.forget_last()
         coming = asyncio.ensure_future(prices.next_step())
         try:
@@ -281,7 +281,9 @@ class Leader:
             if reason.startswith("paused") and self.venue is VenueState.CONNECTED:
                 await self._reconcile()
         pause_s = self._next_start - time.monotonic()
-        self.activity = "leading" if self._pace.seconds_per_step == 0 else f"leading, pace {self._settings.pace}"
+        self.activity = (
+            f"{Duty.LEADING}, pace {self._settings.pace}" if self._pace.seconds_per_step else Duty.LEADING.value
+        )
         if pause_s > 0:
             await asyncio.sleep(pause_s)
             waited = True
@@ -351,7 +353,7 @@ class Leader:
         if order is None:
             return
         wanted = CONSENSUS_OF[order.mode]
-        self.activity = f"switching consensus to {wanted}"
+        self.activity = f"{Duty.SWITCHING} consensus to {wanted}"
         self._agreement.shell.switch_mode(order)
         deadline = time.monotonic() + SWITCH_TIMEOUT_S
         while self._state.switch_order == order:
@@ -374,7 +376,7 @@ class Leader:
                 return
             await self._apply_changes()
             await asyncio.sleep(CHECK_INTERVAL_S)
-        self.activity = "reconciling orders"
+        self.activity = f"{Duty.RECONCILING} orders"
         self._orders.start_over(lambda: self._state.last_report)
         if self._single_round is not None:
             await self._single_round.start_over()  # first, so that the log has the opinions when it books a veto
