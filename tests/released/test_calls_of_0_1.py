@@ -12,42 +12,42 @@ from unittest.mock import Mock
 
 import pytest
 from aioquic.quic.configuration import QuicConfiguration
+from textual.app import App
+from textual.widgets import OptionList
+
 from core.agreement import LeadershipLostError
 from core.config import Settings
 from core.cycle import Agreement
 from core.leader import Swarm
+from core.node import Node
 from core.records import Severity
+from core.report.evidence import Evidence
+from core.report.report import Report
 from core.session import create_session
 from core.swarm_state import SwarmState
 from core.telemetry_messages import Control, application
+from core.venue.settings import VenueSettings
 from net.bft import BftCore
 from net.bft_fast import FastBftCore
 from net.certificate import Verifier
 from net.epoch import first_epoch
 from net.laggards import Laggards
 from net.membership import all_voters
+from net.messages import Channel, Phase
+from net.messages import Mode as ConsensusMode
 from net.one_rtt_reading import ReadingConnection
 from net.one_rtt_writing import SteadyConnection
 from net.quic_connection import LinkConnection
 from net.raft_progress import Progress
 from net.settings import ConsensusSettings
 from net.shell import ReplicaShell
-from textual.app import App
-from textual.widgets import OptionList
-from tui.help import HelpScreen
-from tui.quit_dialog import QuitDialog
-from tui.toggle_actions import ToggleActions
-
-from core.node import Node
-from core.report.evidence import Evidence
-from core.report.report import Report
-from core.venue.settings import VenueSettings
-from net.messages import Channel, Phase
-from net.messages import Mode as ConsensusMode
 from net.simulation.invariants import SimulatedNode
 from net.simulation.keys import roster_of, signer
 from net.simulation.scenario import Kind
 from net.transport import TransportSettings
+from tui.help import HelpScreen
+from tui.quit_dialog import QuitDialog
+from tui.toggle_actions import ToggleActions
 from tui.view import View
 from tui.widgets.chrome import Mode
 

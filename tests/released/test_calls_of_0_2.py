@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from tui.help import HelpScreen
 
 from core.report.evidence import Evidence
 from core.report.report import Report
@@ -15,6 +14,7 @@ from net.consensus.raft.progress import Progress, ProgressState
 from net.simulation.invariants import SimulatedNode
 from net.simulation.scenario import Kind
 from net.transport.settings import TransportSettings
+from tui.help import HelpScreen
 from tui.view import View
 from tui.widgets.chrome import Mode
 

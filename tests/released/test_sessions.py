@@ -9,11 +9,11 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from rich.console import Console
+
 from core.client.recorder import recording_file
 from core.client.recording import SessionRecording
 from core.client.replay import Replay
-from rich.console import Console
-
 from core.commands.results.export import export_recording
 from core.commands.results.pnl import show_performance
 from core.report.node_book import replay_node
