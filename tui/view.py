@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from core.analysis.advice import overload_share
 from core.analysis.before_after import Change, EffectTracker
+from core.analysis.captions import CaptionKind
 from core.analysis.drift import SlowdownTracker
 from core.analysis.experiment_elsewhere import is_switched_in_turn
 from core.analysis.experiment_log import ExperimentState
@@ -403,7 +404,7 @@ class ViewBuilder:
             others = newer_than(snapshot.cycles, self._own_until)
             self._is_experiment_elsewhere = not is_own and is_switched_in_turn(others)
         drift = self._drift.update(snapshot.cycles) if program is None else None  # a program's work varies by itself
-        faults = tuple(each for each in snapshot.captions if each.startswith("fault"))
+        faults = tuple(CaptionKind.FAULT.among(snapshot.captions))
         is_experiment = is_own or self._is_experiment_elsewhere
         if fresh:
             self._overload_share = overload_share(snapshot.cycles)

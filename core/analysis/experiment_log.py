@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from core.analysis.bootstrap import PairedRatio
+from core.analysis.captions import CaptionKind
 from core.analysis.designs import Contrast, pair_design, toggle_design
 from core.analysis.interleaved import (
     ContrastResult,
@@ -19,7 +20,7 @@ from core.analysis.interleaved import (
     SpanResult,
     SpeedVerdict,
 )
-from core.analysis.overload import OVERLOAD_CAPTION, ProcessorUse
+from core.analysis.overload import ProcessorUse
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, OwnSwitch, Toggles, name_of, word_of
 from core.model.toggles import from_dict as toggles_from_dict
@@ -70,7 +71,7 @@ class ExperimentState:
     @property
     def overload_warning(self) -> str:
         """Return why the machine's load makes the result unreliable, or an empty string."""
-        return next((each for each in self.captions if each.startswith(OVERLOAD_CAPTION)), "")
+        return next(iter(CaptionKind.OVERLOAD.among(self.captions)), "")
 
     def offers(self, toggles: Toggles) -> Toggles | None:
         """Return the faster setting if `toggles` is the slower one, otherwise None."""
@@ -103,7 +104,7 @@ def with_captions(known: tuple[str, ...], now: tuple[str, ...]) -> tuple[str, ..
 
     Captions about uncompiled kernels are omitted, because experiments discard those cycles.
     """
-    return tuple(dict.fromkeys(each for each in known + now if not each.startswith("numpy kernels")))
+    return tuple(dict.fromkeys(each for each in known + now if CaptionKind.of(each) is not CaptionKind.NUMPY_KERNELS))
 
 
 def state_of(

@@ -53,14 +53,14 @@ async def put_back(swarm: ToggledSwarm, toggles: Toggles, tell: Callable[[str], 
 async def _go_back(swarm: ToggledSwarm, toggles: Toggles) -> str:
     """Request `toggles` until the swarm confirms them. Return an empty string, or an error message on timeout."""
     answer = await _ask(swarm, toggles)
-    noun = "swarm"
+    noun, setting = "swarm", toggles.label()
     try:
         async with asyncio.timeout(PUT_BACK_S):
             while True:
                 for _ in range(round(PUT_BACK_AGAIN_S / PUT_BACK_POLL_S)):
                     snapshot = swarm.snapshot()
                     if (program := snapshot.program) is not None:
-                        noun = program.loop.noun
+                        noun, setting = program.loop.noun, "its switches"
                         if snapshot.toggles == toggles or program.state is ProgramState.ENDED:
                             return ""
                     elif snapshot.toggles == toggles and snapshot.leader is not None:
@@ -68,7 +68,6 @@ async def _go_back(swarm: ToggledSwarm, toggles: Toggles) -> str:
                     await asyncio.sleep(PUT_BACK_POLL_S)
                 answer = await _ask(swarm, toggles)
     except TimeoutError:
-        setting = toggles.label() if noun == "swarm" else "its switches"
         return (
             f"the {noun} did not confirm that it restored {setting}; its last response: {answer}. Check the"
             " toggles in a monitor, and press the keys of those that differ"

@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.bootstrap import PairedRatio
+from core.analysis.captions import CaptionKind
 from core.analysis.designs import Design
 from core.model.records import CycleRecord
 
@@ -32,7 +33,7 @@ class LoadLimits:
 PROGRAM_LIMITS: Final = LoadLimits(0.35, 1.15)
 SWARM_LIMITS: Final = LoadLimits(0.45, 1.35)
 """On two otherwise idle cores, the swarm's own processes make the leader wait for up to a third of its time."""
-OVERLOAD_CAPTION: Final = "overloaded machine"
+OVERLOAD_CAPTION: Final = CaptionKind.OVERLOAD.value
 """The start of the caption that marks a result as unreliable."""
 _LEAST_MS: Final = 1e-6
 """Keeps logarithms finite where a coarse clock reports 0."""

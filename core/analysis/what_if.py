@@ -113,24 +113,29 @@ def remaining(
     toggles are assumed to save all the time of their spans. A key that selects a slower value, such as that of a toggle
     that is already on, saves nothing.
     """
-    factor = {"b": (float(batch_max), f"÷{batch_max}"), "p": (float(orders_in_flight), f"÷{orders_in_flight}")}
+    factors = {"b": batch_max, "p": orders_in_flight}
     left = dict(own)
+    gone = {span for key in keys if key not in factors and not _is_on(toggles, key) for span in acts_on(key, own)}
     said = []
     for key in keys:
-        if rank(pressed(toggles, key), key) < rank(toggles, key):
+        if _is_on(toggles, key):
             said.append(f"{key} is on already")
             continue
-        speedup, word = factor.get(key, (inf, "gone"))
         for span in acts_on(key, own):
             for each in family(span):
-                left[each] = min(left[each], own[each] / speedup)
-            said.append(f"{span} {word}")
+                left[each] = min(left[each], own[each] / factors.get(key, inf))
+            if key not in factors:
+                said.append(f"{span} gone")
+            elif span not in gone:
+                said.append(f"{span} ÷{factors[key]}")
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
             said.append("no wait for the peers, which run it too")
-    # Do not list a span as divided if it is also listed as gone.
-    said = [each for each in said if " ÷" not in each or f"{each.partition(' ')[0]} gone" not in said]
     return left, ", ".join(dict.fromkeys(said)) or "nothing in a cycle"
+
+
+def _is_on(toggles: Toggles, key: str) -> bool:
+    return rank(pressed(toggles, key), key) < rank(toggles, key)
 
 
 def rank(toggles: Toggles, key: str) -> int:

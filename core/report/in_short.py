@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
+from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.interleaved import SpeedVerdict
-from core.analysis.overload import OVERLOAD_CAPTION
 from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
@@ -134,8 +134,8 @@ def _figure(ratio: float) -> str:
 
 def _under(captions: Collection[str]) -> str:
     """Return a clause that names any injected delay, fault or overload, since these affect every figure."""
-    found = [each for each in captions if each.startswith("fault") or "(injected)" in each]
-    overload = "".join(f", on an {each}" for each in captions if each.startswith(OVERLOAD_CAPTION))
+    found = [each for each in captions if is_injected(each)]
+    overload = "".join(f", on an {each}" for each in CaptionKind.OVERLOAD.among(captions))
     return (f", with {listed(found)}" if found else "") + overload
 
 

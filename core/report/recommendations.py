@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from core.analysis.captions import CaptionKind
 from core.analysis.overload import OVERLOAD_CAPTION
 from core.analysis.what_if import amdahl
 from core.model.toggles import DtwKernel
@@ -22,8 +23,8 @@ GPU_CANDIDATES = ("pattern_matching_dtw", "risk_calculations")
 TAIL_MAX = 3.0
 UNTIMED_MAX = 0.10
 CYCLES_WANTED = 100
-FAULT_CAPTION = "fault: "
-"""Prefix of the caption of an injected fault. A result measured during a fault may not hold without it."""
+FAULT_CAPTION = CaptionKind.FAULT.value
+"""Unused; kept for programs that import it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,9 +102,9 @@ def _about_a_toggle(each: Optimisation) -> Iterator[Recommendation]:
     key = each.key if len(each.key) == 1 else "9"
     if each.measured is not None:
         interval = f"{each.measured.ratio:.2f} × ({each.measured.low:.2f}–{each.measured.high:.2f})"
-        faults = [caption for caption in each.measured.captions if caption.startswith(FAULT_CAPTION)]
+        faults = CaptionKind.FAULT.among(each.measured.captions)  # the result may not hold without them
         figures = ", ".join([interval, f"{each.measured.cycles} cycles", *faults])
-        if any(caption.startswith(OVERLOAD_CAPTION) for caption in each.measured.captions):
+        if CaptionKind.OVERLOAD.among(each.measured.captions):
             advice = f"Measure {each.name} again with less load: tradetui experiment {key} --attach."
             yield Recommendation(advice, f"measured on an {OVERLOAD_CAPTION}", figures)
         elif each.measured.low > 1.0:

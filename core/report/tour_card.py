@@ -8,10 +8,10 @@ from html import escape
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from core.analysis.captions import CaptionKind
 from core.analysis.stages import Group
 from core.analysis.tour import StepResult, Tour
 from core.client.profile_snapshot import new_export_folder
-from core.runtime.kernel_compiling import CAPTION as COMPILING
 from core.runtime.plain_text import byte_count, duration, plain
 
 TITLE: Final = "What each optimisation did"
@@ -56,7 +56,8 @@ def footnotes(tour: Tour) -> list[str]:
     """Return the method, the conditions and the caveats."""
     counts = [each.cycle.cycles for each in tour.results]
     method = f"Medians of {min(counts)} to {max(counts)} cycles per step; bytes are the leader's."
-    captions = [each for each in tour.captions if not each.startswith(COMPILING)]  # a caveat already mentions compiling
+    # A caveat already mentions uncompiled kernels.
+    captions = [each for each in tour.captions if CaptionKind.of(each) is not CaptionKind.NUMPY_KERNELS]
     conditions = [f"Conditions: {plain(', '.join(captions))}."] if captions else []
     noise = ["≈ The machine's noise could explain the difference from the step above."] * any(
         map(_is_noise, tour.results)

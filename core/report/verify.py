@@ -91,7 +91,8 @@ def verify(session: Session) -> Verification:
     except SessionError:
         raise
     except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
-        remedy = "; set TMPDIR to a folder with more free space" if "disk is full" in str(error) else ""
+        codes = [getattr(each, "sqlite_errorcode", None) for each in (error, error.__cause__)]
+        remedy = "; set TMPDIR to a folder with more free space" if sqlite3.SQLITE_FULL in codes else ""
         raise SessionError(f"{session.directory.name} cannot be verified: {error}{remedy}") from error
 
 

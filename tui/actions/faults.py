@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from textual import work
 
+from core.analysis.captions import CaptionKind
 from core.model.records import Fault
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
-from tui.messages import (
-    FaultAnswered,
-    FaultFailed,
-)
+from tui.messages import FaultAnswered, FaultFailed
 from tui.monitor_base import MonitorBase, said_of
 
 
@@ -20,7 +18,7 @@ class FaultActions(MonitorBase):
             why = "read-only monitor" if self._client.read_only else "no node available"
             self._say(f"no fault injected: {why}")
             return
-        faults = [caption for caption in snapshot.captions if caption.startswith("fault")]
+        faults = CaptionKind.FAULT.among(snapshot.captions)
         live = any(node.market is not None for node in snapshot.nodes)
         gateway = next((each for each in snapshot.gateways if each.state == "active"), None)
         dialog = FaultDialog([node.node for node in snapshot.nodes], snapshot.leader, faults, live, gateway)

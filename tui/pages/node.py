@@ -11,6 +11,7 @@ from dataclasses import replace
 from core.model.node_status import NodeStatus, PeerLink, mode_name
 from core.model.records import EventRow, ProcessUse
 from core.runtime.session import gateway_name, is_gateway
+from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
 from tui.widgets.panel import Part, Row, fold
@@ -90,7 +91,7 @@ def _doing(status: NodeStatus, uses: str, view: View) -> Row:
 def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
     replica = status.replica
     assert replica is not None
-    term = "view" if replica.mode.name == "BFT" else "term"
+    term = "view" if replica.mode is Mode.BFT else "term"
     text = f"{plain(replica.role)} in epoch {replica.epoch}, {mode_name(replica.mode)} {term} {replica.term}"
     elections = f", elections so far: {replica.elections:,}" if replica.elections else ""
     yield (Part(text), Part(elections, "muted"))

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from core.analysis.captions import CaptionKind
 from core.client.alerts import STALE_AFTER_S, has_failed, market_of
 from core.model.market_time import market_time
 from core.model.phase import RunState, is_compiling
@@ -247,7 +248,7 @@ class CaptionsLine(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         captions = [plain(PLAIN_CAPTIONS.get(caption, caption)) for caption in view.snapshot.captions]
         # Injected faults come first, because a narrow screen cuts off the end.
-        faults = [caption for caption in captions if caption.startswith("fault")]
+        faults = CaptionKind.FAULT.among(captions)
         rest = " · ".join(caption for caption in captions if caption not in faults)
         marked = [Part(f" {caption} ", "caution") for caption in faults]
         row = (Part(" Runs with " * bool(captions), "muted"), *marked, Part(f" {rest}" if faults else rest, "muted"))

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from rich.cells import cell_len
 
 from core.analysis.bootstrap import PairedRatio
+from core.analysis.captions import CaptionKind
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.interleaved import P99_LOOKS, ContrastResult, Result, SpanResult, SpeedVerdict
 from core.analysis.overload import OVERLOAD_CAPTION
@@ -433,5 +434,5 @@ def _brief(each: ContrastResult, wide: bool) -> list[Part]:
 
 
 def _faults(state: ExperimentState) -> list[str]:
-    faults = [each for each in state.captions if each.startswith("fault")]
+    faults = CaptionKind.FAULT.among(state.captions)
     return [*faults, OVERLOAD_CAPTION] if state.overload_warning else faults

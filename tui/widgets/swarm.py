@@ -8,6 +8,7 @@ from functools import partial
 
 from textual.geometry import Size
 
+from core.analysis.captions import CaptionKind
 from core.client.alerts import accused
 from core.model.node_status import NodeStatus, PeerLink, mode_name
 from core.model.records import SwarmSnapshot
@@ -264,7 +265,7 @@ class FaultsPanel(TablePanel):
         return "Faults"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        out = [Part(plain(caption), "warning") for caption in view.snapshot.captions if caption.startswith("fault")]
+        out = [Part(plain(caption), "warning") for caption in CaptionKind.FAULT.among(view.snapshot.captions)]
         for node in view.snapshot.nodes:
             if not node.reachable:
                 out.append(Part(f"× node {node.node} is unreachable", "error"))
