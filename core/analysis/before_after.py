@@ -18,7 +18,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
-from core.analysis.bootstrap import PairedRatio
+from core.analysis.bootstrap import PairedRatio, block_length
 from core.analysis.confidence_sequence import standard_errors
 from core.analysis.stages import Stage, TypicalCycle, stage_of_keys, stage_times_ms, typical_cycle
 from core.analysis.statistics import newer_than
@@ -117,7 +117,7 @@ def _checked(values: Sequence[float] | NDArray[np.float64], side: str) -> NDArra
 
 def _resampled_medians(values: NDArray[np.float64], resamples: int, random: np.random.Generator) -> NDArray[np.float64]:
     n = len(values)
-    block = max(1, round(n ** (1.0 / 3.0)))
+    block = block_length(n)
     starts = random.integers(0, n, size=(resamples, -(-n // block)))
     # Resample ranks instead of values: they determine the median too, and are four times as fast to partition.
     order = np.argsort(values)

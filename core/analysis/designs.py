@@ -14,6 +14,7 @@ from itertools import combinations, product
 import numpy as np
 from numpy.typing import NDArray
 
+from core.analysis.before_after import changed_keys
 from core.model.toggles import ANY_FIELD_OF_KEY, FIELD_OF_KEY, Toggles, pressed
 
 FULL_FACTORS_MAX = 3
@@ -62,7 +63,7 @@ class Design:
 
 def pair_design(a: Toggles, b: Toggles) -> Design:
     """Return the design that compares A with B. Equal settings give an A/A test of the method itself."""
-    differ = tuple(key for key, name in ANY_FIELD_OF_KEY.items() if getattr(a, name) != getattr(b, name))
+    differ = changed_keys(a, b)
     return Design(differ, (a, b), (Contrast(" ".join(differ) or "A/A", (1.0, -1.0)),))
 
 

@@ -11,20 +11,21 @@ from dataclasses import replace
 from math import inf, nan
 from typing import Any, Final
 
+from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.designs import pair_design
 from core.analysis.experiment_log import ExperimentState, label_of
 from core.analysis.interleaved import Place, Result, SpanResult, SpeedVerdict
 from core.analysis.overload import ProcessorUse
 from core.analysis.what_if import Projection, rank
-from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, from_dict
+from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles, from_dict
 
 _OPPOSITE: Final = {SpeedVerdict.FASTER: SpeedVerdict.SLOWER, SpeedVerdict.SLOWER: SpeedVerdict.FASTER}
 
 
 def goes_back(first: Toggles, second: Toggles) -> bool:
     """Return whether at least one toggle changes, and all changes go to a nominally slower value, such as on to off."""
-    changed = [key for key, name in ANY_FIELD_OF_KEY.items() if getattr(first, name) != getattr(second, name)]
+    changed = changed_keys(first, second)
     return bool(changed) and all(rank(second, key) < rank(first, key) for key in changed)
 
 

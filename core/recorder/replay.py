@@ -7,13 +7,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from core.analysis.before_after import key_between
 from core.client.profile_snapshot import PairDiff, write_export, write_spans
 from core.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
 from core.model.book_ladder import BookLadder
 from core.model.order_history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
-from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, pressed
+from core.model.toggles import Toggles
 from core.recorder.recording import SessionRecording
 from core.runtime.settings import Settings
 from core.tracing.cycle_trace import SwarmTrace
@@ -64,7 +65,7 @@ class Replay:
             changes = self._recording.toggle_changes()
         except ValueError:  # toggles of a later release: `snapshot` reports them when they are reached
             return []
-        return [(at_ns, _key_of(old, new)) for at_ns, old, new in changes]
+        return [(at_ns, key if len(key := key_between(old, new)) == 1 else "") for at_ns, old, new in changes]
 
     def fault_marks(self) -> list[int]:
         """Return the Unix time of each injected fault and each error."""
@@ -146,11 +147,6 @@ class Replay:
 
     async def close(self) -> None:
         self._recording.close()
-
-
-def _key_of(old: Toggles, new: Toggles) -> str:
-    keys = [key for key, name in ANY_FIELD_OF_KEY.items() if getattr(old, name) != getattr(new, name)]
-    return keys[0] if len(keys) == 1 else next((key for key in "09" if pressed(old, key) == new), "")
 
 
 def write_csv(replay: Replay, cycle: int | None, path: Path) -> None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from math import isinf, log
 
+from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.interleaved import ContrastResult, SpeedVerdict
 from core.analysis.overload import ProcessorUse
-from core.model.toggles import ANY_FIELD_OF_KEY, BASELINE, OPTIMISED, OwnSwitch, Toggles, with_preset, word_of
+from core.model.toggles import BASELINE, OPTIMISED, OwnSwitch, Toggles, with_preset, word_of
 from core.runtime.plain_text import age, duration, is_plain_ms
 
 SEPARATED = 1.5
@@ -51,7 +52,7 @@ def setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) 
     if len(cells) != 2:
         return tuple(str(number) for number in range(1, len(cells) + 1))
     first, second = cells
-    keys = [key for key, name in ANY_FIELD_OF_KEY.items() if getattr(first, name) != getattr(second, name)]
+    keys = changed_keys(first, second)
     if len(keys) == 1:
         return word_of(first, keys[0], switches), word_of(second, keys[0], switches)
     presets = {with_preset(first, BASELINE): "all off", with_preset(first, OPTIMISED): "all on"} if keys else {}

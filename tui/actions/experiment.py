@@ -20,9 +20,7 @@ from tui.dialogs.experiment import ExperimentDialog
 from tui.dialogs.new_code import after_warning
 from tui.experiments import Started, plan_words, project
 from tui.figures import with_mode_names
-from tui.messages import (
-    ExperimentEnded,
-)
+from tui.messages import ExperimentEnded
 from tui.monitor_base import MonitorBase, said_of
 from tui.widgets.toggles import preset_of
 

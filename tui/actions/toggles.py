@@ -11,11 +11,7 @@ from core.model.records import InControl
 from core.model.toggles import SWITCH_OF_KEY, DtwKernel, pressed
 from tui.actions.trading import TradingActions
 from tui.dialogs.new_code import PlainPythonDialog, after_warning
-from tui.messages import (
-    ControlAnswered,
-    KeyAnswered,
-    KeyFailed,
-)
+from tui.messages import ControlAnswered, KeyAnswered, KeyFailed
 from tui.monitor_base import said_of
 
 KEYS_WAITING = 32

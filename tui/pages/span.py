@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import ceil, isfinite
+from math import isfinite
 from statistics import median
 
-from core.analysis.statistics import SpanTable, span_table, span_time_ms, under
+from core.analysis.statistics import SpanTable, span_table, under
 from core.analysis.what_if import acts_on, family, shares
 from core.model.node_status import own_switches
 from core.model.records import CycleRecord
 from core.model.spans import MEANING, NAMES, PARENT, ROOT
 from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
 from tui.experiments import project
-from tui.figures import milliseconds, percent, plain, sparkline
+from tui.figures import milliseconds, percent, plain
 from tui.view import WINDOW_CYCLES, View
 from tui.widgets.compare import verdict_parts
 from tui.widgets.panel import Part, Row, fold
-from tui.widgets.throughput import shade
+from tui.widgets.throughput import curve_rows, span_times_by_column
 from tui.widgets.toggles import value_name
 
 SETTINGS_SHOWN = 4
@@ -56,14 +56,11 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
     """Return a sparkline of the span's time over all retained cycles, regardless of their toggles."""
     if len(cycles) < 2 or width < 1:  # a past view keeps only its last cycle
         return []
-    times = [span_time_ms(record, name) for record in cycles]
-    each = ceil(len(times) / width)
-    columns = [median(times[max(0, end - each) : end]) for end in range(len(times), 0, -each)][::-1]
-    lines = sparkline(columns, width, SPARK_LINES)
+    groups = span_times_by_column(cycles, name, width)
+    columns, each = [median(group) for group in groups], len(groups[-1])
     several = f", a column is the median of {each}" if each > 1 else ""
-    head = f"The last {len(times):,} cycles, up to {milliseconds(max(columns))} ms{several}"
-    drawn = (tuple(shade(line, above, "time")) for line, above in zip(lines, [" " * width, *lines], strict=False))
-    return [(Part(head, "muted"),), *drawn, ()]
+    head = f"The last {len(cycles):,} cycles, up to {milliseconds(max(columns))} ms{several}"
+    return [(Part(head, "muted"),), *curve_rows(columns, width, SPARK_LINES, "time"), ()]
 
 
 def _settings(view: View, name: str) -> list[Row]:

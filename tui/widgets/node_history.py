@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tui.figures import rate, sparkline
+from tui.figures import rate
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row
-from tui.widgets.throughput import shade
+from tui.widgets.throughput import curve_rows
 
 LABEL_CELLS = 9
 FIGURE_CELLS = 7
@@ -32,7 +32,7 @@ class NodeHistoryPanel(Panel):
             messages = [second.messages if second else None for second in seconds]
             lags = [None if second is None or second.lag_entries is None else float(second.lag_entries)
                     for second in seconds]  # fmt: skip
-            drawn = zip(_lines(messages, half, lines, "rate"), _lines(lags, half, lines, "time"), strict=True)
+            drawn = zip(curve_rows(messages, half, lines, "rate"), curve_rows(lags, half, lines, "time"), strict=True)
             for i, (left, right) in enumerate(drawn):
                 last = i == lines - 1
                 label = f"node {node}" if last else ""
@@ -48,11 +48,6 @@ class NodeHistoryPanel(Panel):
             if apart:
                 out.append(())
         return out[:height]
-
-
-def _lines(values: list[float | None], width: int, lines: int, style: str) -> list[list[Part]]:
-    drawn = sparkline(values, width, lines)
-    return [shade(line, above, style) for line, above in zip(drawn, [" " * width, *drawn], strict=False)]
 
 
 def _last(values: list[float | None], written: Callable[[float], str] = rate) -> str:

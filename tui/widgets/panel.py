@@ -84,11 +84,11 @@ def fold(row: Iterable[Part], width: int, indent: int = 2) -> list[Row]:
             if text.isspace():
                 gap.append(piece)
                 continue
-            if begun and taken + sum(cell_len(each.text) for each in (*gap, piece)) > width:
+            if begun and taken + row_cells((*gap, piece)) > width:
                 lines.append([Part(" " * indent)])
                 taken, gap = indent, []
             lines[-1] += (*gap, piece)
-            taken += sum(cell_len(each.text) for each in (*gap, piece))
+            taken += row_cells((*gap, piece))
             gap, begun = [], True
     return [tuple(line) for line in lines]
 
@@ -96,8 +96,7 @@ def fold(row: Iterable[Part], width: int, indent: int = 2) -> list[Row]:
 def row_of(left: Iterable[Part], right: Iterable[Part], width: int) -> Row:
     """Return a row of `width` cells with `right` aligned to the right edge, truncating `left` if needed."""
     tail = tuple(right)
-    taken = sum(cell_len(part.text) for part in tail)
-    return (*fit(left, max(0, width - taken)), *tail)
+    return (*fit(left, max(0, width - row_cells(tail))), *tail)
 
 
 def row_cells(row: Iterable[Part]) -> int:
@@ -222,16 +221,14 @@ class Panel(Widget):
 
     def on_show(self) -> None:
         self._shown = True
-        if self._view is not None:
-            self.draw(self._view)
+        self.draw_again()
 
     def on_hide(self) -> None:
         self._shown = False
 
     def on_resize(self, event: events.Resize) -> None:
-        if self._view is not None:
-            self._rows = []
-            self.draw(self._view)
+        self._rows = []
+        self.draw_again()
 
     def notify_style_update(self) -> None:
         self._style_of = {}
@@ -307,12 +304,5 @@ class Panel(Widget):
 
 def _regions(changed: list[int], x: int, width: int) -> list[Region]:
     """Return one full-width region per run of adjacent changed rows. Textual crops narrower regions cell by cell."""
-    regions: list[Region] = []
-    start = previous = changed[0]
-    for y in changed[1:]:
-        if y != previous + 1:
-            regions.append(Region(x, start, width, previous - start + 1))
-            start = y
-        previous = y
-    regions.append(Region(x, start, width, previous - start + 1))
-    return regions
+    runs = ([y for _, y in run] for _, run in groupby(enumerate(changed), key=lambda each: each[1] - each[0]))
+    return [Region(x, run[0], width, len(run)) for run in runs]

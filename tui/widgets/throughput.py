@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import groupby
+from math import ceil
 from typing import Final
 
+from core.analysis.statistics import span_time_ms
+from core.model.records import CycleRecord
 from tui.figures import rate, sparkline
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row
@@ -22,13 +26,25 @@ class ThroughputPanel(Panel):
         room, has_totals = width - AXIS_CELLS, height >= 7
         chart_lines = max(1, height - 1 - has_totals)
         counts = [float(second.cycles) for second in view.seconds][-room:]
-        lines = sparkline(counts, room, chart_lines)
         labels = {chart_lines - 1: "0", 0: f"{max(counts, default=0.0):.0f}"}
         out: list[Row] = [
-            (Part(f"{labels.get(at, ''):>{AXIS_CELLS - 1}} ", "muted"), *shade(line, above, "rate"))
-            for at, (line, above) in enumerate(zip(lines, [" " * room, *lines], strict=False))
+            (Part(f"{labels.get(at, ''):>{AXIS_CELLS - 1}} ", "muted"), *line)
+            for at, line in enumerate(curve_rows(counts, room, chart_lines, "rate"))
         ]
         return [*out, (Part(" " * AXIS_CELLS), *_marks(view, room)), _totals(view)]
+
+
+def curve_rows(values: Sequence[float | None], width: int, height: int, style: str) -> list[Row]:
+    """Draw `values` as a shaded sparkline."""
+    lines = sparkline(values, width, height)
+    return [tuple(shade(line, above, style)) for line, above in zip(lines, [" " * width, *lines], strict=False)]
+
+
+def span_times_by_column(cycles: Sequence[CycleRecord], name: str, width: int) -> list[list[float]]:
+    """Split a span's times in ms among at most `width` columns of equal size. Only the first may have fewer."""
+    times = [span_time_ms(record, name) for record in cycles]
+    each = ceil(len(times) / width)
+    return [times[max(0, end - each) : end] for end in range(len(times), 0, -each)][::-1]
 
 
 def shade(line: str, above: str, style: str) -> list[Part]:

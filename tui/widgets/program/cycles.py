@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import ceil
 from typing import Final
 
-from core.analysis.statistics import cycle_parts, span_time_ms
+from core.analysis.statistics import cycle_parts
 from core.model.loop import function_of
 from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
-from tui.figures import clock, percent, sparkline
+from tui.figures import clock, percent
 from tui.view import View
 from tui.widgets.heat import HeatPanel
 from tui.widgets.panel import Part, Row, row_of
 from tui.widgets.program.words import label, running_for
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.throughput import ThroughputPanel, shade
+from tui.widgets.throughput import ThroughputPanel, curve_rows, span_times_by_column
 
 PART_SHARE_MIN: Final = 0.02
 
@@ -84,13 +83,11 @@ def curve(cycles: Sequence[CycleRecord], name: str, width: int, height: int) -> 
     """Return a span's time in each cycle, and a caption. A column shows its slowest cycle, so that no peak is lost."""
     if len(cycles) < 2 or width < 1:  # a past view keeps only its last cycle
         return [], ""
-    times = [span_time_ms(record, name) for record in cycles]
-    each = ceil(len(times) / width)
-    columns = [max(times[max(0, end - each) : end]) for end in range(len(times), 0, -each)][::-1]
-    lines = sparkline(columns, width, height)
-    rows = [tuple(shade(line, above, "time")) for line, above in zip(lines, [" " * width, *lines], strict=False)]
+    groups = span_times_by_column(cycles, name, width)
+    columns, each = [max(group) for group in groups], len(groups[-1])
     several = f"; slowest of {each} per column" if each > 1 else ""
-    return rows, f"{len(times):,} timed cycles, up to {duration(max(columns))}{several}"
+    caption = f"{len(cycles):,} timed cycles, up to {duration(max(columns))}{several}"
+    return curve_rows(columns, width, height, "time"), caption
 
 
 def rate_words(per_s: float) -> str:
