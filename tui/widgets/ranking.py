@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from math import isfinite
+from math import inf, isfinite
 
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
@@ -11,9 +10,10 @@ from core.analysis.what_if import ACTS_ON, amdahl, family
 from core.model.toggles import FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from tui.figures import milliseconds, percent, shortened
 from tui.view import View
+from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
 from tui.widgets.panel import Part, Row
 from tui.widgets.spans import HIDDEN_SHARE
-from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import value_name
 
@@ -61,27 +61,7 @@ class RankingPanel(TablePanel):
     """Spans by exclusive time, the largest first."""
 
     def new_table(self) -> Table[SpanRow]:
-        def ranked(value: Callable[[Percentiles], float]) -> Callable[[SpanRow], float | None]:
-            def of(row: SpanRow) -> float | None:
-                ranks = self._view.percentiles.get(row.name) if self._view is not None else None
-                return None if ranks is None else value(ranks)
-
-            return of
-
-        return Table(
-            lambda row: RowKey("span", row.name),
-            (
-                Column("span", lambda row: row.name),
-                Column("own ms", lambda row: row.exclusive_ms / max(1, self._view.table.cycles if self._view else 1)),
-                Column("share", lambda row: row.exclusive_share),
-                Column("p50", ranked(lambda ranks: ranks.p50_ms)),
-                Column("p90", ranked(lambda ranks: ranks.p90_ms)),
-                Column("p99", ranked(lambda ranks: ranks.p99_ms)),
-                Column("p99.9", ranked(lambda ranks: ranks.p999_ms)),
-                Column("max", ranked(lambda ranks: ranks.max_ms)),
-            ),
-            is_small=lambda row: row.exclusive_share < HIDDEN_SHARE,
-        )
+        return Table(lambda row: RowKey("span", row.name), (), is_small=lambda row: row.exclusive_share < HIDDEN_SHARE)
 
     def heading(self, view: View) -> str:
         if not view.histogram_cycles:
@@ -90,50 +70,55 @@ class RankingPanel(TablePanel):
         return f"Where to start: own time of the last {own} cycles, percentiles of all {all_of_them:,}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        wide = width >= 110
+        table, wide, idle = view.table, width >= 110, view.table.idle
         name = min(33, width - 85) if wide else 24
         bar = width - name - (85 if wide else 50)
-        head = self.table.head
-        heads = [head("span", f"{'span':<{name}}"), head("own ms", f"{'own ms':>7}"), head("share", f"{'share':>6}")]
-        if wide:
-            heads += [head(each, f"{each:>7}") for each in ("p50", "p90", "p99", "p99.9", "max")]
-            heads.append(Part(f"{'÷2':>7}{'gone':>7}  ", "muted"))
-        else:
-            heads += [head("p99.9", f"{'p99.9':>7}"), Part(f"{'÷2':>6}  ", "muted")]
-        idle = view.table.idle
-        ranked = sorted((row for row in view.table.rows[1:] if row.name not in idle), key=lambda row: -row.exclusive_ms)
-        return [
-            (*heads, Part(f"{'verdict':<11} try", "muted")),
-            *(
-                _row(row, view, wide, name, bar, row is ranked[0] and row.exclusive_ms > 0.0)
-                for row in self.table.show(ranked, 1, height - 1)
-            ),
+        ranked = sorted((row for row in table.rows[1:] if row.name not in idle), key=lambda row: -row.exclusive_ms)
+        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 else None
+
+        def style(row: SpanRow) -> str:
+            return "largest" if row is largest else "plain"
+
+        def label(row: SpanRow) -> Row:
+            return (Part(f"{shortened(row.name, name - 1)} ", style(row)),)
+
+        def percentile(title: str, field: str, is_shown: bool) -> DrawnColumn[SpanRow]:
+            def value(row: SpanRow) -> float | None:
+                return getattr(view.percentiles.get(row.name), field, None)
+
+            unknown = "" if wide else "–"
+            return figures(title, value, 7 * is_shown, lambda ms: unknown if ms is None else milliseconds(ms), "muted")
+
+        columns: list[DrawnColumn[SpanRow]] = [
+            DrawnColumn("span", lambda row: row.name, "span".ljust(name), label),
+            figures("own ms", lambda row: row.exclusive_ms / max(1, table.cycles), 7, milliseconds),
+            figures("share", lambda row: row.exclusive_share, 6, percent, style),
+            percentile("p50", "p50_ms", wide),
+            percentile("p90", "p90_ms", wide),
+            percentile("p99", "p99_ms", wide),
+            percentile("p99.9", "p999_ms", True),
+            percentile("max", "max_ms", wide),
+            figures("", lambda row: amdahl(row.exclusive_share, 2.0), 6 + wide, _gain, title="÷2"),
+            figures("", lambda row: amdahl(row.exclusive_share, inf), 7 * wide, _gain, title="gone"),
+            drawn_only("  verdict     try", lambda row: _advice(row, view, bar, row is largest)),
         ]
+        return table_rows(self.table, columns, ranked, height)
 
 
-def _row(row: SpanRow, view: View, wide: bool, name: int, bar: int, largest: bool) -> Row:
-    ranks = view.percentiles.get(row.name)
-    own_ms = row.exclusive_ms / max(1, view.table.cycles)
-    word, style = verdict(row, largest, _tail(row, ranks, view.percentiles.get(view.table.rows[0].name)))
-    parts = [
-        Part(f"{shortened(row.name, name - 1)} ", "largest" if largest else "plain"),
-        Part(f"{milliseconds(own_ms):>7}"),
-        Part(f"{percent(row.exclusive_share):>6}", "largest" if largest else "plain"),
-    ]
-    half, gone = amdahl(row.exclusive_share, 2.0), amdahl(row.exclusive_share, float("inf"))
-    if wide:
-        values = (ranks.p50_ms, ranks.p90_ms, ranks.p99_ms, ranks.p999_ms, ranks.max_ms) if ranks else ()
-        parts.append(Part("".join(f" {milliseconds(value):>6}" for value in values) or " " * 35, "muted"))
-        parts.append(Part(f"{half:>6.2f}×{f'{gone:.2f}×' if isfinite(gone) else '∞':>7}  "))
-    else:
-        parts.append(Part(f"{milliseconds(ranks.p999_ms) if ranks else '–':>7}", "muted"))
-        parts.append(Part(f"{half:>5.2f}×  "))
-    parts.append(Part(f"{word:<11} ", style))
+def _gain(ratio: float) -> str:
+    return f"{ratio:.2f}×" if isfinite(ratio) else "∞"
+
+
+def _advice(row: SpanRow, view: View, bar: int, is_largest: bool) -> list[Part]:
+    """Return the verdict, the key to try, and the span's share as a bar of up to `bar` cells."""
+    tail = _tail(row, view.percentiles.get(row.name), view.percentiles.get(view.table.root.name))
+    word, style = verdict(row, is_largest, tail)
+    parts = [Part(f"  {word:<11} ", style)]
     advice = remedy(row.name, view.snapshot.toggles) if row.exclusive_share >= SMALL_SHARE else ""
-    if not advice and (largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
+    if not advice and (is_largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
         parts += [Part("e", "key", "app.export"), Part(" profile")]
     else:
         parts.append(Part(f"{advice:<9}"))
     if bar >= 8:
         parts.append(Part(" " + "█" * round(row.exclusive_share * (bar - 1)), "own"))
-    return tuple(parts)
+    return parts

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
 
 from textual.geometry import Size
 
 from core.analysis.captions import CaptionKind
 from core.client.alerts import accused
-from core.model.node_status import NodeStatus, PeerLink, mode_name
+from core.model.node_status import NodeStatus, mode_name
 from core.model.records import SwarmSnapshot
 from core.model.toggles import Consensus
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
+from tui.widgets.columns import DrawnColumn, table_rows
 from tui.widgets.panel import Part, Row, fit
 from tui.widgets.table import Column, RowKey, Table, Value
 from tui.widgets.table_panel import TablePanel
@@ -205,19 +205,12 @@ class LinksPanel(TablePanel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         nodes = view.snapshot.nodes
         peers = sorted({link.peer for node in nodes for link in node.links} | {node.node for node in nodes})
-        self.table.columns = (
-            Column("from", lambda node: f"node {node.node}"),
-            *(Column(_peer(peer), partial(_round_trip_ms, peer=peer)) for peer in peers),
-        )
         shown = peers[: max(0, (width - 8) // 7)]
-        head = self.table.head
-        out: list[Row] = [(head("from", "from→to"), *(head(_peer(peer), f" {_peer(peer):>6}") for peer in shown))]
-        for node in self.table.show(nodes, 1, height - 2):
-            by_peer = {link.peer: link for link in node.links}
-            parts = [Part(f"node {node.node} ", "plain" if node.reachable else "error")]
-            for peer in shown:
-                parts += Part(" " * (len(_peer(peer)) - 6)), _link_cell(node, by_peer.get(peer), peer)
-            out.append(tuple(parts))
+        columns: list[DrawnColumn[NodeStatus]] = [
+            DrawnColumn("from", lambda node: f"node {node.node}", "from→to", _sender_cell),
+            *(_peer_column(peer, peer in shown) for peer in peers),
+        ]
+        out = table_rows(self.table, columns, nodes, height - 1)
         dropped = sum(link.shed for node in nodes for link in node.links)
         if self._dropped is not None and dropped > self._dropped:
             self._dropped_ns = view.now_ns
@@ -237,22 +230,30 @@ class LinksPanel(TablePanel):
         return out[:height]
 
 
-def _peer(peer: int) -> str:
-    return f"node {peer}" if peer < 100 else "gateway"
+def _sender_cell(node: NodeStatus) -> Row:
+    return (Part(f"node {node.node} ", "plain" if node.reachable else "error"),)
 
 
-def _round_trip_ms(node: NodeStatus, peer: int) -> float | None:
-    return next((link.round_trip_ms for link in node.links if link.peer == peer and link.connected), None)
+def _peer_column(peer: int, is_shown: bool) -> DrawnColumn[NodeStatus]:
+    name = f"node {peer}" if peer < 100 else "gateway"
+    heading = f" {name:>6}"
 
+    def round_trip_ms(node: NodeStatus) -> float | None:
+        return next((link.round_trip_ms for link in node.links if link.peer == peer and link.connected), None)
 
-def _link_cell(node: NodeStatus, link: PeerLink | None, peer: int) -> Part:
-    if peer == node.node:
-        return Part(f"{'·':>7}", "muted")
-    if link is None or not node.reachable:
-        return Part(f"{'–':>7}", "muted")
-    if not link.connected:
-        return Part(f"{'×':>7}", "error")
-    return Part(f"{milliseconds(link.round_trip_ms) + ('z' if link.resumed else ''):>7}")
+    def cell(node: NodeStatus) -> Row:
+        link = next((link for link in node.links if link.peer == peer), None)
+        if peer == node.node:
+            text, style = "·", "muted"
+        elif link is None or not node.reachable:
+            text, style = "–", "muted"
+        elif not link.connected:
+            text, style = "×", "error"
+        else:
+            text, style = milliseconds(link.round_trip_ms) + "z" * link.resumed, "plain"
+        return (Part(text.rjust(len(heading)), style),)
+
+    return DrawnColumn(name, round_trip_ms, heading if is_shown else "", cell)
 
 
 class FaultsPanel(TablePanel):

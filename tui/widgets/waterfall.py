@@ -12,9 +12,10 @@ from core.tracing.coordination import split_coordination
 from core.tracing.cycle_trace import STAGE_NAMES, WORK_NAMES, CycleTrace, Stage, SwarmTrace, Work
 from tui.figures import milliseconds, shortened
 from tui.view import View
+from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
 from tui.widgets.panel import Part, Row
 from tui.widgets.program.words import name_cell
-from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 Intervals = list[tuple[int, int]]
@@ -70,13 +71,7 @@ class WaterfallPanel(TablePanel):
         )
 
     def new_table(self) -> Table[Lane]:
-        return Table(
-            lambda lane: lane.key,
-            (
-                Column("what", lambda lane: lane.label.strip()),
-                Column("busy ms", lambda lane: lane.busy_ms),
-            ),
-        )
+        return Table(lambda lane: lane.key, ())
 
     def heading(self, view: View) -> str:
         trace = view.trace
@@ -94,40 +89,34 @@ class WaterfallPanel(TablePanel):
         if trace is None or not trace.cycles:
             asking = "asking the nodes what they did when …" if view.snapshot.program is None else "no timeline yet"
             return [(Part(view.trace_note or asking, "muted"),)]
-        cycle = self._cycle(trace)
-        if view.snapshot.program is not None:
-            return self._program_rows(cycle, view.snapshot.loop.spans, width, height)
-        name = 33 if width >= 100 else 26
-        room = max(8, width - name - 9)
-        spans, work = _spans(cycle), [*_coordination(trace, cycle), *_work(trace, cycle), *_orders(trace, cycle)]
-        if not self.table.is_arranged:
+        cycle, tree, is_swarm = self._cycle(trace), view.snapshot.loop.spans, view.snapshot.program is None
+        took_ms = (cycle.end_ns - cycle.start_ns) / 1e6
+        if is_swarm:
+            spans, work = _spans(cycle), [*_coordination(trace, cycle), *_work(trace, cycle), *_orders(trace, cycle)]
+            title, name, end = "what", 33 if width >= 100 else 26, f"{milliseconds(took_ms)} ms"
+            busy: DrawnColumn[Lane] = figures("busy ms", lambda each: each.busy_ms, 8, milliseconds)
+        else:
+            spans, work = _spans(cycle, tree), []
+            title, name, end = "stage", min(56, width * 2 // 5 + 4), duration(took_ms)
+            busy = figures("busy ms", lambda each: each.busy_ms, 9, duration, title="busy")
+        if not self.table.is_arranged and (is_swarm or self.table.cursor is None):
             spans = _largest(spans, max(1, height - 1 - len(work)))
-        end = f"{milliseconds((cycle.end_ns - cycle.start_ns) / 1e6)} ms"
-        axis = "0 " + "─" * max(0, room - len(end) - 3) + " " + end
-        head = self.table.head
-        out: list[Row] = [
-            (head("what", f"{'what':<{name}}"), head("busy ms", f"{'busy ms':>8}"), Part(f" {axis}", "muted"))
-        ]
-        for each in self.table.show([*spans, *work], 1, height - 1):
-            cells = lane(each.intervals, cycle.start_ns, cycle.end_ns, room)
-            busy = f"{milliseconds(each.busy_ms):>8} "
-            out.append((Part(f"{shortened(each.label, name - 1)} ", "plain"), Part(busy), Part(cells, each.style)))
-        return out
+        room = max(8, width - name - len(busy.heading) - 1)
 
-    def _program_rows(self, cycle: CycleTrace, tree: SpanTree, width: int, height: int) -> list[Row]:
-        name = min(56, width * 2 // 5 + 4)
-        room = max(8, width - name - 10)
-        spans = _spans(cycle, tree)
-        if not self.table.is_arranged and self.table.cursor is None:
-            spans = _largest(spans, max(1, height - 1))
-        end, head = duration((cycle.end_ns - cycle.start_ns) / 1e6), self.table.head
-        axis = Part(f" 0 {'─' * (room - len(end) - 3)} {end}", "muted")
-        out: list[Row] = [(head("what", f"{'stage':<{name}}"), head("busy ms", f"{'busy':>9}"), axis)]
-        for each in self.table.show(spans, 1, height - 1):
-            label = name_cell(each.key.name, name, indent=tree.depths[tree.index[each.key.name]] - 1)
-            cells = lane(each.intervals, cycle.start_ns, cycle.end_ns, room)
-            out.append((*label, Part(f"{duration(each.busy_ms):>9} "), Part(cells, each.style)))
-        return out
+        def label(each: Lane) -> list[Part]:
+            if is_swarm:
+                return [Part(f"{shortened(each.label, name - 1)} ")]
+            return name_cell(each.key.name, name, indent=tree.depths[tree.index[each.key.name]] - 1)
+
+        def timeline(each: Lane) -> Row:
+            return Part(" "), Part(lane(each.intervals, cycle.start_ns, cycle.end_ns, room), each.style)
+
+        columns: list[DrawnColumn[Lane]] = [
+            DrawnColumn("what", lambda each: each.label.strip(), title.ljust(name), label),
+            busy,
+            drawn_only(f" 0 {'─' * (room - len(end) - 3)} {end}", timeline),
+        ]
+        return table_rows(self.table, columns, [*spans, *work], height)
 
 
 def _spans(cycle: CycleTrace, tree: SpanTree = SWARM_SPANS) -> list[Lane]:

@@ -5,7 +5,7 @@ Medians would hide a stage that runs in one cycle of twelve, so every bar and ra
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -15,11 +15,12 @@ from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent
 from tui.view import View
+from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
 from tui.widgets.program.words import name_cell, running_for
 from tui.widgets.ranking import RankingPanel, verdict
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
-from tui.widgets.table import Column, RowKey, Table
+from tui.widgets.table import Item
 
 TIME_CELLS: Final = 9
 NAME_CELLS_MAX: Final = 64
@@ -62,8 +63,8 @@ def _count(per_cycle: float) -> str:
     return f"{per_cycle:,.0f}" if per_cycle >= 9.95 else f"{per_cycle:.2g}" if per_cycle >= 0.01 else "<0.01"
 
 
-def _time(value_ms: float) -> str:
-    return (duration(value_ms) if value_ms else "–").rjust(TIME_CELLS)
+def _times(name: str, value: Callable[[Item], float], style: str = "plain", is_shown: bool = True) -> DrawnColumn[Item]:
+    return figures(f"{name} ms", value, TIME_CELLS * is_shown, lambda ms: duration(ms) if ms else "–", style, name)
 
 
 def _cycles_words(view: View) -> str:
@@ -72,19 +73,6 @@ def _cycles_words(view: View) -> str:
 
 class StagesPanel(SpansPanel):
     """The tree of stages. With a cursor, a filter or a sort order it has a row for every stage."""
-
-    def new_table(self) -> Table[ShownSpan]:
-        return Table(
-            lambda shown: RowKey("span", shown.span.name),
-            (
-                Column("stage", lambda shown: shown.span.name),
-                Column("calls", lambda shown: shown.span.count / self._cycles),
-                Column("mean ms", lambda shown: shown.span.inclusive_ms / self._cycles),
-                Column("max ms", lambda shown: shown.span.max_ms),
-                Column("own share", lambda shown: shown.exclusive_share),
-            ),
-            is_small=lambda shown: shown.span.depth > 0 and shown.exclusive_share < HIDDEN_SHARE,
-        )
 
     def heading(self, view: View) -> str:
         return (
@@ -95,62 +83,48 @@ class StagesPanel(SpansPanel):
         table, has_calls = view.table, width >= 96
         free = width - 2 * TIME_CELLS - 6 - 7 * has_calls
         name = min(NAME_CELLS_MAX, free - 14)
-        room = height - 1
         is_whole = self.table.is_arranged or self.table.cursor is not None
-        spans = ranked_tree(table, len(table.rows) if is_whole else room)
-        largest = max(spans[1:], key=lambda span: span.exclusive_ms)
-        whole, running, head = shares(table), running_for(view.snapshot), self.table.head
-        out: list[Row] = [
-            (
-                head("stage", "stage".ljust(name)),
-                head("calls", "  calls" * has_calls),
-                head("mean ms", "mean".rjust(TIME_CELLS)),
-                head("max ms", "max".rjust(TIME_CELLS)),
-                head("own share", "  own "),
-                Part(f"0 {'─' * (free - name - 8)} 100 %", "muted"),
-            )
-        ]
-        for span in self.table.show(spans, 1, room):
-            row, is_largest = span.span, span is largest and span.exclusive_ms > 0.0
-            style = "strong" if is_largest or not row.depth else "plain"
+        spans = ranked_tree(table, len(table.rows) if is_whole else height - 1)
+        timed = (span for span in spans[1:] if span.exclusive_ms > 0.0)
+        largest = max(timed, key=lambda span: span.exclusive_ms, default=None)
+        whole, running, cycles = shares(table), running_for(view.snapshot), max(1, table.cycles)
+
+        def label(span: ShownSpan) -> list[Part]:
+            row = span.span
+            style = "strong" if span is largest or not row.depth else "plain"
             indent = 0 if self.table.sorted_by else row.depth
-            parts = name_cell(row.name, name, style, indent, f" +{span.folded}" if span.folded else "")
-            if has_calls:
-                calls = _count(row.count / self._cycles) if row.count and row.name != UNTIMED else "–"
-                parts.append(Part(f"{calls:>7}", "muted"))
-            parts += [Part(_time(row.inclusive_ms / self._cycles)), Part(_time(row.max_ms), "muted")]
-            share = percent(span.exclusive_share) if span.exclusive_ms else ""
-            parts.append(Part(f"{share:>5} ", "largest" if is_largest else "plain"))
+            return name_cell(row.name, name, style, indent, f" +{span.folded}" if span.folded else "")
+
+        def calls(span: ShownSpan) -> Row:
+            text = _count(span.span.count / cycles) if span.span.count and span.span.name != UNTIMED else "–"
+            return (Part(f"{text:>7}", "muted"),)
+
+        def own_share(span: ShownSpan) -> Row:
+            text = percent(span.exclusive_share) if span.exclusive_ms else ""
+            return (Part(f"{text:>5} ", "largest" if span is largest else "plain"),)
+
+        def share_bar(span: ShownSpan) -> list[Part]:
+            row = span.span
             if row.name in running:
-                parts.append(Part(f"▶ {running[row.name]}", "warning"))
-            elif row.background_ms and not row.inclusive_ms:
-                parts.append(Part(f"{duration(row.background_ms / self._cycles)} async", "muted"))
-            elif row.depth:
-                parts += bar(span.exclusive_share, whole.get(row.name, 0.0), 0.0, 1.0, free - name, is_largest)
-            out.append(tuple(parts))
-        return out
+                return [Part(f"▶ {running[row.name]}", "warning")]
+            if row.background_ms and not row.inclusive_ms:
+                return [Part(f"{duration(row.background_ms / cycles)} async", "muted")]
+            cells = free - name if row.depth else 0
+            return bar(span.exclusive_share, whole.get(row.name, 0.0), 0.0, 1.0, cells, span is largest)
+
+        columns: list[DrawnColumn[ShownSpan]] = [
+            DrawnColumn("stage", lambda span: span.span.name, "stage".ljust(name), label),
+            DrawnColumn("calls", lambda span: span.span.count / cycles, "  calls" * has_calls, calls),
+            _times("mean", lambda span: span.span.inclusive_ms / cycles),
+            _times("max", lambda span: span.span.max_ms, "muted"),
+            DrawnColumn("own share", lambda span: span.exclusive_share, "  own ", own_share),
+            drawn_only(f"0 {'─' * (free - name - 8)} 100 %", share_bar),
+        ]
+        return table_rows(self.table, columns, spans, height)
 
 
 class StageRankingPanel(RankingPanel):
     """Ranks stages by exclusive time, with the gain from halving each stage if Amdahl's law applies to it."""
-
-    def new_table(self) -> Table[SpanRow]:
-        def per_cycle(total: float) -> float:
-            return total / max(1, self._view.table.cycles if self._view else 1)
-
-        return Table(
-            lambda row: RowKey("span", row.name),
-            (
-                Column("stage", lambda row: row.name),
-                Column("share", lambda row: row.exclusive_share),
-                Column("own ms", lambda row: per_cycle(row.exclusive_ms)),
-                Column("running ms", lambda row: per_cycle(row.inclusive_ms)),
-                Column("share of cycles", lambda row: per_cycle(row.cycles_run)),
-                Column("p50 ms", lambda row: row.p50_ms),
-                Column("max ms", lambda row: row.max_ms),
-            ),
-            is_small=lambda row: row.exclusive_share < HIDDEN_SHARE,
-        )
 
     def heading(self, view: View) -> str:
         return f"Where to start: mean times of {_cycles_words(view)}" if view.table.cycles else "Where to start"
@@ -158,24 +132,27 @@ class StageRankingPanel(RankingPanel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         table, wide = view.table, width >= 104
         name = min(NAME_CELLS_MAX, width - 41 - 26 * wide)
-        head, cycles = self.table.head, max(1, table.cycles)
-        heads = [head("stage", "stage".ljust(name)), head("share", " share")]
-        heads += [head(f"{each} ms", each.rjust(TIME_CELLS)) for each in ("own", "running")]
-        if wide:
-            heads += [head(f"{each} ms", each.rjust(TIME_CELLS)) for each in ("p50", "max")]
-            heads.append(head("share of cycles", " runs in"))
-        out: list[Row] = [(*heads, Part("    ÷2 verdict", "muted"))]
-        ranked = sorted(table.rows[1:], key=lambda row: -row.exclusive_ms)
-        for row in self.table.show(ranked, 1, height - 1):
-            is_largest = row is ranked[0] and row.exclusive_ms > 0.0
-            parts = name_cell(row.name, name, "largest" if is_largest else "plain")
-            parts.append(Part(f"{percent(row.exclusive_share):>6}", "largest" if is_largest else "plain"))
-            parts += [Part(_time(row.exclusive_ms / cycles)), Part(_time(row.inclusive_ms / cycles), "muted")]
-            if wide:
-                ran = f"{percent(row.cycles_run / cycles):>8}"
-                parts.append(Part(f"{_time(row.p50_ms)}{_time(row.max_ms)}{ran}", "muted"))
-            out.append((*parts, *_advice(table, row, is_largest)))
-        return out
+        ranked, cycles = sorted(table.rows[1:], key=lambda row: -row.exclusive_ms), max(1, table.cycles)
+        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 else None
+
+        def style(row: SpanRow) -> str:
+            return "largest" if row is largest else "plain"
+
+        def label(row: SpanRow) -> list[Part]:
+            return name_cell(row.name, name, style(row))
+
+        columns: list[DrawnColumn[SpanRow]] = [
+            DrawnColumn("stage", lambda row: row.name, "stage".ljust(name), label),
+            figures("share", lambda row: row.exclusive_share, 6, percent, style),
+            _times("own", lambda row: row.exclusive_ms / cycles),
+            _times("running", lambda row: row.inclusive_ms / cycles, "muted"),
+            saved_only("share of cycles", lambda row: row.cycles_run / cycles),
+            _times("p50", lambda row: row.p50_ms, "muted", wide),
+            _times("max", lambda row: row.max_ms, "muted", wide),
+            figures("share of cycles", lambda row: row.cycles_run / cycles, 8 * wide, percent, "muted", "runs in"),
+            drawn_only("    ÷2 verdict", lambda row: _advice(table, row, row is largest)),
+        ]
+        return table_rows(self.table, columns, ranked, height)
 
 
 def _advice(table: SpanTable, row: SpanRow, is_largest: bool) -> Sequence[Part]:
