@@ -28,7 +28,8 @@ from tui.dialogs.experiment import ExperimentDialog
 from tui.dialogs.fault import FaultDialog
 from tui.history import KEPT, ViewHistory
 from tui.screens import KEY_OF_SCREEN
-from tui.view import COUNTED_AT_ONCE, ViewBuilder
+from tui.trackers import COUNTED_AT_ONCE
+from tui.view import ViewBuilder
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,8 @@ from core.model.spans import MEANING, NAMES, PARENT, ROOT
 from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
 from tui.experiments import project
 from tui.figures import milliseconds, percent, plain
-from tui.view import WINDOW_CYCLES, View
+from tui.trackers import WINDOW_CYCLES
+from tui.view import View
 from tui.widgets.compare import verdict_parts
 from tui.widgets.panel import Part, Row, fold
 from tui.widgets.throughput import curve_rows, span_times_by_column

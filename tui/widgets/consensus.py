@@ -75,9 +75,9 @@ def _mode(snapshot: SwarmSnapshot) -> str:
 
 
 def _rounds(view: View, width: int) -> Row:
-    count = view.rounds_per_cycle
+    count = view.rounds.per_cycle
     each, noun = Part("–" if count is None else f"{count:,}", "strong"), " round" if count == 1 else " rounds"
-    total = Part(f"{view.rounds_total:,}{'+' * view.may_lack_rounds}", "strong")
+    total = Part(f"{view.rounds.total:,}{'+' * view.rounds.may_lack_some}", "strong")
     whole = (each, Part(f"{noun} per cycle, "), total, Part(" in total"))
     latency = Part(f"; {milliseconds(view.round_p50_ms)} ms each" if view.round_p50_ms else "", "muted")
     brief = (each, Part(f"{noun}/cycle, "), total)

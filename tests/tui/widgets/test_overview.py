@@ -103,8 +103,8 @@ def test_marks_are_below_the_second_of_their_event():
 
 def test_the_total_of_rounds_survives_the_restart_of_a_leader():
     session, builder = FakeSession(cycles=10), ViewBuilder()
-    assert view_of(session, builder).rounds_total == 200
+    assert view_of(session, builder).rounds.total == 200
     session.rounds = 0
     session.advance(2)
     nodes = tuple(replace(node, pid=1) for node in session.snapshot().nodes)
-    assert view_of(session, builder, nodes=nodes).rounds_total == 240
+    assert view_of(session, builder, nodes=nodes).rounds.total == 240

@@ -11,7 +11,7 @@ import pytest
 
 from core.model.records import CycleRecord
 from tests.support.tui.fixtures import FakeSession
-from tui.view import WINDOW_MAX_S, History, RecentCycles
+from tui.trackers import WINDOW_MAX_S, History, RecentCycles
 
 START_NS = 1_000_000_000_000
 

@@ -1,0 +1,316 @@
+"""Figures that outlive one snapshot. `tui.view.ViewBuilder` updates each tracker once per tick."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import islice, takewhile
+from statistics import median, median_low
+from typing import Final, NamedTuple
+
+from core.analysis.before_after import key_between
+from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
+from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
+from core.analysis.statistics import round_latency_ms, span_table, under
+from core.model.loop import SpanTree
+from core.model.program import ProgramState
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.spans import INDEX
+from core.model.toggles import Toggles
+from tui.figures import bar_scale
+
+WINDOW_CYCLES = 200
+PROGRAM_TABLE_NS: Final = 500_000_000
+HISTORY_S = 600
+NODE_HISTORY_S = 180
+COUNTED_AT_ONCE = 64
+"""Batch size for adding cycles to the histograms, which are flushed before display. Single cycles hit cold caches."""
+WINDOW_S: Final = 5.0
+WINDOW_MAX_S: Final = 30.0
+"""Longest window for rates. After this long without a cycle, the rates are 0."""
+CYCLES_MIN: Final = 3
+"""The rate window grows to cover this many of the latest cycles, so that slow cycles have a rate too."""
+SKEW_NS_MAX: Final = 5_000_000_000
+"""Largest tolerated difference between the clocks of two leaders."""
+MENDED_STEPS: Final = 20
+"""Steps without a failure after which a strategy's alert clears."""
+SET_BACK_S = 60
+"""A backward jump in time beyond this is a clock reset, not skew between machines. The history then continues from the
+new time instead of stalling until the clock catches up."""
+MARKS_KEPT: Final = 64
+_CONSENSUS = INDEX["quic_consensus"]
+
+
+@dataclass(frozen=True, slots=True)
+class Second:
+    """One second of trading; `cycle_ms` is the median cycle time, None when no cycle began in it."""
+
+    cycles: int
+    cycle_ms: float | None
+
+
+class NodeSecond(NamedTuple):
+    """One node's figures for one second; both are None if it was unreachable."""
+
+    messages: float | None
+    lag_entries: int | None
+
+
+class Mark(NamedTuple):
+    second: int
+    """Unix time."""
+    label: str
+    is_fault: bool
+
+
+class Rounds(NamedTuple):
+    per_cycle: int | None = None
+    """The median over the cycles of the span table; None if it has no cycles."""
+    total: int = 0
+    may_lack_some: bool = False
+    """True if the session began before this monitor's records, so that a restarted node's rounds may be missing."""
+
+
+class History:
+    """The number of cycles and their median time for each second of the last ten minutes."""
+
+    def __init__(self) -> None:
+        self._done: deque[Second] = deque(maxlen=HISTORY_S)
+        self._second = 0
+        self._wall_ms: list[float] = []
+        self._tuple: tuple[Second, ...] = ()
+
+    def update(self, fresh: Sequence[CycleRecord], now_ns: int) -> tuple[Second, ...]:
+        """Add the new records `fresh` and return all finished seconds. `now_ns` also closes seconds without cycles."""
+        if now_ns // 1_000_000_000 < self._second - SET_BACK_S:
+            self._second = now_ns // 1_000_000_000
+        for record in fresh:
+            self._advance(record.started_ns // 1_000_000_000)
+            self._wall_ms.append(record.wall_ms)
+        self._advance(now_ns // 1_000_000_000)
+        return self._tuple
+
+    def _advance(self, second: int) -> None:
+        if self._second == 0:
+            self._second = second
+        if second <= self._second:  # after a small clock reset too, cycles count for the running second
+            return
+        self._done.append(Second(len(self._wall_ms), median(self._wall_ms) if self._wall_ms else None))
+        for _ in range(min(second - self._second - 1, HISTORY_S)):
+            self._done.append(Second(0, None))
+        self._second, self._wall_ms = second, []
+        self._tuple = tuple(self._done)
+
+
+class RecentCycles:
+    """Selects the window of recent cycles from which rates per second are computed.
+
+    A record arrives when its cycle ends, so cycles are selected by their end time. The monitor and the leader may have
+    different clocks, so the leader's current time is estimated as the newest end plus the time since it was first seen.
+    """
+
+    def __init__(self) -> None:
+        self._newest = 0
+        self._seen_at_ns = 0
+
+    def of(self, cycles: Sequence[CycleRecord], taken_ns: int) -> tuple[list[CycleRecord], float]:
+        """Return the recent records of `cycles` (oldest first), newest first, and the window's length in seconds."""
+        if not cycles:
+            return [], WINDOW_S
+        if cycles[-1].cycle != self._newest:
+            self._newest, self._seen_at_ns = cycles[-1].cycle, taken_ns
+        newest_ns, idle_ns = _end_ns(cycles[-1]), max(0, taken_ns - self._seen_at_ns)
+        present_ns, window_s = newest_ns + idle_ns, WINDOW_S
+        if len(cycles) >= CYCLES_MIN and (took_ns := newest_ns - _end_ns(cycles[-CYCLES_MIN])) / 1e9 > WINDOW_S:
+            # A running cycle counts as a pause only once it has taken longer than the previous cycles.
+            present_ns -= min(idle_ns, took_ns // (CYCLES_MIN - 1))
+            window_s = min(WINDOW_MAX_S, (present_ns - newest_ns + took_ns) / 1e9)
+        oldest_ns = present_ns - int(window_s * 1e9)
+        found: list[CycleRecord] = []
+        for record in reversed(cycles):
+            if not oldest_ns < _end_ns(record) <= present_ns + SKEW_NS_MAX:  # a future end predates a clock reset
+                break
+            found.append(record)
+        if len(found) == len(cycles) and cycles[0].cycle == 1:
+            # the session is younger than the window
+            window_s = min(window_s, max(0.5, (present_ns - cycles[0].started_ns) / 1e9))
+        return found, window_s
+
+
+def _end_ns(record: CycleRecord) -> int:
+    return record.started_ns + int(record.wall_ms * 1e6)
+
+
+class Rates:
+    """Figures sampled once per second: message rates by node, equity, and failures of the user's strategies."""
+
+    def __init__(self) -> None:
+        self._at_ns = 0
+        self._counts: dict[int, int] = {}
+        self._seconds: deque[dict[int, NodeSecond]] = deque(maxlen=NODE_HISTORY_S)
+        self.seconds: tuple[dict[int, NodeSecond], ...] = ()
+        self.messages: dict[int, float] = {}
+        self.equity: tuple[float, ...] = ()
+        self._asked = self._answered = self._failures = self._failed_at = 0
+        self.strategies_silent = self.strategies_mended = False
+
+    def update(self, snapshot: SwarmSnapshot) -> None:
+        # A replay's counters change only with each recorded state, which are about a second apart.
+        at_ns, interval_s = (snapshot.recorded_ns, 0.5) if snapshot.recorded_ns else (snapshot.taken_ns, 1.0)
+        elapsed_s = (at_ns - self._at_ns) / 1e9
+        if elapsed_s < 0.0:  # the clock was set back, so restart the interval
+            self._at_ns = at_ns
+        if elapsed_s < interval_s:
+            return
+        counts = {
+            node.node: node.replica.messages_sent + node.replica.messages_received
+            for node in snapshot.nodes
+            if node.replica is not None
+        }
+        # A count that decreased belongs to a restarted process, and gives no rate.
+        self.messages = {
+            node: (count - self._counts[node]) / elapsed_s
+            for node, count in counts.items()
+            if count >= self._counts.get(node, count + 1)
+        }
+        self._at_ns, self._counts = at_ns, counts
+        if snapshot.cycles_total:
+            self.equity = (*self.equity[1 - HISTORY_S :], snapshot.equity)
+        self._seconds.append(
+            {
+                node.node: NodeSecond(self.messages.get(node.node), node.lag_entries)
+                if node.reachable
+                else NodeSecond(None, None)
+                for node in snapshot.nodes
+            }
+        )
+        self.seconds = tuple(self._seconds)
+        told = next((node.strategies for node in snapshot.nodes if node.node == snapshot.leader), ())
+        asked, answered = min((each.steps for each in told), default=0), sum(each.steps - each.silent for each in told)
+        if asked != self._asked:
+            self.strategies_silent = asked > 0 and answered in (0, self._answered)
+            self._asked, self._answered = asked, answered
+        failures = sum(each.silent for node in snapshot.nodes for each in node.strategies)
+        if failures != self._failures or asked < self._failed_at:
+            self._failures, self._failed_at = failures, asked
+        self.strategies_mended = failures > 0 and asked - self._failed_at >= MENDED_STEPS
+
+
+class SpanFigures:
+    """The span table of the current toggles, and the figures that are computed with it."""
+
+    def __init__(self) -> None:
+        self.table = span_table(())
+        self.scale_ms = 1.0
+        """Changes only if a p99 exceeds it or all fall to about half."""
+        self.round_ms = (0.0, 0.0)
+        """The p50 and p99 of a consensus round."""
+        self.rounds_per_cycle: int | None = None
+        self.heavy: HeavyCycles | None = None
+        self._key: tuple[int, Toggles, SpanTree] | None = None
+        self._was_due = False
+        self._measured_ns = 0
+
+    def update(self, snapshot: SwarmSnapshot, last_cycle: int, at_once: bool, is_experiment: bool) -> None:
+        """Recompute the figures if they are due; see `ViewBuilder.build`."""
+        key, program = (last_cycle, snapshot.toggles, snapshot.loop.spans), snapshot.program
+        if program is None:
+            is_due = not self._was_due
+        else:  # ten times as many cycles as a swarm's table
+            is_old = abs(snapshot.taken_ns - self._measured_ns) >= PROGRAM_TABLE_NS
+            is_due = is_old or program.state is not ProgramState.RUNNING
+        self._was_due = is_due or at_once or self._key is None or self._key[1] != snapshot.toggles
+        if key == self._key or not self._was_due:
+            return
+        self._key, self._measured_ns = key, snapshot.taken_ns
+        if program is not None:
+            counted = counted_cycles(snapshot.cycles, snapshot.toggles, program.counted_from_cycle)
+            self.table, self.heavy = span_table(counted, program.loop.spans), heavy_cycles(snapshot.cycles)
+            return
+        cycles: Sequence[CycleRecord] = snapshot.cycles
+        if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
+            latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
+            cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1] or cycles
+        chosen = under(cycles, snapshot.toggles, WINDOW_CYCLES)
+        self.table = span_table(chosen)
+        self.round_ms = round_latency_ms(chosen, _CONSENSUS)
+        self.rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
+        longest = max(row.p99_ms for row in self.table.rows[1:])
+        if chosen and (longest > self.scale_ms or longest < self.scale_ms * 0.55):
+            self.scale_ms = bar_scale(longest)
+
+
+class Distributions:
+    """Histograms of all cycles, and the percentiles and the heat map derived from them once per second."""
+
+    def __init__(self) -> None:
+        self.cycles = 0
+        self.percentiles: dict[str, Percentiles] = {}
+        self.heat: SpanHeat | None = None
+        self._uncounted: list[CycleRecord] = []
+        self._histograms, self._heat = SpanHistograms(), LatencyHeat()
+        self._derived_ns = 0
+
+    def update(self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], is_shown: bool, heat_of: str) -> None:
+        self._uncounted += fresh
+        if is_shown or len(self._uncounted) >= COUNTED_AT_ONCE:
+            self._histograms.add_all(self._uncounted)
+            self._heat.add_all(self._uncounted)
+            self._uncounted.clear()
+        is_missing = not self.cycles or self.heat is None or self.heat.span != heat_of
+        if is_shown and (is_missing or abs(snapshot.taken_ns - self._derived_ns) >= 1_000_000_000):
+            self._derived_ns, self.heat = snapshot.taken_ns, self._heat.of(heat_of)
+            self.cycles, self.percentiles = self._histograms.merged(snapshot.toggles)
+
+
+class RoundCounter:
+    """Counts the rounds that the nodes have led since they started. A restart that it saw does not reset the count."""
+
+    def __init__(self) -> None:
+        self._counted: dict[int, tuple[int, int]] = {}
+        """By node: its process id, and how many of that process's rounds are already in the total."""
+        self._total = 0
+        self._saw_first_cycle = False
+
+    def update(self, snapshot: SwarmSnapshot, per_cycle: int | None) -> Rounds:
+        self._saw_first_cycle |= bool(snapshot.cycles) and snapshot.cycles[0].cycle == 1
+        for node in snapshot.nodes:
+            if node.replica is not None:
+                pid, counted = self._counted.get(node.node, (0, 0))
+                counted *= pid == node.pid  # a restarted node counts from 0 again
+                self._total += max(0, node.replica.rounds - counted)
+                self._counted[node.node] = node.pid, max(counted, node.replica.rounds)
+        return Rounds(per_cycle, self._total, not self._saw_first_cycle)
+
+
+class MarkTracker:
+    """Finds the moments that the throughput chart marks: toggle changes, faults and changes of the leader."""
+
+    def __init__(self) -> None:
+        self._marks: tuple[Mark, ...] = ()
+        self._last: CycleRecord | None = None
+        self._faults: set[str] = set()
+        self._reachable: set[int] = set()
+
+    def update(
+        self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], faults: Sequence[str], is_experiment: bool
+    ) -> tuple[Mark, ...]:
+        """Return the marks, oldest first. An experiment changes the toggles too often to mark each change."""
+        reachable = {node.node for node in snapshot.nodes if node.reachable}
+        for node in snapshot.nodes:
+            if node.node in self._reachable - reachable:
+                self._add(snapshot.taken_ns, f"node {node.node} down", is_fault=True)
+        if set(faults) - self._faults:
+            self._add(snapshot.taken_ns, "fault", is_fault=True)
+        self._faults, self._reachable = set(faults), reachable
+        for record in fresh:
+            last, self._last = self._last or record, record
+            if record.toggles != last.toggles and not is_experiment:
+                self._add(record.started_ns, key_between(last.toggles, record.toggles), is_fault=False)
+            if record.leader != last.leader and record.toggles.consensus is last.toggles.consensus:
+                self._add(record.started_ns, "new leader", is_fault=True)
+        return self._marks
+
+    def _add(self, time_ns: int, label: str, *, is_fault: bool) -> None:
+        self._marks = tuple(sorted((*self._marks[1 - MARKS_KEPT :], Mark(time_ns // 1_000_000_000, label, is_fault))))
