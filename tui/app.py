@@ -16,12 +16,10 @@ from textual.app import SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
 from textual.screen import Screen
-from textual.widgets import Input
 from textual.worker import Worker
 
 from core.client.link import SwarmLink
 from core.client.source import CycleSource
-from core.model.toggles import name_of
 from core.runtime.libraries import fast_path
 from tui import help_program
 from tui.actions.experiment import ExperimentActions
@@ -39,22 +37,14 @@ from tui.experiments import Experiments
 from tui.guide import Guide
 from tui.help_texts import KEY_GROUPS
 from tui.history import ViewHistory
-from tui.keys import BINDINGS, UNBOUND, KeyHints, explained, parse_keys, remembered_keys, shown, shown_keys
+from tui.keys import BINDINGS, KeyHints, explained, parse_keys, remembered_keys, shown_keys
 from tui.messages import DetailsWanted
 from tui.pacing import FramePacer, HeldKey
 from tui.pages.denied import DeniedScreen
 from tui.pages.details import open_details
+from tui.palette import palette_commands
 from tui.panel_screen import PanelScreen
-from tui.screens import (
-    KEY_OF_SCREEN,
-    SCREENS,
-    STYLESHEETS,
-    CycleScreen,
-    MonitorScreen,
-    OrdersScreen,
-    ProfileScreen,
-    modes_of,
-)
+from tui.screens import SCREENS, STYLESHEETS, MonitorScreen, ProfileScreen, modes_of
 from tui.session import Seekable
 from tui.suspend import stop_until_foreground
 from tui.textual_mends import INVALID, mend_textual
@@ -62,7 +52,6 @@ from tui.themes import CALM, THEMES, own_themes, remember, remembered
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, StatusLine, trading_word
-from tui.widgets.toggles import value_name
 
 TICK_S = 0.1
 FRAME_S = 0.25
@@ -72,8 +61,6 @@ FIRST_CYCLE_CHECK_S = 0.03
 FIRST_CYCLE_CHECKS = 300
 COVERED_INTERVAL_NS = 1_000_000_000
 """Redraw interval of a screen under a dialog, where each redraw makes Textual compose both again."""
-STARVED_TRACE_NS = 15_000_000_000
-"""Polling interval for traces while the monitor gets little CPU time: decoding one costs as much as five frames."""
 
 
 class MonitorApp(
@@ -189,14 +176,12 @@ class MonitorApp(
         if isinstance(event, events.Key) and not event.is_forwarded:
             if event.character == INVALID:
                 return
-            if (
-                self._pacer is not None
-                and self._held_key.is_stale(event, self._was_starved)
-                and self.screen is self.front
-            ):
-                return
-            if event.key == "escape" and self.guide.is_running and self._has_nothing_to_leave():
-                self.guide.stop()
+            is_stale = self._pacer is not None and self._held_key.is_stale(event, self._was_starved)
+            if self.screen_stack and isinstance(screen := self.screen, PanelScreen):
+                if is_stale:
+                    return
+                if event.key == "escape" and self.guide.is_running and not screen.uses_escape:
+                    self.guide.stop()
         await super().on_event(event)
 
     @property
@@ -263,13 +248,7 @@ class MonitorApp(
         is_starved = self._pacer is not None and self._pacer.is_starved
         self._notice_starvation(is_starved)
         if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
-            if isinstance(screen, CycleScreen) and not (
-                is_starved and now_ns - self._trace_asked_ns < STARVED_TRACE_NS
-            ):
-                self._ask_for_trace(now_ns)
-            if isinstance(screen, OrdersScreen):
-                self._ask_for_book(now_ns)
-                self._ask_for_chart(now_ns)
+            self._poll(now_ns, is_starved)
         self._history.add(live)
 
     def _notice_starvation(self, is_starved: bool) -> None:
@@ -332,13 +311,6 @@ class MonitorApp(
         else:
             self._frozen = None
             self.guide.request(self._tour_obstacle)
-
-    def _has_nothing_to_leave(self) -> bool:
-        """Return whether escape has no dialog, filter, selection or zoom to close."""
-        front = self.front
-        if front is None or front is not self.screen:
-            return False
-        return not (front.has_cursor or front.has_class("-zoom") or isinstance(front.focused, Input))
 
     def _tour_obstacle(self) -> str:
         if not self._live.cycles_per_s:
@@ -415,7 +387,7 @@ class MonitorApp(
         """Move `steps` views forward or back in the history, or seek in a replay. Past the newest view, go live."""
         if isinstance(self._client, Seekable):
             shown_ns = self._frozen.now_ns if self._frozen is not None else self._client.now_ns
-            self._seek(self._client, shown_ns + steps * SEEK_NS)
+            self.action_seek_to(shown_ns + steps * SEEK_NS)
             return
         if not len(self._history):
             self._say("no history: no cycle has run yet")
@@ -429,29 +401,25 @@ class MonitorApp(
         self._frozen = self._history.at(position) if position < len(self._history) else None
         self.redraw()
 
-    def _seek(self, recording: Seekable, at_ns: int) -> None:
-        """Move a replay to `at_ns`, and discard the figures derived from the previous position."""
-        recording.seek(at_ns)
-        self._builder = ViewBuilder()
-        self._frozen = None
-        self.redraw()
-
     def action_seek_to(self, at_ns: int) -> None:
+        """Move a replay to `at_ns`, and discard the figures derived from the previous position."""
         if isinstance(self._client, Seekable):
-            self._seek(self._client, at_ns)
+            self._client.seek(at_ns)
+            self._builder, self._frozen = ViewBuilder(), None
+            self.redraw()
 
     def action_scrub_to_start(self) -> None:
         if isinstance(self._client, Seekable):
-            self._seek(self._client, 0)
-            return
-        self.action_scrub(-len(self._history))
+            self.action_seek_to(0)
+        else:
+            self.action_scrub(-len(self._history))
 
     def action_live(self) -> None:
         if isinstance(self._client, Seekable):
-            self._seek(self._client, self._client.last_ns)
-            return
-        self._frozen = None
-        self.redraw()
+            self.action_seek_to(self._client.last_ns)
+        else:
+            self._frozen = None
+            self.redraw()
 
     def action_show_tab(self, tab: str) -> None:
         if self.front is not None:
@@ -552,71 +520,5 @@ class MonitorApp(
         if answer in ("keep", "stop"):
             self.exit(answer == "stop")
 
-    def _key(self, action: str, usual: str) -> str:
-        """Return the palette's hint for `action`, such as `key f`, using the user's binding if there is one."""
-        key = self.own_keys.get(f"app.{action}", usual)
-        return key if key == shown(UNBOUND) else f"key {key}"
-
     def get_system_commands(self, screen: Screen[object]) -> Iterable[SystemCommand]:
-        """Yield the palette's commands. The palette searches only their titles."""
-        toggles, loop = self._live.snapshot.toggles, self._live.snapshot.loop
-        own = loop.switches
-        for key in loop.keys:
-            title = f"Toggle {name_of(key, own)} (now {value_name(toggles, key, own)})"
-            title = title.replace("\\", "⧵").replace(
-                "[", r"\["
-            )  # the palette parses markup, and users choose the names
-            yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
-        for key, title in (("0", "Baseline preset"), ("9", "Optimised preset")) if loop.is_swarm else ():
-            yield SystemCommand(title, self._key(f"press('{key}')", key), lambda key=key: self.action_press(key))
-        states = (("halted", "Kill switch"), ("reducing", "Only reduce positions"), ("active", "Resume"))
-        for state, title in states if loop.is_swarm else ():
-            text = "stops new orders, cancels open ones" if state == "halted" else f"sets trading to {state}"
-            yield SystemCommand(
-                title, f"{text}; asks first", lambda state=state: self.action_twice(state, by_key=False)
-            )
-        if self._client.may_stop:
-            yield SystemCommand(f"Stop the {loop.noun}", "end all its processes; asks first", self.action_leave)
-        frozen = self._frozen is not None
-        start = f"{self._key('scrub_to_start', 'home')}; left and right step"
-        yield SystemCommand("Back to the start of the history", start, self.action_scrub_to_start)
-        freeze = self._key("freeze", "space")
-        yield SystemCommand("Continue" if frozen else "Freeze the view", freeze, self.action_freeze)
-        if self.monitor is not None and not self.monitor.shows_all_panes:
-            for tab in ("orders", "positions", "events") if loop.is_swarm else ("cycles", "events"):
-                next_tab = self._key("next_tab", "tab")
-                yield SystemCommand(f"Show {tab}", next_tab, lambda tab=tab: self.action_show_tab(tab))
-        for mode in modes_of(loop.is_swarm):
-            key = self._key(f"show('{mode}')", KEY_OF_SCREEN[mode])
-            yield SystemCommand(f"Screen {mode}", key, lambda mode=mode: self.action_show(mode))
-        for title, action, key, text in (
-            ("Interleaved experiment", "experiment", "a", "compare toggles"),
-            ("Guided tour", "guide", "T", "a minute through the optimisations and the loss of the leader"),
-            ("Unfold or fold the stages", "unfold", "U", "show every span of the cycle"),
-            ("Control", "control", "C", "take or release control of the swarm"),
-            ("Inject a fault", "fault", "f", "kill, pause, isolate or slow a node, or make it lie"),
-            ("Denied decisions", "denied", "D", "the reasons, and which nodes voted no"),
-            ("Settings", "settings", "S", "change the configuration file"),
-            ("Help", "help", "?", "the screen, keys and spans in plain words"),
-            (
-                "Export a profile snapshot",
-                "export",
-                "e",
-                f"profile the {'leader' if loop.is_swarm else 'program'}, write a folder",
-            ),
-            ("Quit", "leave", "q", f"asks whether {'trading' if loop.is_swarm else 'the program'} continues"),
-        ):
-            if self.check_action(action, ()) and (loop.keys or action != "experiment"):
-                yield SystemCommand(title, f"{self._key(action, key)}: {text}", getattr(self, f"action_{action}"))
-        save = f"{self._key('save', 'Y')}: saves the focused table"
-        yield SystemCommand("Save the table as CSV", save, self.action_save_table)
-        report = "shows the command to run"
-        yield SystemCommand("How to write a report, as text or HTML", report, self.action_report)
-        bind = "the setting `keys`, such as inject_fault=F"
-        if loop.is_swarm:
-            yield SystemCommand("Bind a key of your own", bind, lambda: self.action_settings("keys"))
-        if loop.is_swarm and not self.is_web:
-            alert = "the setting `on_alert`: where to report halts, lost nodes and refused orders"
-            yield SystemCommand("Alerts to a command or web address", alert, lambda: self.action_settings("on_alert"))
-        yield SystemCommand("Introduction", "the screen in one page", self.action_tour)
-        yield SystemCommand("Theme: dark, light or 16 colours", "your choice is saved", self.action_change_theme)
+        return palette_commands(self, self._live.snapshot, self._frozen is not None)

@@ -119,6 +119,11 @@ class PanelScreen(Screen[None]):
     def has_cursor(self) -> bool:
         return isinstance(self.focused, TablePanel) and self.focused.table.cursor is not None
 
+    @property
+    def uses_escape(self) -> bool:
+        """Whether escape has a selection, a zoom or a filter line to close."""
+        return self.has_cursor or self.has_class("-zoom") or isinstance(self.focused, FilterLine)
+
     def action_go(self, steps: int) -> None:
         """Move the focus by `steps` panels. If a panel is zoomed, the zoom follows the focus."""
         zoomed = self.has_class("-zoom")

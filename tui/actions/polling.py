@@ -11,10 +11,12 @@ from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
-from tui.screens import OrdersScreen, ProfileScreen
+from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
 from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
+STARVED_TRACE_NS = 15_000_000_000
+"""Polling interval for traces while the monitor gets little CPU time: decoding one costs as much as five frames."""
 BOOK_INTERVAL_NS = 1_000_000_000
 BOOK_LEVELS = 25
 STEPS_A_COLUMN_MAX = 16
@@ -23,9 +25,16 @@ STEPS_A_COLUMN_MAX = 16
 class Asking(MonitorBase):
     """Polls the swarm for data that is not pushed. Each kind of data has at most one request in flight."""
 
-    def _ask_for_trace(self, now_ns: int) -> None:
-        """Request a cycle trace every `TRACE_INTERVAL_NS`, unless the view is frozen."""
-        if self._frozen is None and abs(now_ns - self._trace_asked_ns) >= TRACE_INTERVAL_NS:
+    def _poll(self, now_ns: int, is_starved: bool) -> None:
+        """Request the data of the current screen, if it is due."""
+        if isinstance(self.front, CycleScreen):
+            self._ask_for_trace(now_ns, STARVED_TRACE_NS if is_starved else TRACE_INTERVAL_NS)
+        elif isinstance(self.front, OrdersScreen):
+            self._ask_for_book(now_ns)
+            self._ask_for_chart(now_ns)
+
+    def _ask_for_trace(self, now_ns: int, interval_ns: int) -> None:
+        if self._frozen is None and abs(now_ns - self._trace_asked_ns) >= interval_ns:
             self._trace_asked_ns = now_ns
             self._take_trace()
 

@@ -1,0 +1,73 @@
+"""The commands of the command palette (Ctrl+P). The palette searches only their titles."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from textual.app import SystemCommand
+
+from core.model.records import SwarmSnapshot
+from core.model.toggles import name_of
+from tui.keys import UNBOUND, shown
+from tui.monitor_base import MonitorBase
+from tui.screens import KEY_OF_SCREEN, MonitorScreen, modes_of
+from tui.widgets.toggles import value_name
+
+
+def palette_commands(app: MonitorBase, snapshot: SwarmSnapshot, is_frozen: bool) -> Iterator[SystemCommand]:
+    """Yield the commands that apply to the swarm or program of `snapshot`."""
+    loop, own = snapshot.loop, snapshot.loop.switches
+
+    def command(title: str, text: str, action: str, *arguments: object) -> SystemCommand:
+        return SystemCommand(title, text, partial(getattr(app, f"action_{action}"), *arguments))
+
+    def hint(action: str, usual: str) -> str:
+        """Return a text such as `key f`, with the user's own key for `action` if there is one."""
+        key = app.own_keys.get(f"app.{action}", usual)
+        return key if key == shown(UNBOUND) else f"key {key}"
+
+    titles = {key: f"Toggle {name_of(key, own)} (now {value_name(snapshot.toggles, key, own)})" for key in loop.keys}
+    if loop.is_swarm:
+        titles |= {"0": "Baseline preset", "9": "Optimised preset"}
+    for key, title in titles.items():
+        escaped = title.replace("\\", "⧵").replace("[", r"\[")  # the palette parses markup, and users choose the names
+        yield command(escaped, hint(f"press('{key}')", key), "press", key)
+    if loop.is_swarm:
+        yield command("Kill switch", "stops new orders, cancels open ones; asks first", "twice", "halted", False)
+        yield command("Only reduce positions", "sets trading to reducing; asks first", "twice", "reducing", False)
+        yield command("Resume", "sets trading to active; asks first", "twice", "active", False)
+    if app.source.may_stop:
+        yield command(f"Stop the {loop.noun}", "end all its processes; asks first", "leave")
+    start = f"{hint('scrub_to_start', 'home')}; left and right step"
+    yield command("Back to the start of the history", start, "scrub_to_start")
+    yield command("Continue" if is_frozen else "Freeze the view", hint("freeze", "space"), "freeze")
+    if isinstance(app.front, MonitorScreen) and not app.front.shows_all_panes:
+        for tab in ("orders", "positions", "events") if loop.is_swarm else ("cycles", "events"):
+            yield command(f"Show {tab}", hint("next_tab", "tab"), "show_tab", tab)
+    for mode in modes_of(loop.is_swarm):
+        yield command(f"Screen {mode}", hint(f"show('{mode}')", KEY_OF_SCREEN[mode]), "show", mode)
+    profiled, continuing = ("leader", "trading") if loop.is_swarm else ("program", "the program")
+    for title, action, key, text in (
+        ("Interleaved experiment", "experiment", "a", "compare toggles"),
+        ("Guided tour", "guide", "T", "a minute through the optimisations and the loss of the leader"),
+        ("Unfold or fold the stages", "unfold", "U", "show every span of the cycle"),
+        ("Control", "control", "C", "take or release control of the swarm"),
+        ("Inject a fault", "fault", "f", "kill, pause, isolate or slow a node, or make it lie"),
+        ("Denied decisions", "denied", "D", "the reasons, and which nodes voted no"),
+        ("Settings", "settings", "S", "change the configuration file"),
+        ("Help", "help", "?", "the screen, keys and spans in plain words"),
+        ("Export a profile snapshot", "export", "e", f"profile the {profiled}, write a folder"),
+        ("Quit", "leave", "q", f"asks whether {continuing} continues"),
+    ):
+        if app.check_action(action, ()) and (loop.keys or action != "experiment"):
+            yield command(title, f"{hint(action, key)}: {text}", action)
+    yield command("Save the table as CSV", f"{hint('save', 'Y')}: saves the focused table", "save_table")
+    yield command("How to write a report, as text or HTML", "shows the command to run", "report")
+    if loop.is_swarm:
+        yield command("Bind a key of your own", "the setting `keys`, such as inject_fault=F", "settings", "keys")
+    if loop.is_swarm and not app.is_web:
+        alert = "the setting `on_alert`: where to report halts, lost nodes and refused orders"
+        yield command("Alerts to a command or web address", alert, "settings", "on_alert")
+    yield command("Introduction", "the screen in one page", "tour")
+    yield command("Theme: dark, light or 16 colours", "your choice is saved", "change_theme")
