@@ -25,9 +25,9 @@ from tui.dialogs.quit import QuitDialog
 from tui.dialogs.settings import SettingsScreen
 from tui.screens import KEY_OF_SCREEN
 from tui.widgets.chrome import KeyBar, StatusLine
+from tui.widgets.orders.trading import PanePanel
 from tui.widgets.panel import STYLES, Panel
 from tui.widgets.spans import SpansPanel
-from tui.widgets.trading import PanePanel
 
 KEYS = tuple(key for key in TOGGLE_KEYS if key not in SWITCH_OF_KEY)
 

@@ -25,8 +25,8 @@ from tui.pages.order import OrderPage
 from tui.pages.program import cycle_rows, stage_rows, try_rows
 from tui.pages.span import span_rows, toggle_to_measure
 from tui.view import View
+from tui.widgets.orders.trading import told_once
 from tui.widgets.panel import Panel, Part, Row, fold
-from tui.widgets.trading import told_once
 
 Page = Callable[[View, int], list[Row]]
 """Renders a page's rows from a view and a width in cells."""

@@ -14,9 +14,9 @@ from core.runtime.session import gateway_name, is_gateway
 from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
+from tui.widgets.orders.trading import event_rows
 from tui.widgets.panel import Part, Row, fold
 from tui.widgets.swarm import host_of, last_index, log_bar
-from tui.widgets.trading import event_rows
 
 EVENTS_SHOWN = 40
 

@@ -11,7 +11,7 @@ from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
 from tui.widgets.compare import ExperimentPanel, ResultsPanel, SpanRatiosPanel
-from tui.widgets.flame import FunctionsPanel
+from tui.widgets.profile.flame import FunctionsPanel
 
 
 class CompareScreen(PanelScreen):

@@ -13,6 +13,7 @@ from tui.panel_screen import PanelScreen
 from tui.view import View
 from tui.widgets.chrome import Mode
 from tui.widgets.consensus import ConsensusPanel
+from tui.widgets.orders.trading import TABS, EventsPanel, OrdersPanel, PanePanel, PositionsPanel
 from tui.widgets.overview.effect import EffectPanel
 from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.program.cycles import PacePanel, SlowestPanel
@@ -21,7 +22,6 @@ from tui.widgets.program.switches import SwitchesPanel
 from tui.widgets.spans import SpansPanel
 from tui.widgets.throughput import ThroughputPanel
 from tui.widgets.toggles import TogglesPanel
-from tui.widgets.trading import TABS, EventsPanel, OrdersPanel, PanePanel, PositionsPanel
 
 EFFECT_TAB: Final = "effect"
 """The tab for the last key's effect, which shares its place with the other tabs in a short window."""

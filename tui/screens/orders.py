@@ -11,12 +11,12 @@ from textual.widget import Widget
 from tui.panel_screen import PanelScreen
 from tui.view import View
 from tui.widgets.chrome import Mode
-from tui.widgets.ladder import LadderPanel
-from tui.widgets.life_cycle import LifeCyclePanel
-from tui.widgets.position_bars import PositionBarsPanel
-from tui.widgets.price_chart import ChartPanel
-from tui.widgets.profit import ProfitPanel
-from tui.widgets.trading import OrdersPanel
+from tui.widgets.orders.ladder import LadderPanel
+from tui.widgets.orders.life_cycle import LifeCyclePanel
+from tui.widgets.orders.position_bars import PositionBarsPanel
+from tui.widgets.orders.price_chart import ChartPanel
+from tui.widgets.orders.profit import ProfitPanel
+from tui.widgets.orders.trading import OrdersPanel
 
 HOLD_NS: Final = 1_500_000_000
 """How long a view stays on the screen if no new prices arrive."""

@@ -9,11 +9,11 @@ from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
 from tui.widgets.filter_line import FilterLine
-from tui.widgets.flame import FlamePanel, HottestPanel
-from tui.widgets.heat import HeatPanel
+from tui.widgets.profile.flame import FlamePanel, HottestPanel
+from tui.widgets.profile.heat import HeatPanel
+from tui.widgets.profile.ranking import RankingPanel
 from tui.widgets.program.cycles import StageCurvePanel
 from tui.widgets.program.stages import StageRankingPanel
-from tui.widgets.ranking import RankingPanel
 
 
 class ProfileScreen(PanelScreen):

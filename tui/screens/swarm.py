@@ -9,8 +9,8 @@ from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
 from tui.widgets.node_history import NodeHistoryPanel
+from tui.widgets.orders.trading import EventsPanel
 from tui.widgets.swarm import FaultsPanel, LinksPanel, NodesPanel
-from tui.widgets.trading import EventsPanel
 
 
 class SwarmScreen(PanelScreen):

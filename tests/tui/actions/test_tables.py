@@ -13,10 +13,10 @@ from core.report.spreadsheet import as_cell, write_table
 from tests.support.tui.fixtures import HISTORY, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
+from tui.widgets.orders.trading import OrdersPanel, order_table
 from tui.widgets.spans import SpansPanel
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.trading import OrdersPanel, order_table
 
 
 def numbers(count: int) -> list[int]:

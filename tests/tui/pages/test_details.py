@@ -12,8 +12,8 @@ from tests.support.tui.fixtures import HISTORY
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, screen_text, settle
 from tui.dialogs.experiment import ExperimentDialog
 from tui.pages.details import DetailsPanel, DetailsScreen, open_details
-from tui.widgets.life_cycle import LifeCyclePanel
-from tui.widgets.trading import told_once
+from tui.widgets.orders.life_cycle import LifeCyclePanel
+from tui.widgets.orders.trading import told_once
 
 
 async def opened(app, pilot, kind: str, key: str | int = "") -> str:

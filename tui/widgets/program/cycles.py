@@ -11,8 +11,8 @@ from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
 from tui.figures import clock, percent
 from tui.view import View
-from tui.widgets.heat import HeatPanel
 from tui.widgets.panel import Part, Row, row_of
+from tui.widgets.profile.heat import HeatPanel
 from tui.widgets.program.words import label, running_for
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel

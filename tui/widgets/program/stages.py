@@ -17,8 +17,8 @@ from tui.figures import percent
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
+from tui.widgets.profile.ranking import RankingPanel, verdict
 from tui.widgets.program.words import name_cell, running_for
-from tui.widgets.ranking import RankingPanel, verdict
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
 

@@ -11,7 +11,7 @@ from core.analysis.percentiles import BUCKETS, COUNT_MAX, SECONDS_KEPT, LatencyH
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, NAMES, ROOT
 from tests.support.tui.fixtures import FakeSession
-from tui.widgets.heat import SHADES, heat_lines
+from tui.widgets.profile.heat import SHADES, heat_lines
 
 RECORD = FakeSession(seed=1, cycles=1).cycles[0]
 

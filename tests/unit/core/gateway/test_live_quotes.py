@@ -10,7 +10,7 @@ from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderRow, OrderState
 from core.state.limits import limits_for_equity
 from tests.support.market.live_exchange import STEP_MS, Exchange, market_now
-from tui.widgets.life_cycle import reasons
+from tui.widgets.orders.life_cycle import reasons
 
 MARKET = market_now(0)
 LIMITS = limits_for_equity(10**9, price_band_bps=100)

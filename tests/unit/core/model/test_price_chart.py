@@ -20,7 +20,7 @@ from core.recorder.recording import RecordingError, SessionRecording
 from core.recorder.replay import Replay
 from tests.support.market.live_bars import MARKET, ROWS, TRADED, history
 from tests.support.tui.fixtures import FakeSession
-from tui.widgets.price_chart import Window, braille_line, price_lines
+from tui.widgets.orders.price_chart import Window, braille_line, price_lines
 
 
 class Account:

@@ -12,7 +12,7 @@ from core.model.records import OrderRow, OrderState, PositionRow, SwarmSnapshot
 from core.recorder.notify.instruments import LATE_LOOKS, REFUSAL_LOOKS
 from core.recorder.notify.watch import IDLE_LOOKS, RULES_LOOKS, AlertWatch
 from tests.support.tui.fixtures import FakeSession
-from tui.widgets.trading import position_rows
+from tui.widgets.orders.trading import position_rows
 
 HEALTHY = FakeSession(seed=3, cycles=5).snapshot()
 SYMBOLS = ("AAA", "BBB", "CCC")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from core.client.alerts import instruments_out
 from tui.figures import bar_scale, plain, shortened
 from tui.view import View
+from tui.widgets.orders.trading import PositionsPanel, figure_column, position_value, sign_style
 from tui.widgets.panel import Part, Row, row_of
-from tui.widgets.trading import PositionsPanel, figure_column, position_value, sign_style
 
 
 class PositionBarsPanel(PositionsPanel):

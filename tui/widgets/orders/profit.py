@@ -9,12 +9,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.market_time import market_time
+from core.model.records import SwarmSnapshot
 from tui.figures import bar_scale, money
 from tui.view import View
+from tui.widgets.orders.price_chart import braille_area
+from tui.widgets.orders.trading import profit, sign_style, stale_count
 from tui.widgets.panel import Panel, Part, Row, fold, row_of
-from tui.widgets.price_chart import braille_area
-from tui.widgets.trading import profit, sign_style, stale_count
-from tui.widgets.trading_results import results_rows
 
 LABEL_CELLS: Final = 9
 BENCHMARK_REACH: Final = 2.0
@@ -49,6 +49,33 @@ class ProfitPanel(Panel):
             # same length as the text it replaces
             above = fold((*head[:-1], Part(" (↑↓ off scale)", "muted")), width, 0)
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
+
+
+def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
+    """Return the account's figures, as many per row as fit in `width` cells."""
+    realised, unrealised = profit(snapshot)
+    figures = [("equity", Part(f"{snapshot.equity:,.0f}")), ("cash", Part(f"{snapshot.cash:,.0f}"))]
+    figures += [("realised", Part(f"{realised:+,.0f}")), ("unrealised", Part(f"{unrealised:+,.0f}"))]
+    if (found := snapshot.results) is None:
+        figures.insert(0, ("drawdown", Part("unknown")))
+    else:
+        fall = f"-{found.drawdown:,.0f} ({found.drawdown_fraction:.2%})" if found.drawdown else "none"
+        fall = fall if found.is_drawdown_exact else f"≈ {fall}"
+        figures.insert(0, ("largest drawdown", Part(fall, "loss" if found.drawdown else "plain")))
+        figures += [("fees", Part(f"{found.fees:,.0f}")), ("turnover", Part(f"{found.turnover:,.0f}"))]
+        if closed := found.closed_trades:
+            figures.append(("won", Part(f"{found.winning_trades / closed:.0%} of {closed:,} trades")))
+    rows: list[Row] = []
+    left = 0
+    for name, figure in figures:
+        cells = len(name) + 1 + len(figure.text)
+        if rows and cells + 2 <= left:
+            rows[-1] += (Part(f"  {name} ", "muted"), figure)
+            left -= cells + 2
+        else:
+            rows.append((Part(f"{name} ", "muted"), figure))
+            left = width - cells
+    return rows
 
 
 def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArray[np.float64], list[Row]]:

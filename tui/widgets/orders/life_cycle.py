@@ -11,9 +11,9 @@ from textual.binding import Binding, BindingType
 from core.model.records import OrderRow, OrderState
 from tui.figures import plain
 from tui.view import View
+from tui.widgets.orders.profit import ProfitPanel as ProfitPanel
+from tui.widgets.orders.trade_changes import changes_rows
 from tui.widgets.panel import Panel, Part, Row
-from tui.widgets.profit import ProfitPanel as ProfitPanel
-from tui.widgets.trade_changes import changes_rows
 
 _ORDER = tuple(OrderState)
 

@@ -7,7 +7,7 @@ import pytest
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
 from core.model.toggles import BASELINE, OPTIMISED, pressed
-from tui.widgets.ranking import _tail, remedy, verdict
+from tui.widgets.profile.ranking import _tail, remedy, verdict
 
 CYCLE = Percentiles(100.0, 150.0, 400.0, 900.0, 900.0)
 

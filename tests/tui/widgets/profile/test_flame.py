@@ -18,7 +18,7 @@ from tui.flame_graph import flame_graph
 from tui.keys import parse_keys, shown_keys
 from tui.messages import ProfileWritten
 from tui.view import ProfileShown
-from tui.widgets.flame import FlamePanel
+from tui.widgets.profile.flame import FlamePanel
 
 pytestmark = pytest.mark.slow
 

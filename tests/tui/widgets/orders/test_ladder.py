@@ -11,9 +11,9 @@ from core.model.records import OrderRow, OrderState, PositionRow
 from tests.support.tui.fixtures import empty_snapshot
 from tui.figures import decimal_places, shortened
 from tui.view import ViewBuilder
-from tui.widgets.ladder import LadderPanel
+from tui.widgets.orders.ladder import LadderPanel
+from tui.widgets.orders.trading import order_rows, position_rows
 from tui.widgets.panel import Row
-from tui.widgets.trading import order_rows, position_rows
 
 
 @pytest.mark.parametrize(("prices", "places"), [((), 2), ((121.0, 122.5), 2), ((0.43, 0.4302), 4), ((0.00001, 7.0), 5)])

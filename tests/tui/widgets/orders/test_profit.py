@@ -13,9 +13,9 @@ from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, screen_text, settle
 from tui.figures import money
 from tui.view import ViewBuilder
-from tui.widgets.position_bars import PositionBarsPanel
-from tui.widgets.profit import ProfitPanel, profit_lines
-from tui.widgets.trading import profit
+from tui.widgets.orders.position_bars import PositionBarsPanel
+from tui.widgets.orders.profit import ProfitPanel, profit_lines
+from tui.widgets.orders.trading import profit
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
 

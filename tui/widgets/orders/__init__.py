@@ -1,0 +1,1 @@
+"""Panels of orders, positions, prices and profit."""
