@@ -499,7 +499,7 @@ class MonitorApp(
         elif self.unsettled:
             self._say("cannot suspend during an experiment, a profile or the tour")
         elif any(each.group in ("keys", "trading", "faults") and not each.is_finished for each in self.workers):
-            self._say("cannot suspend before the last key is answered")
+            self._say("cannot suspend while a key is waiting for a response")
         else:
             shown_ns = self._clock_ns()
             with self.suspend():

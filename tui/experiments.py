@@ -64,7 +64,7 @@ def plan_words(view: View, keys: tuple[str, ...]) -> str:
     plan = plan_for(cycles)
     least_s = shortest_s(plan, len(toggle_design(view.snapshot.toggles, keys).cells), cycles)
     blocks = f"blocks of {plan.block_cycles:,} cycle{'s' * (plan.block_cycles != 1)}"
-    return f"{blocks}, alternating, for at least {age(max(1.0, least_s))}\nboth settings decide for real meanwhile"
+    return f"{blocks}, alternating, for at least {age(max(1.0, least_s))}\nthe program acts on both settings' results"
 
 
 def _whole(value: object, default: int) -> int:

@@ -220,7 +220,7 @@ SWARM_ACTIONS: Final = frozenset(
 )
 """The actions that need nodes, orders or a swarm's settings."""
 
-FORMER: Final = {"k": ("fault", "k moves the cursor up now: f injects a fault")}
+FORMER: Final = {"k": ("fault", "k moves the cursor up; press f to inject a fault")}
 """Keys whose meaning changed, each with its former action and a hint that is shown at the first press."""
 
 

@@ -67,20 +67,20 @@ def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:
     toggles, recent = snapshot.toggles, snapshot.cycles[-LOAD_CYCLES:]
     patterns = snapshot.settings.get("pattern_count")
     if key == "z":
-        return "0-RTT pays only when a node reconnects; a steady cycle has no handshake to save."
+        return "0-RTT helps only when a node reconnects; a steady cycle has no handshake to save."
     if key == "x" and "loss" not in str(snapshot.settings.get("link", "")):
-        return "Multiplexing pays only if packets are lost. To inject loss, start with --link loss=2%."
+        return "Multiplexing helps only if packets are lost. To inject loss, start with --link loss=2%."
     if key == "p" and toggles.async_confirmation:
-        return "Parallel orders pay only while c is off; the cycle does not wait for the venue now."
+        return "Parallel orders help only while c is off; the cycle does not wait for the venue now."
     if key in ("p", "c") and len(recent) > 1 and not any(record.orders_sent for record in recent):
-        return "This pays only in cycles that send orders; the latest cycles sent none."
+        return "This helps only in cycles that send orders; the latest cycles sent none."
     if key == "b" and max((each.decisions_committed + each.decisions_denied for each in recent), default=0) == 1:
-        return "Batching pays only with several instruments; this swarm trades one."
+        return "Batching helps only with several instruments; this swarm trades one."
     if key == "o" and toggles.consensus is Consensus.BFT:
         return "In Byzantine mode this saves little; with Raft or auto (m) it saves a round trip."
     if key == "d" and recent and not any(stage_times_ms(MATCHING, recent)):
         return "The kernel matters only to a strategy that matches patterns; this one does not."
     is_pruning = key == "d" and toggles.dtw_kernel in (DtwKernel.TOPK, DtwKernel.AUTO)
     if is_pruning and isinstance(patterns, int) and patterns < LARGE_LIBRARY_PATTERNS:
-        return f"Pruning pays only with many patterns, such as 40,000; pattern_count is {patterns:,}."
+        return f"Pruning helps only with many patterns, such as 40,000; pattern_count is {patterns:,}."
     return ""

@@ -98,8 +98,7 @@ class Plan:
             or not ANALYSED_MIN <= self.replicates_min <= self.replicates_max
         ):
             raise ValueError(
-                f"the experiment plan {self} measures nothing; it needs blocks of 1 cycle or more, and 6 replicates "
-                "or more"
+                f"invalid experiment plan {self}: it needs blocks of at least 1 cycle, and at least 6 replicates"
             )
 
 
@@ -354,7 +353,7 @@ class InterleavedExperiment:
         if record.tree.is_swarm and (self._block.records or self._block.warm_up):
             self._start_replicate_again()
         if self._stray > (self.plan.stray_cycles_max or STRAY_CYCLES_MAX):
-            reason = f"{self._stray} cycles ran under other toggles than the experiment's: is somebody pressing keys?"
+            reason = f"{self._stray} cycles ran with toggles not set by the experiment: is somebody pressing keys?"
             noun = "swarm" if record.tree.is_swarm else "program"
             answer = f" The {noun}'s response to the last switch: {self._answer}" if self._answer else ""
             self.give_up(reason + answer)

@@ -130,8 +130,8 @@ def remaining(
                 said.append(f"{span} ÷{factors[key]}")
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
-            said.append("no wait for the peers, which run it too")
-    return left, ", ".join(dict.fromkeys(said)) or "nothing in a cycle"
+            said.append("no wait for the peers that also run it")
+    return left, ", ".join(dict.fromkeys(said)) or "no effect on a cycle"
 
 
 def _is_on(toggles: Toggles, key: str) -> bool:

@@ -172,15 +172,15 @@ def _quic(report: Report) -> Section:
     links = ", ".join(f"to {names[peer]} {ms:.2f} ms" for peer, ms in sorted(q.link_round_trip_ms.items()))
     rows = (
         ("share of wall time, coordination including nested spans", f"{q.share:.1%}"),
-        ("rounds a cycle", f"{q.rounds:.2f}"),
-        ("decisions a round", f"{q.decisions_per_round:.2f}"),
-        ("rounds a decision", f"{1 / q.decisions_per_round:.3f}" if q.decisions_per_round else "-"),
-        ("a round, p50 / p99", f"{q.round_ms_p50:.2f} / {q.round_ms_p99:.2f} ms"),
+        ("rounds per cycle", f"{q.rounds:.2f}"),
+        ("decisions per round", f"{q.decisions_per_round:.2f}"),
+        ("rounds per decision", f"{1 / q.decisions_per_round:.3f}" if q.decisions_per_round else "-"),
+        ("round time, p50 / p99", f"{q.round_ms_p50:.2f} / {q.round_ms_p99:.2f} ms"),
         ("link round trips, last seen by the leader", links or "not known"),
         ("leader's messages / datagrams per cycle", f"{q.messages:.1f} / {q.datagrams:.1f}"),
-        ("bytes a cycle / a decision", f"{q.bytes_on_wire:,.0f} / {q.bytes_per_decision:,.0f}"),
-        ("serialization a cycle", f"{q.serialization_ms:.3f} ms in {q.serializations:.1f} calls"),
-        ("send a cycle", f"{q.send_ms:.3f} ms"),
+        ("bytes per cycle / per decision", f"{q.bytes_on_wire:,.0f} / {q.bytes_per_decision:,.0f}"),
+        ("serialization per cycle", f"{q.serialization_ms:.3f} ms in {q.serializations:.1f} calls"),
+        ("sending per cycle", f"{q.send_ms:.3f} ms"),
         ("waiting for votes", f"{q.consensus_ms:.3f} ms"),
         ("waiting for opinions", f"{q.opinions_ms:.3f} ms"),
     )

@@ -113,7 +113,7 @@ def _about_a_toggle(each: Optimisation) -> Iterator[Recommendation]:
             yield Recommendation(f"Leave {each.name} off.", "measured, interval below 1", figures)
         else:
             yield Recommendation(
-                f"Leave {each.name} as it is: no difference was shown.", "measured, interval holds 1", figures
+                f"Leave {each.name} as it is: no difference was shown.", "measured, interval includes 1", figures
             )
     elif each.projected is None or each.projected >= WORTH_TRYING:
         limit = "no limit" if each.projected is None else f"at most {each.projected:.2f} ×"
@@ -150,7 +150,7 @@ def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendatio
         yield Recommendation(
             "Batching is on but does not combine decisions: check the batch policy.",
             "batching on, at most one decision per round",
-            f"{profile.quic.decisions_per_round:.2f} decisions a round",
+            f"{profile.quic.decisions_per_round:.2f} decisions per round",
         )
     orders = profile.summary.orders_sent / profile.summary.cycles
     if orders <= 1.0:

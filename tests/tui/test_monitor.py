@@ -313,7 +313,7 @@ def test_leaving_says_what_becomes_of_a_swarm_that_trades_no_more():
         await pilot.press("q")
         await pilot.pause()
         text = screen_text(app)
-        assert "nothing trades any more" in text
+        assert "was stopped and is not trading" in text
         assert "trading continues" not in text
         assert "stop the swarm" not in text
 

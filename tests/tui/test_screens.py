@@ -229,7 +229,7 @@ def test_enter_ends_an_experiment_with_what_is_certain_and_the_better_setting_st
                 client.session.advance(1)
                 await pilot.pause(0.02)
             text = await settle(app, pilot)
-            assert "ended early by enter: keeping on, which is faster" in " ".join(first_panel(text).split())
+            assert "ended early with enter: keeping on, which is faster" in " ".join(first_panel(text).split())
             assert client.session.toggles == pressed(BASELINE, "b")
             (kept,) = client.kept
             assert (kept["failure"], kept["accepted"]["batching"]) == ("", True)

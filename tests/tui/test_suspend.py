@@ -65,7 +65,7 @@ def test_a_monitor_says_why_it_cannot_be_suspended(monkeypatch):
         monkeypatch.setattr(app, "suspend", pytest.fail)
         app.action_trading("halted")
         app.action_suspend_process()
-        assert app.note == "cannot suspend before the last key is answered"
+        assert app.note == "cannot suspend while a key is waiting for a response"
         client.export_gate = asyncio.Event()
         await pilot.press("e", "ctrl+z")
         assert app.note == "cannot suspend during an experiment, a profile or the tour"

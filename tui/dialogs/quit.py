@@ -62,7 +62,7 @@ class QuitDialog(ModalScreen[Answer]):
         with Vertical() as box:
             box.border_title = "Quit" if self._owns_swarm else "Leave"
             if self._has_stopped:
-                yield Static("The swarm was stopped: nothing trades any more.")
+                yield Static("The swarm was stopped and is not trading.")
                 goes_on = "`tradetui attach` starts it again"
             elif self._owns_swarm:
                 yield Static("This command started the swarm. Keep it running?")

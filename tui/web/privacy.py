@@ -58,7 +58,7 @@ class PageFilter:
 
 def _filtered(event: EventRow) -> EventRow:
     if event.text.startswith(_ALERT_FAILURES):
-        return replace(event, text="sending alerts has a problem; a monitor in a terminal shows the details")
+        return replace(event, text="there is a problem with alerts; open a monitor in a terminal for details")
     return replace(event, text=_masked(event.text))
 
 

@@ -82,7 +82,7 @@ class ExperimentPanel(Panel):
             foot += fold((Part(f"ended early: {state.failure}", "warning"),), width)
         elif state.accepted is not None:
             kept = words[state.cells.index(state.accepted)]
-            foot += fold((Part(f"ended early by enter: keeping {kept}, which is faster", "strong"),), width)
+            foot += fold((Part(f"ended early with enter: keeping {kept}, which is faster", "strong"),), width)
         elif state.running:
             foot.append(_keys(state, words))
         out += found[0]

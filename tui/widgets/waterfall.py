@@ -87,7 +87,7 @@ class WaterfallPanel(TablePanel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         trace = view.trace
         if trace is None or not trace.cycles:
-            asking = "asking the nodes what they did when …" if view.snapshot.program is None else "no timeline yet"
+            asking = "requesting the nodes' timelines …" if view.snapshot.program is None else "no timeline yet"
             return [(Part(view.trace_note or asking, "muted"),)]
         cycle, tree, is_swarm = self._cycle(trace), view.snapshot.loop.spans, view.snapshot.program is None
         took_ms = (cycle.end_ns - cycle.start_ns) / 1e6

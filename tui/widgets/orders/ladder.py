@@ -59,7 +59,7 @@ def _spread(ladder: BookLadder, places: int) -> Row:
 
 def _pressure(quotes: QuoteReading, places: int, width: int) -> Row:
     """Return the microprice and order flow. Positive flow is quantity added to the bid or removed from the ask."""
-    since = f" in {quotes.looks} look{'s' * (quotes.looks != 1)}" if quotes.looks else ""
+    since = f" in {quotes.looks} poll{'s' * (quotes.looks != 1)}" if quotes.looks else ""
     # one more decimal than the prices, with the decimal points aligned
     price = f"{quotes.microprice:>13,.{places + 1}f}"
     text = f"{price} microprice, order flow {quotes.flow:+,.0f}"

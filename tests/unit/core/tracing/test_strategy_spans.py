@@ -74,7 +74,7 @@ def test_tables_have_it_and_still_sum_to_wall_time(cycles: tuple[CycleRecord, ..
         histograms.add(record)
     assert histograms.merged(cycles[-1].toggles)[1]["mine"].p50_ms == pytest.approx(4.0, rel=0.01)
     projection = what_if(table, BASELINE, ["t"], 20, 8)
-    assert projection.assumption == "mine gone, mine/part gone, no wait for the peers, which run it too"
+    assert projection.assumption == "mine gone, mine/part gone, no wait for the peers that also run it"
     saved = 4.0 * len(cycles) + rows["quic_coordination"].exclusive_ms
     assert projection.ratio == pytest.approx(table.wall_ms / (table.wall_ms - saved))
 
