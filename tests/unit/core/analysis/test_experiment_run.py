@@ -127,7 +127,7 @@ def test_the_reason_of_a_refused_switch_is_told_with_the_cycles_that_ran_under_o
     experiment.answered("refused: the switch is signed for another epoch")
     for record in session.cycles:
         experiment.observe(record)
-    assert "cycles ran under other toggles" in experiment.failure
+    assert "cycles ran with toggles not set by the experiment" in experiment.failure
     assert "refused: the switch is signed for another epoch" in experiment.failure
 
 

@@ -158,7 +158,7 @@ def test_another_leader_or_another_hand_starts_the_replicate_again():
     for cycle in range(21, 22 + STRAY_CYCLES_MAX):
         experiment.observe(record(cycle, 10.0, replace(first, zero_rtt=True), leader=2))
     assert experiment.finished
-    assert "other toggles" in experiment.failure
+    assert "toggles not set by the experiment" in experiment.failure
 
 
 def test_whoever_watches_has_a_ratio_from_the_first_replicate_on_and_sees_its_interval_narrow():
