@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.processes import add_live_flag
+from core.commands.arguments import Commands, add_live_flag, add_number, add_trust_flag
 from core.commands.session_argument import RUNNING, add_session_argument, session_directory
 from core.runtime.settings import ConfigError
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def add_attach_command(
-    commands: Any,
+    commands: Commands,
     open_local: Callable[[argparse.Namespace, Console], int],
     open_remote: Callable[[RemotePlace, bool, Console], int],
 ) -> None:
@@ -44,17 +44,6 @@ def add_place_arguments(attach: argparse.ArgumentParser) -> None:
     add_session_argument(attach, RUNNING, word=False)
 
 
-def add_trust_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--trust` to a command that may restart a stopped session."""
-    parser.add_argument(
-        "--trust",
-        action="store_true",
-        default=argparse.SUPPRESS,  # A subcommand's default would override a flag given before the subcommand.
-        help="restart a session copied from elsewhere without asking, even if it runs its own code or"
-        " contacts addresses that it names",
-    )
-
-
 def add_remote_flags(attach: argparse.ArgumentParser) -> None:
     """Add the address of a remote swarm and the credentials to connect with."""
     attach.add_argument(
@@ -75,11 +64,11 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="when attaching to HOST:PORT: this monitor's private key file; the roster assigns the key its role",
     )
-    attach.add_argument(
-        "--node",
-        type=int,
-        metavar="N",
-        help="when attaching to HOST:PORT: the number of that node, if the roster lists the node at another address",
+    add_number(
+        attach,
+        "--node N",
+        None,
+        "when attaching to HOST:PORT: the number of that node, if the roster lists the node at another address",
     )
 
 

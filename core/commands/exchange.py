@@ -8,10 +8,11 @@ import tempfile
 from dataclasses import replace
 from decimal import Decimal, InvalidOperation
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
+from core.commands.arguments import Commands, add_number
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import without_controls
@@ -32,9 +33,31 @@ NOTIONAL_MIN: Final = 5
 OPEN_ORDERS_MAX: Final = 200
 SYMBOLS_MAX: Final = 10_000
 OLDER_TRADES_MAX: Final = 1_000_000
+_LIMITS: Final = (
+    (
+        "--weights",
+        "N/TIME",
+        "6000/1m",
+        "rate limit: the total request weight (as Binance counts it) allowed in each interval",
+    ),
+    ("--orders", "N/TIME,…", "50/10s,160000/1d", "rate limit: the maximum number of unfilled orders per interval"),
+    ("--ban", "TIME", "2m", "length of the first ban for exceeding a rate limit; each further ban is twice as long"),
+    ("--cut-after", "TIME", "24h", "close each WebSocket connection after it has been open this long"),
+)
+_FAULTS: Final = (
+    ("--latency", "0ms", "delay added to every response"),
+    ("--late", "9s", "delay of the orders selected by --late-rate"),
+    ("--late-rate", 0.0, "share of WebSocket orders that are matched late"),
+    ("--lag", "0ms", "delay before trades, orders and klines appear in history queries"),
+    ("--reject-rate", 0.0, "share of orders that the exchange refuses"),
+    ("--drop-rate", 0.0, "share of requests that get no response"),
+    ("--disconnect-rate", 0.0, "share of requests on which the exchange drops the connection"),
+    ("--shutdown-every", "0s", "announce a shutdown and close every connection at this interval"),
+)
+"""Flag, default and help of each injected fault. A text is a duration, and a number is a probability."""
 
 
-def add_exchange_command(commands: Any) -> None:
+def add_exchange_command(commands: Commands) -> None:
     exchange = commands.add_parser(
         "exchange", help="serve recorded market data as a local exchange with the Binance Spot API"
     )
@@ -45,16 +68,8 @@ def add_exchange_command(commands: Any) -> None:
         metavar="DATA",
         help="market data to serve: the name of a bundled data set, or the path of your own recording",
     )
-    exchange.add_argument(
-        "--port", type=int, default=0, help="TCP port on which the exchange listens, on loopback; 0 picks a free port"
-    )
-    exchange.add_argument(
-        "--speed",
-        type=float,
-        default=1.0,
-        metavar="X",
-        help="playback speed of the recorded prices, as a multiple of real time",
-    )
+    add_number(exchange, "--port", 0, "TCP port on which the exchange listens, on loopback; 0 picks a free port")
+    add_number(exchange, "--speed X", 1.0, "playback speed of the recorded prices, as a multiple of real time")
     exchange.add_argument(
         "--from",
         dest="row",
@@ -67,13 +82,7 @@ def add_exchange_command(commands: Any) -> None:
         metavar="TIME",
         help="duration of the bar that each row of market data becomes, such as 1s; default: as recorded",
     )
-    exchange.add_argument(
-        "--copies",
-        type=int,
-        default=1,
-        metavar="N",
-        help="offer N copies of every instrument for trading, to simulate a larger market",
-    )
+    add_number(exchange, "--copies N", 1, "offer N copies of every instrument for trading, to simulate a larger market")
     exchange.add_argument(
         "--balance",
         action="append",
@@ -82,13 +91,7 @@ def add_exchange_command(commands: Any) -> None:
         help="initial balance of the exchange account, as ASSET=AMOUNT; may be repeated; default: a million of the "
         "quote currency",
     )
-    exchange.add_argument(
-        "--older-trades",
-        type=int,
-        default=0,
-        metavar="N",
-        help="number of trades in the account's history before the exchange starts",
-    )
+    add_number(exchange, "--older-trades N", 0, "number of trades in the account's history before the exchange starts")
     exchange.add_argument(
         "--account", choices=("spot", "margin"), default="spot", help="account type; a margin account may sell short"
     )
@@ -101,8 +104,20 @@ def add_exchange_command(commands: Any) -> None:
     exchange.add_argument(
         "--ed25519", action="store_true", help="make the exchange's API key an Ed25519 key instead of a shared secret"
     )
-    _add_limits(exchange)
-    _add_faults(exchange)
+    for flag, metavar, default, text in _LIMITS:
+        exchange.add_argument(flag, default=default, metavar=metavar, help=text)
+    for flag, default, text in _FAULTS:
+        metavar = "P" if isinstance(default, float) else "TIME"
+        exchange.add_argument(
+            flag, type=type(default), default=default, metavar=metavar, help=f"injected fault: {text}"
+        )
+    exchange.add_argument(
+        "--inject",
+        action="append",
+        default=[],
+        metavar="FAULT",
+        help="start with a fault of `tradetui exchange inject`, such as 'clock-behind 2m'; may be repeated",
+    )
     _add_actions(exchange)
 
 
@@ -123,89 +138,6 @@ def _add_actions(exchange: argparse.ArgumentParser) -> None:
         action.add_argument("--port", type=int, default=argparse.SUPPRESS, help="TCP port of the running exchange")
         add_json_flag(action)
         action.set_defaults(run=_control)
-
-
-def _add_limits(exchange: argparse.ArgumentParser) -> None:
-    exchange.add_argument(
-        "--weights",
-        default="6000/1m",
-        metavar="N/TIME",
-        help="rate limit: the total request weight (as Binance counts it) allowed in each interval",
-    )
-    exchange.add_argument(
-        "--orders",
-        default="50/10s,160000/1d",
-        metavar="N/TIME,…",
-        help="rate limit: the maximum number of unfilled orders per interval",
-    )
-    exchange.add_argument(
-        "--ban",
-        default="2m",
-        metavar="TIME",
-        help="length of the first ban for exceeding a rate limit; each further ban is twice as long",
-    )
-    exchange.add_argument(
-        "--cut-after",
-        default="24h",
-        metavar="TIME",
-        help="close each WebSocket connection after it has been open this long",
-    )
-
-
-def _add_faults(exchange: argparse.ArgumentParser) -> None:
-    exchange.add_argument(
-        "--latency", default="0ms", metavar="TIME", help="injected fault: delay added to every response"
-    )
-    exchange.add_argument(
-        "--late", default="9s", metavar="TIME", help="injected fault: delay of the orders selected by --late-rate"
-    )
-    exchange.add_argument(
-        "--late-rate",
-        type=float,
-        default=0.0,
-        metavar="P",
-        help="injected fault: share of WebSocket orders that are matched late",
-    )
-    exchange.add_argument(
-        "--lag",
-        default="0ms",
-        metavar="TIME",
-        help="injected fault: delay before trades, orders and klines appear in history queries",
-    )
-    exchange.add_argument(
-        "--reject-rate",
-        type=float,
-        default=0.0,
-        metavar="P",
-        help="injected fault: share of orders that the exchange refuses",
-    )
-    exchange.add_argument(
-        "--drop-rate",
-        type=float,
-        default=0.0,
-        metavar="P",
-        help="injected fault: share of requests that get no response",
-    )
-    exchange.add_argument(
-        "--disconnect-rate",
-        type=float,
-        default=0.0,
-        metavar="P",
-        help="injected fault: share of requests on which the exchange drops the connection",
-    )
-    exchange.add_argument(
-        "--shutdown-every",
-        default="0s",
-        metavar="TIME",
-        help="injected fault: announce a shutdown and close every connection at this interval",
-    )
-    exchange.add_argument(
-        "--inject",
-        action="append",
-        default=[],
-        metavar="FAULT",
-        help="start with a fault of `tradetui exchange inject`, such as 'clock-behind 2m'; may be repeated",
-    )
 
 
 def _control(arguments: argparse.Namespace, console: Console) -> int:

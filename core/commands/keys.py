@@ -6,11 +6,12 @@ import argparse
 import datetime
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands, add_number
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 
@@ -21,7 +22,7 @@ ROLES = ("node", "gateway", "operator", "observer")
 """Copy of `net.identity.ROLES`, so that `--help` does not import cryptography."""
 
 
-def add_keys_command(commands: Any) -> None:
+def add_keys_command(commands: Commands) -> None:
     """Add `tradetui keys` with its actions `new`, `show` and `roster`."""
     keys = commands.add_parser(
         "keys", help="create and show identity keys; show and change a swarm's roster, the file that lists its members"
@@ -46,7 +47,7 @@ def add_keys_command(commands: Any) -> None:
         metavar="NAME",
         help="add a member to the roster, with --id, --role and --public-key; replaces any member with the same id",
     )
-    roster.add_argument("--id", type=int, metavar="N", help="with --add: id number of the roster's new member")
+    add_number(roster, "--id N", None, "with --add: id number of the roster's new member")
     roster.add_argument("--role", choices=ROLES, default="node", help="with --add: role of the roster's new member")
     roster.add_argument(
         "--public-key",
@@ -61,7 +62,7 @@ def add_keys_command(commands: Any) -> None:
     roster.add_argument(
         "--expires", metavar="TIME", help="with --add: when the member's key expires, such as 2030-01-01T00:00:00Z"
     )
-    roster.add_argument("--remove", type=int, metavar="N", help="remove the member with this id from the roster")
+    add_number(roster, "--remove N", None, "remove the member with this id from the roster")
     roster.set_defaults(run=_roster)
 
 
@@ -85,37 +86,31 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _load(path: Path) -> Identity:
-    from net.identity import Identity, IdentityError
+    from net.identity import Identity
 
-    try:
-        return Identity.load_or_create(path, 0)
-    except (IdentityError, OSError) as error:
-        raise ConfigError(str(error)) from error
+    return Identity.load_or_create(path, 0)
 
 
 def _roster(arguments: argparse.Namespace, console: Console) -> int:
-    from net.identity import IdentityError, Roster
+    from net.identity import Roster
 
     path: Path = arguments.file
-    try:
-        entries = list(Roster.load(path)) if path.exists() or arguments.add is None else []
-        if arguments.remove is not None:
-            if arguments.remove not in {entry.id for entry in entries}:
-                raise ConfigError(f"{path}: there is no member {arguments.remove} in this roster")
-            entries = [entry for entry in entries if entry.id != arguments.remove]
-            if not entries:
-                raise ConfigError(
-                    f"{path}: member {arguments.remove} is the last one in the roster and cannot be removed; remove "
-                    "the file instead"
-                )
-        if arguments.add is not None:
-            fresh = _entry(arguments)
-            entries = sorted([entry for entry in entries if entry.id != fresh.id] + [fresh], key=lambda entry: entry.id)
-        roster = Roster(entries)
-        if arguments.add is not None or arguments.remove is not None:
-            roster.save(path)
-    except (IdentityError, OSError) as error:
-        raise ConfigError(str(error)) from error
+    entries = list(Roster.load(path)) if path.exists() or arguments.add is None else []
+    if arguments.remove is not None:
+        if arguments.remove not in {entry.id for entry in entries}:
+            raise ConfigError(f"{path}: there is no member {arguments.remove} in this roster")
+        entries = [entry for entry in entries if entry.id != arguments.remove]
+        if not entries:
+            raise ConfigError(
+                f"{path}: member {arguments.remove} is the last one in the roster and cannot be removed; remove "
+                "the file instead"
+            )
+    if arguments.add is not None:
+        fresh = _entry(arguments)
+        entries = sorted([entry for entry in entries if entry.id != fresh.id] + [fresh], key=lambda entry: entry.id)
+    roster = Roster(entries)
+    if arguments.add is not None or arguments.remove is not None:
+        roster.save(path)
     console.print(_table(path, roster))
     return 0
 

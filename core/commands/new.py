@@ -5,10 +5,11 @@ from __future__ import annotations
 import argparse
 import keyword
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.runtime.settings import ConfigError
 
 STRATEGY: Final = '''\
@@ -60,7 +61,7 @@ def test_it_buys_what_rises_and_sells_what_falls() -> None:
 '''
 
 
-def add_new_command(commands: Any) -> None:
+def add_new_command(commands: Commands) -> None:
     new = commands.add_parser("new", help="create starter files, such as a strategy, from a template")
     kinds = new.add_subparsers(dest="kind", metavar="KIND", required=True)
     strategy = kinds.add_parser("strategy", help="create a template for a strategy of your own, with a test")

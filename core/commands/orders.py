@@ -10,6 +10,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session, running_session
 from core.runtime.output_file import add_json_flag, write_json
@@ -23,7 +24,7 @@ _TRADING: Final = {
 }
 
 
-def add_order_commands(commands: Any) -> None:
+def add_order_commands(commands: Commands) -> None:
     """Add `tradetui kill`, `reduce`, `resume`, `verify` and `pnl`."""
     for name, text in _TRADING.items():
         command = commands.add_parser(name, help=text)

@@ -3,30 +3,27 @@
 from __future__ import annotations
 
 import argparse
-from typing import Any
 
 from rich.console import Console
 
+from core.commands.arguments import Commands, add_live_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import print_error
 from core.runtime.masking import mask_text
 
 
-def add_process_commands(commands: Any) -> None:
+def add_process_commands(commands: Commands) -> None:
     """Add `tradetui node`, `gateway`, `venue` and `recorder`."""
     node = commands.add_parser("node", help="run one node of a session as its own process")
-    node.add_argument(
-        "--id", type=int, metavar="N", help="number of the node to run, counted from 0; not on a joined host"
-    )
+    add_number(node, "--id N", None, "number of the node to run, counted from 0; not on a joined host")
     add_session_argument(node)
     _add_listen_flag(node)
     gateway = commands.add_parser("gateway", help="run a session's gateway, the process that sends orders to the venue")
-    gateway.add_argument(
-        "--id",
-        type=int,
-        default=0,
-        metavar="N",
-        help="which gateway to run: 0, or 1 for the second gateway of a session started with --gateways 2",
+    add_number(
+        gateway,
+        "--id N",
+        0,
+        "which gateway to run: 0, or 1 for the second gateway of a session started with --gateways 2",
     )
     add_session_argument(gateway)
     add_live_flag(gateway)
@@ -39,13 +36,6 @@ def add_process_commands(commands: Any) -> None:
         process.add_argument("--health", metavar="HOST:PORT", help="serve /healthz and /readyz at this address")
     for process in (node, gateway, venue, recorder):
         process.set_defaults(run=_run_process)
-
-
-def add_live_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--live` to a command that may start a gateway."""
-    parser.add_argument(
-        "--live", action="store_true", help="allow orders to a venue on another machine; asks you to type its address"
-    )
 
 
 def _add_listen_flag(parser: argparse.ArgumentParser) -> None:

@@ -10,11 +10,12 @@ import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 from rich.table import Column, Table
 
+from core.commands.arguments import Commands, add_new_session_flag, add_number
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.consoles import print_error, remarks
 from core.runtime.masking import mask_command, mask_text
@@ -40,7 +41,9 @@ _INTERRUPTED: Final = (-2, 130, -15, 143)
 OpenMonitor = Callable[["Plan", "Session", Mapping[str, str], Settings, Console], int]
 
 
-def add_profile_command(commands: Any, open_monitor: OpenMonitor, must_have_terminal: Callable[[str], None]) -> None:
+def add_profile_command(
+    commands: Commands, open_monitor: OpenMonitor, must_have_terminal: Callable[[str], None]
+) -> None:
     """Add `tradetui profile`. The caller supplies the functions for the monitor, as `core` cannot import `tui`."""
 
     def run(arguments: argparse.Namespace, console: Console) -> int:
@@ -86,16 +89,14 @@ def add_profile_command(commands: Any, open_monitor: OpenMonitor, must_have_term
         metavar="X",
         help="with --try: the relative and absolute difference up to which numbers count as equal; default: none",
     )
-    profile.add_argument(
-        "--try-calls",
-        type=int,
-        metavar="N",
-        help="with --try: compare each of the first N calls, and let the program wait for that; later calls are "
+    add_number(
+        profile,
+        "--try-calls N",
+        None,
+        "with --try: compare each of the first N calls, and let the program wait for that; later calls are "
         f"sampled; default: 0 in the monitor, and {JSON_TRY_CALLS} with --json, within a delay of 20 s",
     )
-    profile.add_argument(
-        "--cycles", type=int, metavar="N", help="interrupt the program after this many cycles, as Ctrl-C would"
-    )
+    add_number(profile, "--cycles N", None, "interrupt the program after this many cycles, as Ctrl-C would")
     profile.add_argument(
         "--json",
         type=output_file,
@@ -103,7 +104,7 @@ def add_profile_command(commands: Any, open_monitor: OpenMonitor, must_have_term
         help="open no monitor: pass the program's input and output through, write the result to this file, and end "
         "with the program's exit code",
     )
-    profile.add_argument("--session", type=Path, metavar="DIR", help="store the new session's files in this directory")
+    add_new_session_flag(profile)
     profile.add_argument("program", nargs=argparse.REMAINDER, metavar="COMMAND", help="the program and its arguments")
     profile.set_defaults(run=run)
 

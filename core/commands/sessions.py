@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Column, Table
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import named_session, session_directory
 from core.runtime.consoles import print_error, remarks
 from core.runtime.output_file import add_json_flag, write_json
@@ -22,7 +23,7 @@ _DAY_S = 86_400
 _COMMAND_CHARACTERS_MAX = 60
 
 
-def add_sessions_command(commands: Any) -> None:
+def add_sessions_command(commands: Commands) -> None:
     sessions = commands.add_parser("sessions", help="list stored sessions with age, size and state; remove sessions")
     add_json_flag(sessions)
     sessions.set_defaults(run=_list)

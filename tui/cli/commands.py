@@ -8,15 +8,15 @@ from collections.abc import Collection
 from importlib import import_module, metadata
 from typing import Final
 
+from core.commands.arguments import Commands
 from core.commands.attach import add_attach_command
+from core.commands.exit_codes import report_failure
 from core.commands.profile import add_profile_command
 from core.commands.usage.completion import add_completion_command
 from core.commands.usage.help import add_help_command
 from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
-from core.commands.usage.parser import CommandParser, Commands
-from core.runtime.consoles import ResultsConsole, print_error, show_every_character
-from core.runtime.disk_trouble import explained
-from core.runtime.settings import ConfigError
+from core.commands.usage.parser import CommandParser
+from core.runtime.consoles import ResultsConsole, show_every_character
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.profile import profile_with_monitor
 
@@ -79,10 +79,7 @@ def _parser_of(needed: Collection[str]) -> argparse.ArgumentParser:
     parser = CommandParser(prog="tradetui", description=DESCRIPTION, usage=USAGE)
     parser.is_top_level, parser.groups = True, GROUPS
     parser.add_argument(
-        "--version",
-        action="version",
-        version=f"tradetui {_version()}",
-        help="show the version and exit",
+        "--version", action="version", version=f"tradetui {_version()}", help="show the version and exit"
     )
     add_monitor_arguments(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
@@ -121,29 +118,16 @@ def main() -> None:
             ):
                 must_have_terminal()
             code = int(arguments.run(arguments, console))
-        except SystemExit:  # a closed pipe: there is nothing to explain
-            raise
         except KeyboardInterrupt:
             code = 130
-        except _refusals() as error:
-            print_error(explained(error) if isinstance(error, OSError) else error, console)
-            code = 2
+        except Exception as error:
+            code = report_failure(error, console)
         sys.exit(code)
     finally:
         try:
             console.file.flush()
         except BrokenPipeError:
             console.on_broken_pipe()
-
-
-def _refusals() -> tuple[type[Exception], ...]:
-    """Return the exceptions that carry a message for the user. They are imported only once something is raised."""
-    from core.market.errors import MarketDataError
-    from core.recorder.recording import RecordingError
-    from core.runtime.session import SessionError
-    from net.identity import IdentityError
-
-    return ConfigError, IdentityError, MarketDataError, OSError, RecordingError, SessionError
 
 
 if __name__ == "__main__":

@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.attach import add_trust_flag
-from core.commands.processes import add_live_flag
+from core.commands.arguments import add_live_flag, add_trust_flag
 from core.commands.session_argument import profiled_program, running_session, session_directory
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.phase import RunState

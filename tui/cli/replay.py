@@ -7,27 +7,18 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.session_argument import (
-    FINISHED,
-    add_session_argument,
-)
-from core.commands.usage.parser import Commands
+from core.commands.arguments import Commands, add_number
+from core.commands.session_argument import FINISHED, add_session_argument
 from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
 
 
 def add_replay_command(commands: Commands) -> None:
-    """Add `tradetui replay`."""
     replay = commands.add_parser("replay", help="open the monitor on the recording of a session")
     add_session_argument(replay, f"{FINISHED}; or a recording.duckdb")
-    replay.add_argument(
-        "--speed",
-        type=float,
-        default=1.0,
-        metavar="X",
-        help="playback speed of the recording, as a multiple of real time; 0 starts paused",
+    add_number(
+        replay, "--speed X", 1.0, "playback speed of the recording, as a multiple of real time; 0 starts paused", low=0
     )
-    replay.add_argument("--cycle", type=int, metavar="N", help="start the replay at the end of this cycle")
+    add_number(replay, "--cycle N", None, "start the replay at the end of this cycle")
     replay.add_argument(
         "--csv",
         type=Path,
@@ -42,8 +33,6 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
     from core.recorder.recording import SessionRecording
     from core.recorder.replay import Replay, write_csv
 
-    if arguments.speed < 0:
-        raise ConfigError(f"--speed {arguments.speed:g}: must be 0 or more")
     file = recording_to_open(arguments.session, console)
     client = Replay(SessionRecording(file, read_only=True), arguments.speed)
     if arguments.csv is not None:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
+from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError
 from core.runtime.web_origin import parse_proxies
@@ -19,11 +20,11 @@ if TYPE_CHECKING:
 TOKEN_BYTES: Final = 24
 
 
-def add_serve_command(commands: argparse._SubParsersAction[Any]) -> None:
+def add_serve_command(commands: Commands) -> None:
     parser = commands.add_parser("serve", help="show the monitor of a running swarm in a browser")
     add_session_argument(parser)
     parser.add_argument("--host", default="127.0.0.1", help="address on which the web server listens")
-    parser.add_argument("--port", type=int, default=8000, help="TCP port on which the web server listens")
+    add_number(parser, "--port", 8000, "TCP port on which the web server listens")
     parser.add_argument(
         "--control", action="store_true", help="print a URL with a token; pages opened with it can change the swarm"
     )

@@ -4,23 +4,15 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from typing import Any
 
 from rich.console import Console
 
-from core.commands.bench.rounds import check_rounds
-from core.runtime.consoles import print_error
+from core.commands.arguments import Commands, add_number, add_rounds_flag
 from core.runtime.output_file import add_json_flag
-from core.runtime.settings import ConfigError, load_settings
+from core.runtime.settings import load_settings
 
 
-def add_consensus_benches(subjects: Any) -> None:
-    """Add `tradetui bench consensus`, `log` and `history`."""
-    _add_consensus(subjects)
-    _add_storage(subjects)
-
-
-def _add_consensus(subjects: Any) -> None:
+def add_consensus_benches(subjects: Commands) -> None:
     consensus = subjects.add_parser(
         "consensus", help="measure consensus decisions per second and latency, on real processes over QUIC"
     )
@@ -31,24 +23,20 @@ def _add_consensus(subjects: Any) -> None:
         default=["raft", "bft"],
         help="consensus modes to measure",
     )
-    consensus.add_argument(
-        "--nodes", nargs="+", type=int, default=[4, 7], metavar="N", help="cluster sizes to measure, in nodes"
+    add_number(consensus, "--nodes N", [4, 7], "cluster sizes to measure, in nodes", low=1)
+    add_number(
+        consensus,
+        "--in-flight N",
+        [1, 16, 64],
+        "how many proposals to keep in flight at once; each value is measured separately",
+        low=1,
     )
-    consensus.add_argument(
-        "--in-flight",
-        nargs="+",
-        type=int,
-        default=[1, 16, 64],
-        metavar="N",
-        help="how many proposals to keep in flight at once; each value is measured separately",
-    )
-    consensus.add_argument(
-        "--batch",
-        nargs="+",
-        type=int,
-        default=[1, 16],
-        metavar="N",
-        help="how many payloads to batch into each proposal; each value is measured separately",
+    add_number(
+        consensus,
+        "--batch N",
+        [1, 16],
+        "how many payloads to batch into each proposal; each value is measured separately",
+        low=1,
     )
     consensus.add_argument(
         "--durability",
@@ -57,14 +45,13 @@ def _add_consensus(subjects: Any) -> None:
         default=["strict", "none"],
         help="durability modes to measure: `strict` syncs the log to disk, `none` does not",
     )
-    consensus.add_argument(
-        "--seconds", type=float, default=2.0, help="seconds for which each benchmark case runs in each repetition"
-    )
-    consensus.add_argument(
+    add_number(consensus, "--seconds", 2.0, "seconds for which each benchmark case runs in each repetition", above=0)
+    add_number(
+        consensus,
         "--repetitions",
-        type=int,
-        default=6,
-        help="number of interleaved repetitions of the benchmark; 6 or more give confidence intervals",
+        6,
+        "number of interleaved repetitions of the benchmark; 6 or more give confidence intervals",
+        low=1,
     )
     consensus.add_argument(
         "--fast-path",
@@ -76,51 +63,44 @@ def _add_consensus(subjects: Any) -> None:
         action="store_true",
         help="also measure node links that use the QUIC library qh3 (installed with the `fast` extra)",
     )
-    consensus.add_argument(
-        "--failovers",
-        type=int,
-        default=0,
-        metavar="N",
-        help="also kill the leader N times in each consensus mode, and measure the time until the next decision",
+    add_number(
+        consensus,
+        "--failovers N",
+        0,
+        "also kill the leader N times in each consensus mode, and measure the time until the next decision",
+        low=0,
     )
     add_json_flag(consensus)
+    _add_storage(subjects)
     consensus.set_defaults(run=_consensus)
 
 
-def _add_storage(subjects: Any) -> None:
+def _add_storage(subjects: Commands) -> None:
     log = subjects.add_parser(
         "log",
         help="measure the latency of a synced append in tradetui's log, SQLite and LMDB (if installed), with one and "
         "four processes",
     )
-    log.add_argument(
-        "--rounds",
-        type=int,
-        default=15,
-        help="number of times to repeat the benchmark, alternating between its variants; medians are shown",
-    )
+    add_rounds_flag(log, 15)
     add_json_flag(log)
     log.set_defaults(run=_log)
     history = subjects.add_parser(
         "history",
         help="measure how a long order history affects the gateway's start-up time, `tradetui verify` and disk space",
     )
-    history.add_argument(
-        "--orders",
-        nargs="+",
-        type=int,
-        default=[100_000, 1_000_000],
-        metavar="N",
-        help="sizes of the order history to benchmark, in orders; a million need about 1 GB of temporary disk space",
+    add_number(
+        history,
+        "--orders N",
+        [100_000, 1_000_000],
+        "sizes of the order history to benchmark, in orders; a million need about 1 GB of temporary disk space",
+        low=1,
     )
     add_json_flag(history)
     history.set_defaults(run=_history)
 
 
 def _consensus(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.cluster import ClusterError
     from core.bench.consensus import bench_consensus, cases_of
-    from core.bench.consensus_peers import PeerError
 
     durable = [durability == "strict" for durability in arguments.durability]
     modes = [mode.upper() for mode in arguments.modes]
@@ -130,30 +110,19 @@ def _consensus(arguments: argparse.Namespace, console: Console) -> int:
     work = bench_consensus(
         cases, arguments.repetitions, arguments.seconds, arguments.failovers, arguments.json, console
     )
-    try:
-        asyncio.run(work)
-    except (ClusterError, PeerError) as error:
-        print_error(error, console)
-        return 1
+    asyncio.run(work)
     return 0
 
 
 def _log(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.log import LogBenchError, bench_log
+    from core.bench.log import bench_log
 
-    check_rounds(arguments.rounds)
-    try:
-        bench_log(arguments.rounds, arguments.json, console)
-    except LogBenchError as error:
-        print_error(error, console)
-        return 1
+    bench_log(arguments.rounds, arguments.json, console)
     return 0
 
 
 def _history(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.history.measure import bench_history
 
-    if min(arguments.orders) < 1:
-        raise ConfigError(f"--orders {min(arguments.orders)}: must be at least 1")
     bench_history(load_settings(toggles="optimised", pace="1/s"), arguments.orders, arguments.json, console)
     return 0

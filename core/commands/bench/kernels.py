@@ -6,10 +6,11 @@ import argparse
 import os
 import sys
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from rich.console import Console
 
+from core.commands.arguments import ROUNDS_MIN, Commands, add_number
 from core.runtime.consoles import print_error
 from core.runtime.output_file import add_json_flag
 
@@ -19,8 +20,7 @@ ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS
 """Environment variables that limit numpy's matrix products to one thread; the default is one thread per core."""
 
 
-def add_kernel_bench(subjects: Any) -> None:
-    """Add `tradetui bench kernels`."""
+def add_kernel_bench(subjects: Commands) -> None:
     kernels = subjects.add_parser(
         "kernels",
         help="compare tradetui's dynamic time warping (DTW) and risk kernels with other libraries, on one core",
@@ -34,12 +34,7 @@ def add_kernel_bench(subjects: Any) -> None:
         help=f"which kernels to measure: {', '.join(GROUPS)}; or `start`, which measures the start-up of whole swarms "
         "and takes minutes",
     )
-    kernels.add_argument(
-        "--rounds",
-        type=int,
-        default=15,
-        help="number of interleaved measurement rounds, at least 6; their medians are shown",
-    )
+    add_number(kernels, "--rounds", 15, "number of interleaved measurement rounds, at least 6; their medians are shown")
     kernels.add_argument(
         "--no-python", action="store_true", help="skip the plain Python version of the kernels, which takes minutes"
     )
@@ -61,19 +56,14 @@ def run_kernel_bench(arguments: argparse.Namespace, console: Console) -> int:
         environment = os.environ | dict.fromkeys(ONE_THREAD, "1")
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], environment)
     from core.bench.kernels import bench_kernels
-    from core.bench.rows import ROUNDS_MIN, DisagreementError
+    from core.bench.rows import DisagreementError
 
     if arguments.rounds < ROUNDS_MIN:
         print_error(f"--rounds {arguments.rounds}: must be at least {ROUNDS_MIN}", console)
         return 2
     try:
         bench_kernels(
-            arguments.groups,
-            arguments.rounds,
-            not arguments.no_python,
-            arguments.aeon_python,
-            arguments.json,
-            console,
+            arguments.groups, arguments.rounds, not arguments.no_python, arguments.aeon_python, arguments.json, console
         )
     except (DisagreementError, OSError) as error:
         print_error(error, console)

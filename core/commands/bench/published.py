@@ -5,17 +5,17 @@ from __future__ import annotations
 import argparse
 import asyncio
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.model.toggles import key_of
 from core.runtime.consoles import print_error, remarks
 from core.runtime.output_file import add_json_flag, output_file
 from core.runtime.settings import ConfigError
 
 
-def add_bench_all(subjects: Any) -> None:
+def add_bench_all(subjects: Commands) -> None:
     """Add `tradetui bench all`, `table` and `toggles`."""
     every = subjects.add_parser(
         "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
@@ -79,17 +79,12 @@ def add_bench_all(subjects: Any) -> None:
 
 
 def _toggles(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.cluster import ClusterError
     from core.bench.toggles.measure import KEYS, bench_toggles
 
     if unknown := [key for key in arguments.keys if key_of(key) not in KEYS]:
         raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
     keys = list(dict.fromkeys(map(key_of, arguments.keys or KEYS)))
-    try:
-        asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
-    except ClusterError as error:
-        print_error(error, console)
-        return 1
+    asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
     return 0
 
 
@@ -108,16 +103,13 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _table(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.published import PublishError, add_results, read_document, to_markdown, write_readme
+    from core.bench.published import add_results, read_document, to_markdown, write_readme
 
-    try:
-        if arguments.add:
-            add_results(arguments.json, arguments.add)
-        document = read_document(arguments.json)
-        if arguments.readme is not None:
-            write_readme(arguments.readme, document)
-    except PublishError as error:
-        raise ConfigError(str(error)) from None
+    if arguments.add:
+        add_results(arguments.json, arguments.add)
+    document = read_document(arguments.json)
+    if arguments.readme is not None:
+        write_readme(arguments.readme, document)
     text = to_markdown(document)
     if arguments.md is not None:
         arguments.md.write_text(text, encoding="utf-8")

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 
-from core.commands.bench.rounds import check_rounds
-from core.commands.usage.parser import Commands
-from core.runtime.consoles import print_error, remarks
+from core.commands.arguments import ROUNDS_MIN, Commands, InRange, add_number
+from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
 
@@ -29,6 +28,7 @@ BLOCK_S_MAX: Final = 10
 BARS_MAX: Final = 300
 """Upper limit of `--bars`, because the exchange keeps the arrival times of only a limited number of orders."""
 INSTALLATION: Final = "its virtual environment, or the `tradetui` or `python` program in that environment"
+_NAME_HELP: Final = "name of the other installation in the results"
 
 
 def python_of(installation: str) -> str:
@@ -46,7 +46,7 @@ def python_of(installation: str) -> str:
     raise ConfigError(f"no Python environment found at {installation}: give a virtual environment, or a program in it")
 
 
-def add_speed_benches(subjects: Any) -> None:
+def add_speed_benches(subjects: Commands) -> None:
     """Add `tradetui bench calls`, `against`, `latency` and `probe`."""
     _add_calls(subjects)
     _add_against(subjects)
@@ -54,11 +54,7 @@ def add_speed_benches(subjects: Any) -> None:
     _add_probe(subjects)
 
 
-def _add_name(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--name", default="other installation", help="name of the other installation in the results")
-
-
-def _add_against(subjects: Any) -> None:
+def _add_against(subjects: Commands) -> None:
     against = subjects.add_parser(
         "against", help="compare cycles per second, CPU time and start-up time with another installation of tradetui"
     )
@@ -72,57 +68,45 @@ def _add_against(subjects: Any) -> None:
         "both sides, or over `links` with 4 ms of injected delay; "
         "start-up with the compiled kernels cached (`warm`) or not (`cold`)",
     )
-    against.add_argument(
-        "--rounds", type=int, default=12, metavar="N", help="number of blocks of cycles for each installation"
+    add_number(against, "--rounds N", 12, "number of blocks of cycles for each installation", low=ROUNDS_MIN)
+    add_number(
+        against, "--seconds S", 1.5, "length of the slower installation's blocks, in seconds", above=0, high=BLOCK_S_MAX
     )
-    against.add_argument(
-        "--seconds", type=float, default=1.5, metavar="S", help="length of the slower installation's blocks, in seconds"
-    )
-    _add_name(against)
+    against.add_argument("--name", default="other installation", help=_NAME_HELP)
     add_json_flag(against)
     against.set_defaults(run=_against)
 
 
-def _add_latency(subjects: Any) -> None:
+def _add_latency(subjects: Commands) -> None:
     latency = subjects.add_parser(
         "latency",
         help="measure the time from the close of a bar to the first order at a local exchange, compared with a plain "
         "ccxt.pro loop and other clients",
     )
     latency.add_argument("--against", metavar="PATH", help=f"also measure another installation: {INSTALLATION}")
-    _add_name(latency)
+    latency.add_argument("--name", default="other installation", help=_NAME_HELP)
     latency.add_argument(
         "--nautilus", metavar="PATH", help="also measure NautilusTrader 1.231, installed in this virtual environment"
     )
-    latency.add_argument(
-        "--rounds",
-        type=int,
-        default=6,
-        metavar="N",
-        help="number of blocks for each client; 6 or more give confidence intervals",
-    )
-    latency.add_argument("--bars", type=int, default=20, metavar="N", help="number of one-second bars in each block")
+    add_number(latency, "--rounds N", 6, "number of blocks for each client; 6 or more give confidence intervals", low=1)
+    add_number(latency, "--bars N", 20, "number of one-second bars in each block", low=1, high=BARS_MAX)
     add_json_flag(latency)
     latency.set_defaults(run=_latency)
 
 
-def _add_calls(subjects: Any) -> None:
+def _add_calls(subjects: Commands) -> None:
     calls = subjects.add_parser(
         "calls", help="count Python calls and CPU time per cycle in each process, with all optimisations on"
     )
-    calls.add_argument(
-        "--instruments", nargs="+", type=int, default=[20], metavar="N", help="market sizes to measure, in instruments"
-    )
-    calls.add_argument("--cycles", type=int, default=60, metavar="N", help="number of cycles to count")
-    calls.add_argument(
-        "--top", type=int, default=10, metavar="N", help="how many files and functions to list for each process"
-    )
+    add_number(calls, "--instruments N", [20], "market sizes to measure, in instruments", low=1)
+    add_number(calls, "--cycles N", 60, "number of cycles to count", low=2)
+    add_number(calls, "--top N", 10, "how many files and functions to list for each process", low=0)
     calls.add_argument("--of", metavar="PATH", help=f"measure another installation instead: {INSTALLATION}")
     add_json_flag(calls)
     calls.set_defaults(run=_calls)
 
 
-def _add_probe(subjects: Any) -> None:
+def _add_probe(subjects: Commands) -> None:
     probe = subjects.add_parser(
         "probe", help="measure what `tradetui profile` costs the profiled program, compared with OpenTelemetry's SDK"
     )
@@ -133,10 +117,8 @@ def _add_probe(subjects: Any) -> None:
         default=list(PROBE_CASES),
         help="what to measure: one `span`, a `cycle` of 10 ms, or a `fast` cycle of 10 µs",
     )
-    probe.add_argument("--rounds", type=int, default=20, metavar="N", help="number of runs of each variant")
-    probe.add_argument(
-        "--seconds", type=float, default=0.5, metavar="S", help="approximate length of a run, in seconds"
-    )
+    add_number(probe, "--rounds N", 20, "number of runs of each variant", low=ROUNDS_MIN)
+    add_number(probe, "--seconds S", 0.5, "approximate length of a run, in seconds", above=0, high=BLOCK_S_MAX)
     add_json_flag(probe)
     probe.set_defaults(run=_probe)
 
@@ -144,9 +126,6 @@ def _add_probe(subjects: Any) -> None:
 def _probe(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.probe import cost
 
-    check_rounds(arguments.rounds)
-    if not 0 < arguments.seconds <= BLOCK_S_MAX:
-        raise ConfigError(f"--seconds {arguments.seconds:g}: must be above 0 and at most {BLOCK_S_MAX}")
     otel = cost.has_otel()
     if not otel:
         remarks(console).print("OpenTelemetry's SDK is not measured: install tradetui's extra `peers`", style="yellow")
@@ -166,8 +145,6 @@ def _calls(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.speed.calls import count_calls, print_costs, rows_of
     from core.bench.speed.installation import Installation
 
-    if min(arguments.instruments) < 1 or arguments.cycles < 2 or arguments.top < 0:
-        raise ConfigError("--instruments must be at least 1, --cycles at least 2, and --top at least 0")
     python = None if arguments.of is None else python_of(arguments.of)
     Installation(python=python).compile_kernels()
     rows = []
@@ -184,9 +161,6 @@ def _against(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.speed.against import against_rows
     from core.bench.speed.installation import Installation
 
-    check_rounds(arguments.rounds)
-    if not 0 < arguments.seconds <= BLOCK_S_MAX:
-        raise ConfigError(f"--seconds {arguments.seconds:g}: must be above 0 and at most {BLOCK_S_MAX}")
     other = Installation(arguments.name, python_of(arguments.installation))
     cases = list(dict.fromkeys(arguments.cases))
     results = against_rows(cases, other, arguments.rounds, arguments.seconds)
@@ -207,8 +181,6 @@ def _latency(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.latency.measure import measure_block, rows_of, script_client, swarm_client
     from core.bench.speed.installation import Installation
 
-    if arguments.rounds < 1 or not 1 <= arguments.bars <= BARS_MAX:
-        raise ConfigError(f"--rounds must be at least 1, and --bars must be 1 to {BARS_MAX}")
     installations = [Installation()]
     if arguments.against is not None:
         installations.append(Installation(arguments.name, python_of(arguments.against)))
@@ -254,29 +226,32 @@ def _publish(title: str, rows: list[Row], settings: dict[str, Any], json_file: P
 
 
 def add_backtest_bench(subjects: Commands) -> None:
-    """Add `tradetui bench backtest`."""
     bench = subjects.add_parser(
         "backtest",
         help="compare backtest speed with backtesting.py, and measure time and memory on years of minute bars",
     )
-    bench.add_argument(
-        "--bars",
-        type=int,
-        default=20_000,
-        metavar="N",
-        help="number of bars per instrument in the speed comparison with backtesting.py",
+    add_number(
+        bench,
+        "--bars N",
+        20_000,
+        "number of bars per instrument in the speed comparison with backtesting.py",
+        low=1_000,
+        high=500_000,
     )
-    bench.add_argument(
+    add_number(
+        bench,
         "--rounds",
-        type=int,
-        default=6,
-        help="number of rounds in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
+        6,
+        "number of rounds in the speed comparison with backtesting.py, at least 6; 0 skips the comparison",
     )
     bench.add_argument(
         "--years",
         nargs="*",
         type=float,
         default=[1.0],
+        action=InRange,
+        low=0.01,
+        high=20,
         metavar="Y",
         help="lengths of the backtests whose time and memory are measured, in years of minute bars; `--years 1 10` "
         "runs two",
@@ -287,15 +262,8 @@ def add_backtest_bench(subjects: Commands) -> None:
 
 def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     from core.bench.backtest.measure import bench_backtest
-    from core.bench.rows import ROUNDS_MIN, DisagreementError
 
     if arguments.rounds and arguments.rounds < ROUNDS_MIN:
         raise ConfigError(f"--rounds {arguments.rounds}: must be at least {ROUNDS_MIN}, or 0 to skip the comparison")
-    if not 1_000 <= arguments.bars <= 500_000 or not all(0.01 <= years <= 20 for years in arguments.years):
-        raise ConfigError("bench backtest needs --bars of 1,000 to 500,000, and --years of 0.01 to 20")
-    try:
-        bench_backtest(arguments.bars, arguments.rounds, arguments.years, arguments.json, console)
-    except DisagreementError as error:
-        print_error(error, console)
-        return 1
+    bench_backtest(arguments.bars, arguments.rounds, arguments.years, arguments.json, console)
     return 0

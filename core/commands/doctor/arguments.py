@@ -6,12 +6,11 @@ import argparse
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.commands.usage.parser import Commands
 
 
 def add_doctor_command(commands: Commands) -> None:
-    """Add `tradetui doctor`."""
     doctor = commands.add_parser(
         "doctor",
         help="check that this machine can run a swarm: Python environment, ports, market data, clock and kernels",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import compress
@@ -16,19 +15,14 @@ from core.client.link import UnreachableError
 from core.client.place import spread_members
 from core.commands.hosts.founding import before_founding, known_members, still_missing
 from core.commands.hosts.joining import STANDBY_NEEDS_VENUE
+from core.commands.waiting import wait_until
 from core.runtime.hosts.admission import member_text
 from core.runtime.hosts.own_keys import role_of
 from core.runtime.hosts.request import JoinRequest, member_address
 from core.runtime.plain_text import plain
 from core.runtime.session import GATEWAY_ID, NODES_MAX, OPERATOR_ID, Session, SessionError, gateway_name
 from net.consensus.epoch import RULES_OF_ROSTERS
-from net.consensus.membership import (
-    Member,
-    Membership,
-    MembershipError,
-    RosterKeys,
-    byzantine_faults,
-)
+from net.consensus.membership import Member, Membership, MembershipError, RosterKeys, byzantine_faults
 from net.consensus.replica.incarnation import first_incarnation
 from net.identity import MONITOR_ROLES, Identity, IdentityError, Roster, RosterEntry
 from net.transport.loopback import is_loopback
@@ -255,7 +249,7 @@ class _RosterEditor:
             await change_members(self.client, after)
         except (MembershipError, IdentityError) as error:
             raise SessionError(str(error)) from None
-        if not await _until(lambda: chain.revision >= revision, WITNESSES_S):
+        if not await wait_until(lambda: chain.revision >= revision, WITNESSES_S):
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
 
     async def check_spared(self, member: RosterEntry, voters: Sequence[int]) -> None:
@@ -278,7 +272,7 @@ class _RosterEditor:
             return reached.get(member.id, 0) >= max(1, max(reached.values(), default=0) - NEAR_ENTRIES)
 
         say(f"waiting until {member_text(member)} runs and has caught up")
-        if not await _until(is_ready, wait_s):
+        if not await wait_until(is_ready, wait_s):
             again = f"tradetui admit {member.name}" + (f" --replace {replaces}" if replaces else "")
             raise SessionError(
                 f"{member.name} is admitted but has not caught up within {wait_s:g} s; start it on its host with "
@@ -331,13 +325,6 @@ async def _editor(session: Session) -> AsyncIterator[_RosterEditor]:
                 f"members can only be admitted, moved or revoked under rules version {RULES_OF_ROSTERS}; upgrade every "
                 "process, then run `tradetui members rules`"
             )
-        if not await _until(lambda: editor.chain.revision >= epoch.membership.revision, WITNESSES_S):
+        if not await wait_until(lambda: editor.chain.revision >= epoch.membership.revision, WITNESSES_S):
             raise SessionError("too few nodes have confirmed the last change of the members; check `tradetui status`")
         yield editor
-
-
-async def _until(condition: Callable[[], bool], timeout_s: float) -> bool:
-    deadline = time.monotonic() + timeout_s
-    while not condition() and time.monotonic() < deadline:
-        await asyncio.sleep(0.05)
-    return condition()

@@ -11,13 +11,13 @@ import contextlib
 import re
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
+from core.commands.arguments import Commands, add_new_session_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.commands.usage.parser import Commands
 from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError
 
@@ -44,10 +44,9 @@ def say(text: str) -> None:
 
 
 def add_init_command(commands: Commands) -> None:
-    """Add `tradetui init`."""
     init = commands.add_parser("init", help="create a swarm for several hosts, and its first operator; trades nothing")
     init.add_argument("name", nargs="?", default="swarm", metavar="NAME", help="name of the swarm; default: swarm")
-    init.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
+    add_new_session_flag(init, "the session's")
     add_settings_flags(init)
     init.set_defaults(run=_init)
 
@@ -73,7 +72,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def add_host_commands(commands: Any) -> None:
+def add_host_commands(commands: Commands) -> None:
     """Add `tradetui invite`, `join`, `admit`, `revoke` and `move`."""
     invite = commands.add_parser("invite", help="write the invitation, a file without secrets, from which hosts join")
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
@@ -87,7 +86,7 @@ def add_host_commands(commands: Any) -> None:
     join.add_argument("--listen", default="", metavar="HOST:PORT", help="local address, if it differs, as behind NAT")
     join.add_argument("--fingerprint", metavar="TEXT", help="refuse an invitation that has another fingerprint")
     join.add_argument("--new-key", action="store_true", help="join as a new member although this host is one already")
-    join.add_argument("--session", type=Path, metavar="DIR", help="store the session's files in this directory")
+    add_new_session_flag(join, "the session's")
     join.add_argument("--config", type=Path, metavar="FILE", help="TOML file with this host's own settings and secrets")
     join.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="one of this host's settings")
     join.add_argument("--venue-keys", metavar="FILE", help="for a gateway: this host's file with the venue's keys")
@@ -104,9 +103,7 @@ def add_host_commands(commands: Any) -> None:
     admit.add_argument("--role", choices=ROLES, help="admit without asking if the request is for this role")
     admit.add_argument("--fingerprint", metavar="TEXT", help="admit without asking if the request has this fingerprint")
     admit.add_argument("--replace", default="", metavar="NAME", help="revoke this member once the new one is ready")
-    admit.add_argument(
-        "--wait", type=float, default=120.0, metavar="SECONDS", help="time for the member to catch up; default: 120"
-    )
+    add_number(admit, "--wait SECONDS", 120.0, "time for the member to catch up; default: 120")
     admit.set_defaults(run=_admit)
 
     revoke = commands.add_parser("revoke", help="remove a member from the swarm and cut off its key")

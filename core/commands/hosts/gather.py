@@ -13,7 +13,6 @@ import contextlib
 import fcntl
 import os
 import tempfile
-import time
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,11 +21,11 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.text import Text
 
+from core.commands.waiting import wait_until
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
 
 if TYPE_CHECKING:
-    from core.client.link import SwarmLink
     from core.client.remote.download import Download
     from core.runtime.hosts.records import Part
     from core.runtime.session import Session
@@ -152,16 +151,11 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
         _link_files(session, view.directory, downloads)
         missing = [f"the records of {each.contact.entry.name}: {each.problem}" for each in downloads if each.problem]
         if wants_cycles and not (view.directory / RECORDING).exists():
-            await _receive_past_cycles(link)
+            newest = link.snapshot().cycles_total
+            await wait_until(lambda: link.cycles and link.cycles[-1].cycle >= newest, PAST_CYCLES_S)
             complete_recording(view, link.snapshot(), session.settings().recording_mb_max or 1_000)
             missing.append(f"a recorder's recording; the {len(link.cycles):,} cycles that the nodes keep were used")
     return Gathered(view, tuple(missing), results.step if results is not None and results.step >= 0 else None)
-
-
-async def _receive_past_cycles(link: SwarmLink) -> None:
-    newest, deadline = link.snapshot().cycles_total, time.monotonic() + PAST_CYCLES_S
-    while time.monotonic() < deadline and not (link.cycles and link.cycles[-1].cycle >= newest):
-        await asyncio.sleep(0.05)
 
 
 def _link_files(session: Session, view: Path, downloads: list[Download]) -> None:

@@ -11,14 +11,7 @@ from typing import Any, Final
 
 from core.commands.hosts.checks import check_own_files
 from core.commands.hosts.founding import known_members
-from core.runtime.hosts.invitation import (
-    INPUT_SETTINGS,
-    Invitation,
-    Seal,
-    digest_of,
-    fingerprint,
-    private_settings,
-)
+from core.runtime.hosts.invitation import INPUT_SETTINGS, Invitation, Seal, digest_of, fingerprint, private_settings
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
 from core.runtime.hosts.request import JoinRequest, encode_request
 from core.runtime.masking import mask_url

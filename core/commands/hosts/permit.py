@@ -5,10 +5,11 @@ from __future__ import annotations
 import argparse
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.runtime.consoles import remarks
 from core.runtime.masking import mask_url
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from core.runtime.session import Session
 
 
-def add_permit_command(commands: Any) -> None:
+def add_permit_command(commands: Commands) -> None:
     permit = commands.add_parser(
         "permit", help="allow live trading until revoked, so that a gateway can start without a person"
     )

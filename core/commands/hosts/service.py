@@ -6,10 +6,11 @@ import argparse
 import shlex
 import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.hosts.permit import add_permit_flag
 from core.commands.hosts.start import prepare
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 SYSTEM_UNITS = Path("/etc/systemd/system")
 
 
-def add_service_command(commands: Any) -> None:
+def add_service_command(commands: Commands) -> None:
     service = commands.add_parser("service", help="write systemd units that run this host's processes of a session")
     add_session_argument(service, NEWEST)
     either = service.add_mutually_exclusive_group()

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import argparse
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from core.commands.attach import add_trust_flag
+from core.commands.arguments import Commands, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
-from core.commands.processes import add_live_flag
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.phase import RunState
 
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
 POLL_S = 0.1
 
 
-def add_start_command(commands: Any) -> None:
+def add_start_command(commands: Commands) -> None:
     start = commands.add_parser("start", help="start this host's processes of a session in the background")
     add_session_argument(start, NEWEST)
     start.add_argument("--restart", action="store_true", help="stop the processes first if they are running")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,7 +12,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
+from core.commands.waiting import wait_until
 from core.runtime.masking import mask_values
 from core.runtime.output_file import output_file, write_json
 from core.runtime.plain_text import plain
@@ -27,7 +28,7 @@ REPORTS_S: Final = 2.0
 _STYLES: Final = {"trading": "bold green", "not trading": "bold red", "unknown": "bold yellow"}
 
 
-def add_status_command(commands: Any) -> None:
+def add_status_command(commands: Commands) -> None:
     status = commands.add_parser(
         "status", help="show each member's state; exit code 0 if the swarm is trading, 1 if not, 3 if that is unknown"
     )
@@ -90,9 +91,7 @@ async def read_status(session: Session) -> dict[str, Any]:
     try:
         await link.must_reach()
         contacts = await contact_members(link)
-        deadline = time.monotonic() + REPORTS_S
-        while not link.has_heard_linked and time.monotonic() < deadline:
-            await asyncio.sleep(0.02)
+        await wait_until(lambda: link.has_heard_linked, REPORTS_S)
         snapshot = link.snapshot()
         state, reason = swarm_state(snapshot)
     except UnreachableError as error:

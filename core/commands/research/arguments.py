@@ -6,13 +6,13 @@ import argparse
 import asyncio
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.arguments import ROUNDS_MIN, Commands, add_number
 from core.commands.session_argument import add_session_argument, named_session, running_session, session_directory
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.commands.usage.parser import Commands
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.consoles import print_error
 from core.runtime.output_file import add_json_flag
@@ -23,20 +23,20 @@ if TYPE_CHECKING:
     from core.runtime.session import Session
 
 
-def add_kernel_commands(commands: Any) -> None:
+def add_kernel_commands(commands: Commands) -> None:
     """Add `tradetui risk` and `mine`."""
     _risk_flags(commands)
     _mine_flags(commands)
 
 
-def _risk_flags(commands: Any) -> None:
+def _risk_flags(commands: Commands) -> None:
     risk = commands.add_parser(
         "risk", help="estimate the value at risk of a market by several methods, and backtest each method"
     )
     add_session_argument(risk, "none; --data selects the market")
     _data_flags(risk)
-    risk.add_argument("--level", type=float, default=0.99, help="confidence level of the value at risk, above 0.5")
-    risk.add_argument("--steps", type=int, default=250, help="number of market steps in the backtest")
+    add_number(risk, "--level", 0.99, "confidence level of the value at risk, above 0.5")
+    add_number(risk, "--steps", 250, "number of market steps in the backtest")
     risk.add_argument(
         "--gpu",
         action="store_true",
@@ -87,7 +87,7 @@ def market_of(session: Session) -> tuple[str, str]:
     return (str(session.directory / NAME), "") if settings.market else (settings.data, settings.data_reading)
 
 
-def _mine_flags(commands: Any) -> None:
+def _mine_flags(commands: Commands) -> None:
     mine = commands.add_parser(
         "mine", help="build a library of price patterns from market history, and test it out of sample"
     )
@@ -95,27 +95,13 @@ def _mine_flags(commands: Any) -> None:
     mine.add_argument(
         "--out", type=Path, default=Path("patterns.npz"), metavar="FILE", help="file to write the pattern library to"
     )
-    mine.add_argument("--window", type=int, default=64, help="length of each pattern, in market steps")
-    mine.add_argument("--k", type=int, default=1_000, help="number of patterns in the library")
-    mine.add_argument(
-        "--horizon",
-        type=int,
-        default=1,
-        help="number of market steps over which the return after a pattern is measured",
-    )
-    mine.add_argument(
-        "--stride", type=int, default=1, help="number of market steps between the starts of candidate patterns"
-    )
-    mine.add_argument(
-        "--iterations",
-        type=int,
-        default=5,
-        help="maximum number of iterations when clustering price windows into patterns",
-    )
-    mine.add_argument("--seed", type=int, default=1, help="random seed for shuffling returns in the significance test")
-    mine.add_argument(
-        "--processes", type=int, default=os.cpu_count() or 1, help="number of processes that mine patterns in parallel"
-    )
+    add_number(mine, "--window", 64, "length of each pattern, in market steps")
+    add_number(mine, "--k", 1_000, "number of patterns in the library")
+    add_number(mine, "--horizon", 1, "number of market steps over which the return after a pattern is measured")
+    add_number(mine, "--stride", 1, "number of market steps between the starts of candidate patterns")
+    add_number(mine, "--iterations", 5, "maximum number of iterations when clustering price windows into patterns")
+    add_number(mine, "--seed", 1, "random seed for shuffling returns in the significance test")
+    add_number(mine, "--processes", os.cpu_count() or 1, "number of processes that mine patterns in parallel")
     mine.add_argument(
         "--scheduler",
         metavar="ADDRESS",
@@ -150,7 +136,6 @@ def run_mine(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_experiment_command(commands: Commands) -> None:
-    """Add `tradetui experiment`."""
     experiment = commands.add_parser(
         "experiment",
         help="measure the effect of toggles on cycle time in interleaved A/B experiments, without the monitor",
@@ -164,11 +149,12 @@ def add_experiment_command(commands: Commands) -> None:
         "control; a session's name or directory may follow",
     )
     add_json_flag(experiment)
-    experiment.add_argument(
-        "--replicates",
-        type=int,
-        metavar="N",
-        help="maximum number of replicates (repeated A/B measurements) per experiment",
+    add_number(
+        experiment,
+        "--replicates N",
+        None,
+        "maximum number of replicates (repeated A/B measurements) per experiment",
+        low=ROUNDS_MIN,
     )
     experiment.add_argument(
         "--attach", action="store_true", help="run the experiment on the running swarm instead of starting a new swarm"
@@ -179,15 +165,10 @@ def add_experiment_command(commands: Commands) -> None:
 
 
 def _experiment(arguments: argparse.Namespace, console: Console) -> int:
-    from core.analysis.bootstrap import REPLICATES_MIN
     from core.commands.research.experiment import experiment_keys, run_experiments
     from core.launch.start import check_data
     from core.strategy.load import check_strategies
 
-    if arguments.replicates is not None and arguments.replicates < REPLICATES_MIN:
-        raise ConfigError(
-            f"--replicates {arguments.replicates}: must be {REPLICATES_MIN} or more for a confidence interval"
-        )
     keys, directory = list(arguments.keys), arguments.session
     for word in arguments.keys:
         if (
@@ -213,14 +194,11 @@ def _experiment(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_sim_command(commands: Commands) -> None:
-    """Add `tradetui sim`."""
     sim = commands.add_parser(
         "sim", help="simulate consensus and gateways under faults, checking their safety properties after every event"
     )
-    sim.add_argument(
-        "--seeds", type=int, default=200, metavar="N", help="number of simulated clusters, one for each random seed"
-    )
-    sim.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
+    add_number(sim, "--seeds N", 200, "number of simulated clusters, one for each random seed", low=1)
+    add_number(sim, "--first SEED", 0, "the first seed")
     families = ("raft", "reads", "bft", "fast", "auto", "switching", "members", "gateways", "all")
     sim.add_argument(
         "--family",
@@ -229,20 +207,16 @@ def add_sim_command(commands: Commands) -> None:
         help="kinds of cluster to simulate, by consensus mode and type of fault; `gateways` simulates gateway "
         "takeovers and lost journals",
     )
-    sim.add_argument(
-        "--events",
-        type=int,
-        default=2_000,
-        metavar="N",
-        help="minimum number of events to simulate in each cluster; ignored by `--family gateways`",
+    add_number(
+        sim, "--events N", 2_000, "minimum number of events to simulate in each cluster; ignored by `--family gateways`"
     )
-    sim.add_argument("--jobs", type=int, default=os.cpu_count() or 1, metavar="N", help="worker processes")
+    add_number(sim, "--jobs N", os.cpu_count() or 1, "worker processes", low=1)
     add_json_flag(sim)
-    sim.add_argument(
-        "--replay",
-        type=int,
-        metavar="SEED",
-        help="replay the simulation with this seed, for the cluster given by --kind, and print each event",
+    add_number(
+        sim,
+        "--replay SEED",
+        None,
+        "replay the simulation with this seed, for the cluster given by --kind, and print each event",
     )
     sim.add_argument(
         "--kind",
@@ -259,16 +233,8 @@ def _simulate(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.kind not in (kinds := KINDS_OF_FAMILY["all"]):
             raise ConfigError(f"--kind {arguments.kind!r}: expected one of {', '.join(map(repr, kinds))}")
         return 0 if replay(arguments.kind, arguments.replay, arguments.events, console) else 1
-    if min(arguments.seeds, arguments.jobs) < 1:
-        raise ConfigError("--seeds and --jobs must be at least 1")
     sound = simulate(
-        arguments.family,
-        arguments.seeds,
-        arguments.first,
-        arguments.events,
-        arguments.jobs,
-        arguments.json,
-        console,
+        arguments.family, arguments.seeds, arguments.first, arguments.events, arguments.jobs, arguments.json, console
     )
     return 0 if sound else 1
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
-from core.commands.usage.parser import Commands
-from core.runtime.consoles import print_error, remarks
+from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag, output_file
 
 if TYPE_CHECKING:
@@ -21,7 +21,6 @@ SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lo
 
 
 def add_backtest_command(commands: Commands) -> None:
-    """Add `tradetui backtest`."""
     backtest = commands.add_parser(
         "backtest", help="test your strategy on recorded prices in a single process, without starting a swarm"
     )
@@ -85,7 +84,6 @@ def add_backtest_command(commands: Commands) -> None:
 def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     from core.backtest.presentation import Outputs
     from core.backtest.request import Request, carry_out
-    from core.strategy.load import StrategyError
 
     request = Request(
         settings_of(arguments),
@@ -98,11 +96,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
         processes=arguments.processes,
         scheduler=arguments.scheduler,
     )
-    try:
-        outcome, search = carry_out(request, remarks(console))
-    except StrategyError as error:
-        print_error(error, console)
-        return 2
+    outcome, search = carry_out(request, remarks(console))
     _show(outcome, search, console)
     return 0
 

@@ -131,11 +131,7 @@ async def _run(
 
 
 def _write(json_file: Path, settings: Settings, states: list[ExperimentState]) -> None:
-    document = {
-        "machine": machine(),
-        "settings": settings.model_dump(),
-        "experiments": [to_dict(s) for s in states],
-    }
+    document = {"machine": machine(), "settings": settings.model_dump(), "experiments": [to_dict(s) for s in states]}
     write_json(json_file, document)
 
 

@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
+from core.commands.arguments import Commands
 from core.runtime.consoles import print_error, remarks
 from core.runtime.output_file import add_json_flag, write_json
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from core.launch.sweep_run import SweepSpec
 
 
-def add_sweep_command(commands: Any) -> None:
+def add_sweep_command(commands: Commands) -> None:
     sweep = commands.add_parser(
         "sweep", help="measure every combination of toggles and settings, starting a new swarm for each"
     )

@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import session_directory
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
 from core.runtime.consoles import remarks
@@ -27,7 +28,7 @@ NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
 """Settings whose differences are not reported: they do not affect a cycle, and toggles are compared as they ran."""
 
 
-def add_compare_command(commands: Any) -> None:
+def add_compare_command(commands: Commands) -> None:
     compare = commands.add_parser(
         "compare",
         help="compare two sessions by the time of each stage of the cycle, or by profit; exit code 1 if the second "
@@ -54,9 +55,7 @@ def add_compare_command(commands: Any) -> None:
         help="what to compare between the sessions: the time of each span (a stage of the cycle), or the profit over "
         "the same market steps",
     )
-    compare.add_argument(
-        "--threshold", type=float, default=5.0, metavar="%", help="ignore slowdowns smaller than this percentage"
-    )
+    add_number(compare, "--threshold %", 5.0, "ignore slowdowns smaller than this percentage", low=0, high=1_000)
     compare.add_argument(
         "--toggles",
         metavar="TOGGLES",
@@ -82,8 +81,6 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.by == "profit":
         return _compare_profit(arguments, console)
-    if not 0.0 <= arguments.threshold < 1_000.0:
-        raise ConfigError(f"--threshold {arguments.threshold:g}: must be a percentage, 0 or more")
     if arguments.after is None and arguments.keep is None:
         raise ConfigError("compare needs two sessions or profiles, or one session and --keep FILE to save its profile")
     wanted = toggles_of(arguments.toggles)

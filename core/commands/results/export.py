@@ -8,16 +8,15 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
-from core.commands.usage.parser import Commands
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
 
 
 def add_export_command(commands: Commands) -> None:
-    """Add `tradetui export`."""
     export = commands.add_parser("export", help="export a session's recording as Parquet files")
     add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
     export.add_argument(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.results.compare import toggles_of
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 _WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and write the report again."
 
 
-def add_report_command(commands: Any) -> None:
+def add_report_command(commands: Commands) -> None:
     report = commands.add_parser(
         "report", help="report where a session's cycles spend their time, and which optimisations would help"
     )

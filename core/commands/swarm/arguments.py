@@ -4,27 +4,19 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.processes import add_live_flag
+from core.commands.arguments import Commands, add_live_flag, add_new_session_flag
 from core.commands.profile import stop_program
-from core.commands.session_argument import (
-    add_session_argument,
-    profiled_program,
-    running_session,
-    session_and_changes,
-)
+from core.commands.session_argument import add_session_argument, profiled_program, running_session, session_and_changes
 from core.commands.settings_flags import add_settings_flags, settings_of
-from core.commands.usage.parser import Commands
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
 from core.runtime.settings import ConfigError
 
 
 def add_run_command(commands: Commands) -> None:
-    """Add `tradetui run`."""
     run = commands.add_parser(
         "run", help="trade without the monitor; --json records how long each stage of the cycle took"
     )
@@ -32,7 +24,7 @@ def add_run_command(commands: Commands) -> None:
         "--cycles", type=int, required=True, metavar="N", help="number of trading cycles to run, 1 or more"
     )
     add_json_flag(run)
-    run.add_argument("--session", type=Path, metavar="DIR", help="store the new session's files in this directory")
+    add_new_session_flag(run)
     add_live_flag(run)
     add_settings_flags(run)
     run.set_defaults(run=_run)
@@ -62,7 +54,6 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_stop_command(commands: Commands) -> None:
-    """Add `tradetui stop`."""
     stop = commands.add_parser("stop", help="stop a running swarm, on all its hosts, or a profiled program by name")
     add_session_argument(stop)
     stop.add_argument(
@@ -81,7 +72,6 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_limits_command(commands: Commands) -> None:
-    """Add `tradetui limits`."""
     limits = commands.add_parser(
         "limits", help="show the trading limits of a running swarm; change them while it trades"
     )
@@ -108,7 +98,6 @@ def _limits(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_members_command(commands: Commands) -> None:
-    """Add `tradetui members`."""
     members = commands.add_parser("members", help="show the voting nodes (the default), or add and remove nodes")
     actions = members.add_subparsers(dest="action", metavar="ACTION")
     for name, text in (("show", "list every member"), ("add", "start another node and add it to the voting nodes")):

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 
 from core.client.client import SwarmClient, attached, change_members, running_epoch
+from core.commands.waiting import wait_until
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import NODES_MAX, Session, SessionError
@@ -150,11 +151,8 @@ async def begin_rules(session: Session, console: Console) -> None:
 
 
 async def _until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SessionError(f"{what}: timed out after {TIMEOUT_S:g} s; see the event log of the monitor")
-        await asyncio.sleep(0.05)
+    if not await wait_until(condition, TIMEOUT_S):
+        raise SessionError(f"{what}: timed out after {TIMEOUT_S:g} s; see the event log of the monitor")
 
 
 def _want(session: Session, nodes: tuple[int, ...]) -> None:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from typing import Any
 
 from rich.console import Console
 
 from core.client.otlp_export import export
+from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.settings import ConfigError
 from net.former_names import forward
 
 
-def add_otlp_command(commands: Any) -> None:
+def add_otlp_command(commands: Commands) -> None:
     otlp = commands.add_parser("otlp", help="send traces and metrics of a running swarm to an OpenTelemetry collector")
     add_session_argument(otlp)
     otlp.add_argument(
@@ -23,15 +23,13 @@ def add_otlp_command(commands: Any) -> None:
         metavar="URL",
         help="URL of an OpenTelemetry collector that accepts OTLP over HTTP",
     )
-    otlp.add_argument(
-        "--seconds", type=float, default=0.0, metavar="S", help="stop exporting after this many seconds; 0: never"
-    )
+    add_number(otlp, "--seconds S", 0.0, "stop exporting after this many seconds; 0: never", low=0)
     otlp.set_defaults(run=_otlp)
 
 
 def _otlp(arguments: argparse.Namespace, console: Console) -> int:
-    if not arguments.endpoint.startswith(("http://", "https://")) or arguments.seconds < 0:
-        raise ConfigError("--endpoint must be http://HOST:PORT or https://HOST, and --seconds must be 0 or more")
+    if not arguments.endpoint.startswith(("http://", "https://")):
+        raise ConfigError("--endpoint must be http://HOST:PORT or https://HOST")
     session = running_session(arguments.session)
     sent = asyncio.run(export(session, arguments.endpoint.rstrip("/"), arguments.seconds, console))
     return 0 if sent else 1

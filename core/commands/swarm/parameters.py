@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, session_and_changes
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 10.0
 
 
-def add_parameters_command(commands: Any) -> None:
+def add_parameters_command(commands: Commands) -> None:
     parameters = commands.add_parser(
         "parameters", help="show the parameters of your own strategy; change them while it trades"
     )

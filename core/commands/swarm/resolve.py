@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.table import Table
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
-from core.commands.usage.parser import Commands
+from core.commands.waiting import wait_until
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 
@@ -29,7 +30,6 @@ HOW_TO_RESOLVE = (
 
 
 def add_resolve_command(commands: Commands) -> None:
-    """Add `tradetui resolve`."""
     resolve = commands.add_parser(
         "resolve", help="list the orders in doubt (the venue may or may not have them), and settle them by hand"
     )
@@ -79,7 +79,8 @@ async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, con
     """Do what the arguments ask and return the exit code. Raises SessionError if the gateway does not respond."""
     from core.runtime.session import SessionError
 
-    await _until_a_gateway_is_active(client)
+    # A connection is not enough: only the gateways' first reports show which of them is the standby.
+    await wait_until(lambda: any(each.state == "active" for each in client.snapshot().gateways), CONNECT_TIMEOUT_S)
     if arguments.order:
         console.print(await client.resolve_order(arguments.order, arguments.filled, arguments.price, arguments.fee))
         return 0
@@ -100,13 +101,6 @@ async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, con
             remarks(console).print(str(error))
             failed += 1
     return 1 if failed else 0
-
-
-async def _until_a_gateway_is_active(client: SwarmClient) -> None:
-    """A link is not enough: only the gateways' first reports say which of them is the standby."""
-    deadline = time.monotonic() + CONNECT_TIMEOUT_S
-    while all(each.state != "active" for each in client.snapshot().gateways) and time.monotonic() < deadline:
-        await asyncio.sleep(0.02)
 
 
 def _table(orders: Sequence[OrderInDoubt]) -> Table:

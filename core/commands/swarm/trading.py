@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
-
 from rich.console import Console
 
 from core.client.client import SwarmClient, TradingAnswer, linked
 from core.commands.hosts.first_halt import default_reason
+from core.commands.waiting import wait_until
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import TradingState
 
@@ -25,7 +23,7 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
         raise SessionError(f"session {session.directory.name} is not running, so it cannot send orders")
     async with linked(session, past_cycles=False) as client:
         if state is TradingState.ACTIVE:  # A stricter state is sent without waiting.
-            await _hear_swarm(client)
+            await wait_until(lambda: _has_reported(client), CONNECT_TIMEOUT_S)
         answer = await client.change_trading(
             state, reason or default_reason(), lambda text: console.print(text, highlight=False)
         )
@@ -52,11 +50,7 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
     return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
 
 
-async def _hear_swarm(client: SwarmClient) -> None:
-    """Wait for the leader's and gateway's status: a looser state needs a later timestamp than their last change."""
-    deadline = time.monotonic() + CONNECT_TIMEOUT_S
-    while time.monotonic() < deadline:
-        snapshot = client.snapshot()
-        if snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked:
-            return
-        await asyncio.sleep(0.02)
+def _has_reported(client: SwarmClient) -> bool:
+    """Return whether leader and gateway have reported. A looser state must be dated after their last change."""
+    snapshot = client.snapshot()
+    return snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked

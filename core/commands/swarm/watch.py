@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 import asyncio
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import remarks
-from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -19,30 +19,28 @@ if TYPE_CHECKING:
 POLL_S = 0.2
 
 
-def add_watch_command(commands: Any) -> None:
+def add_watch_command(commands: Commands) -> None:
     watch = commands.add_parser("watch", help="report whether a running swarm becomes slower than in its first cycles")
     add_session_argument(watch)
-    watch.add_argument(
-        "--window",
-        type=int,
-        default=150,
-        metavar="N",
-        help="number of cycles in the initial reference window and in each later window that is compared with it",
+    add_number(
+        watch,
+        "--window N",
+        150,
+        "number of cycles in the initial reference window and in each later window that is compared with it",
+        low=30,
     )
-    watch.add_argument(
-        "--looks",
-        type=int,
-        default=0,
-        metavar="N",
-        help="stop after N comparisons of recent cycle times with the initial ones (0: never stop); exit code 1 if the "
+    add_number(
+        watch,
+        "--looks N",
+        0,
+        "stop after N comparisons of recent cycle times with the initial ones (0: never stop); exit code 1 if the "
         "swarm is then slower",
+        low=0,
     )
     watch.set_defaults(run=_watch)
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.window < 30 or arguments.looks < 0:
-        raise ConfigError("--window must be at least 30 cycles, and --looks must be 0 (no limit) or more")
     session = running_session(arguments.session)
     return asyncio.run(watch(session, arguments.window, arguments.looks, console))
 

@@ -14,12 +14,13 @@ from typing import Any, Final
 import platformdirs
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.session_argument import session_directory
 
 SHELLS: Final = ("bash", "zsh", "fish")
 
 
-def add_completion_command(commands: Any, whole: argparse.ArgumentParser) -> None:
+def add_completion_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
     """Add the sub-command to an argparse sub-parser collection; it completes what `whole` knows when it runs."""
     completion = commands.add_parser(
         "completion", help="print the shell code that completes commands, flags and session names"

@@ -7,9 +7,9 @@ from functools import partial
 
 from rich.console import Console
 
+from core.commands.arguments import Commands
 from core.commands.settings_flags import add_settings_flags
 from core.commands.usage.overview import help_row
-from core.commands.usage.parser import Commands
 from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
 

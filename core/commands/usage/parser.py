@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import takewhile
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
 from core.commands.settings_flags import SETTINGS_GROUP
 from core.commands.usage.overview import help_row, overview
@@ -89,10 +89,6 @@ class CommandParser(argparse.ArgumentParser):
         if isinstance(action, argparse._SubParsersAction):
             raise argparse.ArgumentError(None, f"there is no {str(action.metavar).lower()} {value!r}{hint}")
         raise argparse.ArgumentError(action, f"there is no {value!r}{hint}")
-
-
-Commands: TypeAlias = "argparse._SubParsersAction[CommandParser]"
-"""The collection that subcommands are added to."""
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

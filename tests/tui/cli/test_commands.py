@@ -311,7 +311,7 @@ def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple
         (("b,batching",), "distinct toggle keys"),
         (("",), "distinct toggle keys"),
         (("m=raft",), "set the current value with --toggles"),
-        (("b", "--replicates", "2"), "--replicates 2: must be 6 or more"),
+        (("b", "--replicates", "2"), "--replicates 2: must be at least 6"),
     ],
 )
 def test_an_experiment_checks_its_arguments_before_a_swarm_starts(

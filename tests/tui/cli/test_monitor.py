@@ -17,7 +17,7 @@ import tui.cli.monitor
 import tui.cli.serve
 from core.client.place import RemotePlace
 from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
-from core.runtime.settings import ConfigError, load_settings
+from core.runtime.settings import load_settings
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.sessions.running import session_that_runs
 from tests.support.tui.fixtures import FakeSession
@@ -53,11 +53,6 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
     monkeypatch.setattr(core.launch.start, "start_swarm", start)
     monkeypatch.setattr(tui.cli.monitor, "_show", show)
     return shown
-
-
-def test_too_few_rounds_for_an_interval_are_refused_before_the_measurement(shown: Shown) -> None:
-    with pytest.raises(ConfigError, match="--replicates 5: must be 6 or more"):
-        shown.command("bench", "monitor", "--replicates", 5)
 
 
 @pytest.fixture

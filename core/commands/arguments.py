@@ -1,0 +1,73 @@
+"""Numeric flags with their limits, and the flags that several commands share."""
+
+from __future__ import annotations
+
+import argparse
+import math
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+Commands: TypeAlias = "argparse._SubParsersAction[Any]"
+"""The collection that subcommands are added to."""
+
+ROUNDS_MIN: Final = 6
+"""Fewest rounds that give a 95 % interval. A copy of the analysis's limit, so that parsing does not import numpy."""
+
+
+def add_number(
+    parser: argparse.ArgumentParser, usage: str, default: float | Sequence[float] | None, text: str, **limits: float
+) -> None:
+    """Add a numeric flag. `usage` is the flag and an optional name for its value, such as `--seeds N`.
+
+    The value is a float if `default` is, and otherwise an int. If `default` is a list, the flag takes one or more
+    values. The parser refuses a value outside `limits`: `low` and `high` are inclusive, `above` is exclusive.
+    """
+    flag, _, metavar = usage.partition(" ")
+    example, nargs = (default[0], "+") if isinstance(default, Sequence) else (default, None)
+    kind = float if isinstance(example, float) else int
+    options: dict[str, Any] = {"action": InRange, **limits} if limits else {}
+    parser.add_argument(flag, type=kind, nargs=nargs, default=default, metavar=metavar or None, help=text, **options)
+
+
+class InRange(argparse.Action):
+    """Stores a number or a list of numbers, and refuses any that is out of range or NaN."""
+
+    def __init__(self, low: float = -math.inf, high: float = math.inf, above: float = -math.inf, **options: Any):
+        super().__init__(**options)
+        self._low, self._high, self._above = low, high, above
+
+    def __call__(self, parser: object, namespace: argparse.Namespace, values: Any, flag: str | None = None) -> None:
+        for value in values if isinstance(values, list) else [values]:
+            if not (self._low <= value <= self._high and value > self._above):
+                limits = {"at least": self._low, "above": self._above, "at most": self._high}
+                allowed = " and ".join(f"{word} {limit:,}" for word, limit in limits.items() if math.isfinite(limit))
+                raise argparse.ArgumentError(None, f"{flag} {value}: must be {allowed}")
+        setattr(namespace, self.dest, values)
+
+
+def add_rounds_flag(parser: argparse.ArgumentParser, default: int) -> None:
+    text = "number of times to repeat the benchmark, alternating between its variants; medians are shown"
+    add_number(parser, "--rounds", default, text, low=ROUNDS_MIN)
+
+
+def add_new_session_flag(parser: argparse.ArgumentParser, whose: str = "the new session's") -> None:
+    parser.add_argument("--session", type=Path, metavar="DIR", help=f"store {whose} files in this directory")
+
+
+def add_live_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--live` to a command that may start a gateway."""
+    parser.add_argument(
+        "--live", action="store_true", help="allow orders to a venue on another machine; asks you to type its address"
+    )
+
+
+def add_trust_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--trust` to a command that may restart a stopped session."""
+    parser.add_argument(
+        "--trust",
+        action="store_true",
+        default=argparse.SUPPRESS,
+        help="restart a session copied from elsewhere without asking, even if it runs its own code or"
+        " contacts addresses that it names",
+    )

@@ -1,0 +1,27 @@
+"""The exceptions that end a command with a one-line message, and their exit codes. Any other exception is a bug."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rich.console import Console
+
+from core.runtime.consoles import print_error
+from core.runtime.disk_trouble import explained
+
+INVALID_INPUT: Final = (
+    *("ConfigError", "IdentityError", "MarketDataError", "OSError"),
+    *("PublishError", "RecordingError", "SessionError", "StrategyError"),
+)
+FAILED_RUN: Final = ("ClusterError", "DisagreementError", "LogBenchError", "PeerError")
+EXIT_CODES: Final = dict.fromkeys(FAILED_RUN, 1) | dict.fromkeys(INVALID_INPUT, 2)
+"""Exit code by the name of an exception's class. Importing the classes would load numpy, DuckDB and QUIC."""
+
+
+def report_failure(error: Exception, console: Console) -> int:
+    """Print `error` and return its exit code. Raise it again if neither its class nor a base class has one."""
+    for kind in type(error).__mro__:
+        if kind.__name__ in EXIT_CODES:
+            print_error(explained(error) if isinstance(error, OSError) else error, console)
+            return EXIT_CODES[kind.__name__]
+    raise error
