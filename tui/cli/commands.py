@@ -15,7 +15,7 @@ from core.commands.profile import add_profile_command
 from core.commands.usage.completion import add_completion_command
 from core.commands.usage.help import add_help_command
 from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
-from core.commands.usage.parser import CommandParser
+from core.commands.usage.parser import CommandChoice, CommandParser
 from core.runtime.consoles import ResultsConsole, show_every_character
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.profile import profile_with_monitor
@@ -82,7 +82,9 @@ def _parser_of(needed: Collection[str]) -> argparse.ArgumentParser:
         "--version", action="version", version=f"tradetui {_version()}", help="show the version and exit"
     )
     add_monitor_arguments(parser)
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND", prog="tradetui", help="the command to run")
+    commands = parser.add_subparsers(
+        action=CommandChoice, dest="command", metavar="COMMAND", prog="tradetui", help="the command to run"
+    )
     _add_monitor_commands(commands)
     add_attach_command(commands, open_monitor, attach_elsewhere)
     add_profile_command(commands, profile_with_monitor, must_have_terminal)
@@ -103,7 +105,7 @@ def _add_monitor_commands(commands: Commands) -> None:
         command = commands.add_parser(name, help=text)
         add_monitor_arguments(command, "a new session" if name == "tour" else "the running session")
         for action in command._actions:
-            action.default = argparse.SUPPRESS  # a default would undo the same flag given before the command
+            action.default = argparse.SUPPRESS  # The top-level parser supplies the defaults.
 
 
 def main() -> None:

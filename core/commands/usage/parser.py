@@ -27,7 +27,7 @@ class CommandParser(argparse.ArgumentParser):
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
         """Parse like argparse, but report an unknown flag before any missing argument."""
         words = self._words = sys.argv[1:] if args is None else list(args)
-        commands = {name for action in self._commands() for name in action.choices}
+        commands = self._children()
         for word in takewhile(lambda word: word != "--" and word not in commands, words):
             name = word.partition("=")[0]
             known = self._option_string_actions
@@ -38,9 +38,7 @@ class CommandParser(argparse.ArgumentParser):
     def _get_option_tuples(self, option_string: str) -> Any:
         """Leave an ambiguous abbreviation to the chosen subcommand, if that has a flag which begins with it."""
         found = super()._get_option_tuples(option_string)
-        chosen = (
-            parser for action in self._commands() for name, parser in action.choices.items() if name in self._words
-        )
+        chosen = (parser for name, parser in self._children().items() if name in self._words)
         flags = (flag for parser in chosen for flag in parser._option_string_actions)
         return [] if len(found) > 1 and any(flag.startswith(option_string) for flag in flags) else found
 
@@ -81,6 +79,9 @@ class CommandParser(argparse.ArgumentParser):
     def _commands(self) -> list[argparse._SubParsersAction[Any]]:
         return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
 
+    def _children(self) -> dict[str, CommandParser]:
+        return {name: parser for action in self._commands() for name, parser in action.choices.items()}
+
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         if action.choices is None or value in action.choices:
             return
@@ -89,6 +90,31 @@ class CommandParser(argparse.ArgumentParser):
         if isinstance(action, argparse._SubParsersAction):
             raise argparse.ArgumentError(None, f"there is no {str(action.metavar).lower()} {value!r}{hint}")
         raise argparse.ArgumentError(action, f"there is no {value!r}{hint}")
+
+
+class CommandChoice(argparse._SubParsersAction):  # type: ignore[type-arg]
+    """The top-level choice of a command. Flags given before the command are applied to it, or else refused.
+
+    The top-level parser accepts the monitor's flags. With plain argparse, a command would ignore them.
+    """
+
+    def __call__(self, parser: Any, namespace: argparse.Namespace, values: Any, option_string: Any = None) -> None:
+        command, depth = parser, 0
+        while depth < len(values) and values[depth] in (children := command._children()):
+            command, depth = children[values[depth]], depth + 1
+        moved, applies = [], False
+        for word in parser._words[: -len(values)]:
+            if word.startswith("--") and word != "--":
+                name = word.partition("=")[0]  # It may be an abbreviation.
+                flag = min(
+                    (each for each in parser._option_string_actions if each.startswith(name)), key=len, default=name
+                )
+                applies = flag in command._option_string_actions
+                if not applies and values[0] != "attach":  # `attach` reads all of the monitor's flags.
+                    command.error(f"{flag} does not apply to this command")
+            if applies and word != "--":
+                moved.append(word)
+        super().__call__(parser, namespace, [*values[:depth], *moved, *values[depth:]], option_string)
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

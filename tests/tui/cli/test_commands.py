@@ -299,6 +299,39 @@ def test_monitor_is_the_same_as_no_command_wherever_its_flags_stand(words: tuple
     assert vars(parser.parse_args([*words, "monitor"])) == expected
 
 
+@pytest.mark.parametrize(
+    ("flags", "command", "rest"),
+    [
+        ("--session x --nodes 5 --live", "run", "--cycles 1"),
+        ("--sess=run", "kill", ""),
+        ("--session run", "members remove", "--id 1"),
+        ("--session x --live --trust", "attach", ""),
+        ("--session x", "export", "out"),
+        ("--session x", "profile", "-- true --session y"),
+        ("--strategy a.py --starting-cash -5", "backtest", "--strategy b.py"),
+    ],
+)
+def test_a_flag_before_the_command_is_applied(flags: str, command: str, rest: str) -> None:
+    parser = build_parser()
+    assert parser.parse_args(f"{flags} {command} {rest}".split()) == parser.parse_args(
+        f"{command} {flags} {rest}".split()
+    )
+
+
+@pytest.mark.parametrize("words", ["--nodes 5 status", "--session x sessions", "--step 5 risk", "--live bench wire"])
+def test_a_flag_before_a_command_that_lacks_it_is_refused(
+    words: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code, _, err = said(capsys, monkeypatch, *words.split())
+    assert code == 2
+    assert f"{words.split()[0]} does not apply to this command" in err
+
+
+def test_attach_reads_the_monitors_flags_before_it() -> None:
+    arguments = build_parser().parse_args(["--config", "a.toml", "--session", "x", "--nodes", "5", "attach"])
+    assert (arguments.config, arguments.session, arguments.nodes) == (Path("a.toml"), Path("x"), "5")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "answer"),
