@@ -21,7 +21,6 @@ SNAPSHOT_MS = 500
 """Some streams begin with a snapshot of older bars, which all arrive within this time."""
 SHORTEST = "1s"
 """Bar length for measuring a Binance stream's delay: short bars close soon, whatever the session's step."""
-_NOT_TRADED = "not traded now"
 
 
 def doctor_market(settings: Settings, console: Console) -> bool:
@@ -39,13 +38,14 @@ async def _findings(settings: Settings) -> list[Finding]:
     try:
         connection, skew_ms = await _connection(source)
         found += [connection, _clock(skew_ms)]
-        found += [await _symbol(source, symbol) for symbol in choice.symbols]
+        symbols = [await _symbol(source, symbol) for symbol in choice.symbols]
+        found += [finding for finding, _ in symbols]
     except SourceError as error:
         return [*found, ("connection", False, str(error))]
     finally:
         await source.close()
     # A session can start while some of its symbols are halted, so the remaining checks still apply.
-    if not all(passed or text.startswith(_NOT_TRADED) for _, passed, text in found[2:]):
+    if not all(is_listed for _, is_listed in symbols):
         return found
     try:
         opened = await asyncio.to_thread(settings.open_market)
@@ -61,9 +61,8 @@ async def _connection(source: MarketSource) -> tuple[Finding, float]:
     before_ms = time.time_ns() / 1e6
     there_ms = await source.clock_ms()
     after_ms = time.time_ns() / 1e6
-    return ("connection", True, f"the exchange responds in {after_ms - before_ms:.0f} ms"), there_ms - (
-        before_ms + after_ms
-    ) / 2
+    finding = "connection", True, f"the exchange responds in {after_ms - before_ms:.0f} ms"
+    return finding, there_ms - (before_ms + after_ms) / 2
 
 
 def _clock(skew_ms: float) -> Finding:
@@ -72,18 +71,18 @@ def _clock(skew_ms: float) -> Finding:
     return "clock", True, f"this machine's clock is {skew_text(-skew_ms)}; a session follows the exchange's clock"
 
 
-async def _symbol(source: MarketSource, name: str) -> Finding:
-    """Check one symbol in its own request: given several, exchanges do not report which one is unknown."""
+async def _symbol(source: MarketSource, name: str) -> tuple[Finding, bool]:
+    """Return the finding for one symbol, and whether the exchange lists it."""
     try:
-        (listing,) = await source.listings([name])
+        (listing,) = await source.listings([name])  # Given several, exchanges do not name the unknown one.
     except SourceError as error:
-        return name, False, str(error)
+        return (name, False, str(error)), False
     if listing.obstacle:
-        return name, False, f"{_NOT_TRADED} ({listing.obstacle}); it gets no orders until it trades again"
+        return (name, False, f"not traded now ({listing.obstacle}); it gets no orders until it trades again"), True
     units = f"ticks of {listing.tick_size:.12g}, lots of {listing.lot_size:.12g}"
     least = f", orders from {listing.notional_min:.12g} {listing.quote}" if listing.notional_min else ""
     fees = f"commission {listing.maker_ppm / 1e6:.4%} as maker, {listing.taker_ppm / 1e6:.4%} as taker"
-    return name, True, f"{units}{least}; {fees}"
+    return (name, True, f"{units}{least}; {fees}"), True
 
 
 class _Lateness:

@@ -240,12 +240,10 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
         table.add_column(column, justify="right", no_wrap=bool(column))
     has_strategy = bool(before.own_names or after.own_names)
     for change in found.changes:
-        said = word(change)
-        if has_strategy and said == "did not run":  # the built-in agents' spans
+        if has_strategy and not _has_run(change):  # the built-in agents' spans
             continue
-        style = "bold red" if change.slowdown else "green" if said == "faster" else ""
         times = (f"{change.before_ms:.4f}", f"{change.after_ms:.4f}")
-        table.add_row(change.name, *times, *size(change), said, style=style)
+        table.add_row(change.name, *times, *size(change), word(change), style=_style(change))
     return table
 
 
@@ -261,11 +259,11 @@ def _table_of_stages(found: Regression, title: str, setting: str) -> Table:
         table.add_column(column, justify="right", no_wrap=True)
     table.add_column("", max_width=9)
     for change in found.changes:
-        said, figure = word(change), ""
+        figure = ""
         if change.ratio is not None and change.low is not None and change.high is not None:
             figure = f"{1 / change.ratio:.2f} ({1 / change.high:.2f}–{1 / change.low:.2f})"
-        style = "bold red" if change.slowdown else "green" if said == "faster" else ""
-        table.add_row(change.name, duration(change.before_ms), duration(change.after_ms), figure, said, style=style)
+        times = (duration(change.before_ms), duration(change.after_ms))
+        table.add_row(change.name, *times, figure, word(change), style=_style(change))
     return table
 
 
@@ -284,14 +282,25 @@ def size(change: SpanChange) -> tuple[str, str]:
 
 def word(change: SpanChange) -> str:
     """Return the verdict shown for a span, such as "faster"; empty if the change is not significant."""
-    if change.ratio is None and change.difference_ms is None:
+    if not _has_run(change):
         return "did not run"
     if change.slowdown:
         return "SLOWER"
     if not change.significant:
         return ""
-    is_faster = change.ratio < 1.0 if change.ratio is not None else (change.difference_ms or 0.0) < 0.0
-    return "faster" if is_faster else "slower, below threshold"
+    return "faster" if _is_faster(change) else "slower, below threshold"
+
+
+def _has_run(change: SpanChange) -> bool:
+    return change.ratio is not None or change.difference_ms is not None
+
+
+def _is_faster(change: SpanChange) -> bool:
+    return change.ratio < 1.0 if change.ratio is not None else (change.difference_ms or 0.0) < 0.0
+
+
+def _style(change: SpanChange) -> str:
+    return "bold red" if change.slowdown else "green" if change.significant and _is_faster(change) else ""
 
 
 def where_it_went(found: Regression) -> str:

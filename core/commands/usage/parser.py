@@ -23,16 +23,20 @@ class CommandParser(argparse.ArgumentParser):
     """Subcommands by the heading under which the help lists them. By default they share one heading."""
     is_top_level = False
     _words: Sequence[str] = ()
+    _suggestion = ""
+    """The correction that the next error message offers; empty if there is none."""
 
     def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> Any:
         """Parse like argparse, but report an unknown flag before any missing argument."""
+        self._suggestion = ""
         words = self._words = sys.argv[1:] if args is None else list(args)
         commands = self._children()
         for word in takewhile(lambda word: word != "--" and word not in commands, words):
             name = word.partition("=")[0]
             known = self._option_string_actions
             if name.startswith("--") and " " not in name and not any(flag.startswith(name) for flag in known):
-                self.error(f"there is no {name}{_nearest(name, known)}")
+                self._suggestion = _nearest(name, known)
+                self.error(f"there is no {name}")
         return super().parse_known_args(words, namespace)
 
     def _get_option_tuples(self, option_string: str) -> Any:
@@ -44,9 +48,9 @@ class CommandParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print a one-line error and exit with code 2."""
-        hint = "" if message.endswith("?") else f"; see `{self.prog} --help`"
+        hint = f"did you mean {self._suggestion}?" if self._suggestion else f"see `{self.prog} --help`"
         message = shorten(mask_text(without_controls(message)), 1_000)  # it quotes the arguments
-        self.exit(2, f"{self.prog}: {message}{hint}\n")
+        self.exit(2, f"{self.prog}: {message}; {hint}\n")
 
     def format_help(self) -> str:
         """Format the help. Settings flags are only named, because `tradetui help settings` explains them."""
@@ -86,7 +90,8 @@ class CommandParser(argparse.ArgumentParser):
         if action.choices is None or value in action.choices:
             return
         names = [str(choice) for choice in action.choices]
-        hint = _nearest(str(value), names) or f"; there are {', '.join(names)}"
+        self._suggestion = _nearest(str(value), names)
+        hint = "" if self._suggestion else f"; there are {', '.join(names)}"
         if isinstance(action, argparse._SubParsersAction):
             raise argparse.ArgumentError(None, f"there is no {str(action.metavar).lower()} {value!r}{hint}")
         raise argparse.ArgumentError(action, f"there is no {value!r}{hint}")
@@ -118,5 +123,4 @@ class CommandChoice(argparse._SubParsersAction):  # type: ignore[type-arg]
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:
-    found = get_close_matches(word, list(known), 1)
-    return f"; did you mean {found[0]}?" if found else ""
+    return next(iter(get_close_matches(word, list(known), 1)), "")
