@@ -25,7 +25,7 @@ TRADING_FLAGS = (
     "var_budget_fraction",
     "daily_loss_fraction_max",
 )
-"""Cash, costs and limits: the settings that change the trades of a swarm and of a backtest alike."""
+"""The settings for cash, costs and limits, which affect the trades of both a swarm and a backtest."""
 
 _SHORT_FLAGS = {"venue_fee_bps": "--fee-bps", "venue_spread_bps": "--spread-bps"}
 

@@ -54,7 +54,7 @@ _ADDERS: Final = {
     "new": "core.commands.new.add_new_command",
     "doctor": "core.commands.doctor.arguments.add_doctor_command",
 }
-"""Commands, and the function that adds them to the parser. It is imported only if one of them may be needed."""
+"""The function that adds each group of commands to the parser. It is imported only if the group may be needed."""
 
 
 def _version() -> str:
@@ -109,7 +109,7 @@ def _add_monitor_commands(commands: Commands) -> None:
 
 
 def main() -> None:
-    """Entry point of the script `tradetui`."""
+    """Run the command that `sys.argv` names, and exit with its code."""
     show_every_character()
     console = ResultsConsole()
     try:

@@ -7,8 +7,8 @@ import asyncio
 import contextlib
 import os
 import shlex
-import signal
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,12 +25,31 @@ from core.runtime.strategy_source import strategy_sources
 from tui.cli.profile import attach_to_program
 
 if TYPE_CHECKING:
+    from core.client.client import SwarmClient
     from core.client.place import RemotePlace
     from core.model.records import SwarmSnapshot
     from core.runtime.session import Session
-
+    from tui.app import MonitorApp
 
 WATCH_INTERVAL_S = 0.5
+
+
+@dataclass(slots=True)
+class _Opening:
+    """How the monitor opens on a swarm."""
+
+    keymap: Mapping[str, str]
+    read_only: bool = False
+    owns_swarm: bool = False
+    """Whether this command started the swarm."""
+    is_new: bool = False
+    """Whether this command created the session."""
+    is_tour: bool = False
+    config: Path | None = None
+    """The file that the settings screen writes; tradetui.toml by default."""
+    notice: str = ""
+    """A warning for the event log."""
+    watched: WatchedStrategy | None = None
 
 
 def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str = "the running session") -> None:
@@ -54,22 +73,21 @@ def add_monitor_arguments(parser: argparse.ArgumentParser, default_session: str 
 
 def must_have_terminal(remedy: str = "`tradetui run --cycles N` trades without one") -> None:
     """Raise ConfigError if there is no terminal for the monitor, for example under cron."""
-    # A page of `tradetui serve` has no terminal and a driver of its own.
+    # A page of `tradetui serve` uses its own Textual driver instead of a terminal.
     if "TEXTUAL_DRIVER" not in os.environ and not (os.isatty(0) and os.isatty(2)):
         raise ConfigError(f"the monitor needs a terminal; {remedy}")
 
 
 def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> int:
-    """The monitor on a swarm whose session directory is on another machine, or another user's."""
+    """Open the monitor on a swarm whose session directory is on another machine, or belongs to another user."""
     import uvloop
 
     from tui.keys import own_keys
 
     keymap = own_keys()
     remarks(console).print(f"attaching to {place.name}", style="dim")
-    seen: list[SwarmSnapshot] = []
-    uvloop.run(_show(place, owns_swarm=False, read_only=read_only, keymap=keymap, leaving=seen.append))
-    remarks(console).print(*(left_elsewhere(place.name, last) for last in seen), highlight=False)
+    _, last = uvloop.run(_show(place, _Opening(keymap, read_only)))
+    remarks(console).print(left_elsewhere(place.name, last), highlight=False)
     return 0
 
 
@@ -81,24 +99,24 @@ def left_elsewhere(name: str, last: SwarmSnapshot) -> str:
 
 
 def open_monitor(arguments: argparse.Namespace, console: Console) -> int:
-    """The monitor of the swarm that runs, or of one that is started for it; returns the exit code."""
+    """Open the monitor on a running swarm or profiled program, or else start a swarm. Return the exit code."""
     watched = _watched(arguments)
     if (program := profiled_program(arguments.session, by_default=arguments.command == "attach")) is not None:
         if arguments.command == "tour":
             raise ConfigError("the tour needs a swarm, but this session is a profiled program; leave out --session")
         return attach_to_program(program, getattr(arguments, "read_only", False), remarks(console))
-    code = _open_monitor(arguments, console, watched)
+    code = _open_monitor(arguments, remarks(console), watched)
     while watched is not None and watched.has_changed:
-        arguments.session = None  # a named session is the first one's
-        code = _open_monitor(arguments, console, watched)
+        arguments.session = None  # `--session` names only the first session.
+        code = _open_monitor(arguments, remarks(console), watched)
     return code
 
 
 class WatchedStrategy:
-    """The files of `--watch`: a change that can be loaded ends the session, and the next one begins."""
+    """Watches the strategy files for `--watch`. A change that loads successfully starts a new session."""
 
     def __init__(self, settings: Settings) -> None:
-        """Raises ConfigError where there is no file to watch."""
+        """Read the files. Raises ConfigError if `settings` name no strategy file."""
         self._settings = settings
         self._files = [source.file for source in strategy_sources(settings.strategy) if source.file is not None]
         if not self._files:
@@ -109,23 +127,23 @@ class WatchedStrategy:
     def _read(self) -> list[bytes]:
         from core.strategy.load import FILE_BYTES_MAX
 
-        # A file beyond the limit need not be read whole: the check refuses it.
+        # `check_strategies` refuses a file above the limit, so the rest need not be read.
         with contextlib.ExitStack() as stack:
             code = [stack.enter_context(file.open("rb")).read(FILE_BYTES_MAX + 1) for file in self._files]
-        with contextlib.suppress(OSError):  # the check reports it
+        with contextlib.suppress(OSError):  # `check_strategies` reports the error.
             for path in files_beside(self._files).values():
                 status = path.stat()
                 code.append(f"{status.st_size} {status.st_mtime_ns}".encode())
         return code
 
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
-        """Call `end` once the file has changed; `refuse` with a sentence while it cannot be loaded."""
+        """Call `end` after a change that loads, and `refuse` with the error after each change that does not."""
         from core.strategy.load import check_strategies_async
 
         self.has_changed = False
         while not self.has_changed:
             await asyncio.sleep(WATCH_INTERVAL_S)
-            with contextlib.suppress(OSError):  # an editor may write a new file in place of the old one
+            with contextlib.suppress(OSError):  # The file may be missing briefly while an editor replaces it.
                 code = self._read()
                 if code == self._code:
                     continue
@@ -140,7 +158,7 @@ class WatchedStrategy:
 
 
 def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
-    """Raises ConfigError for `--watch` without a file to watch."""
+    """Return the watcher for `--watch`, or None without that flag. Raises ConfigError."""
     if not getattr(arguments, "watch", False):
         return None
     if arguments.command == "attach":
@@ -152,88 +170,80 @@ def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
 
 
 def _open_monitor(arguments: argparse.Namespace, console: Console, watched: WatchedStrategy | None) -> int:
-    remarks(console).print("opening the monitor", style="dim")  # its libraries take seconds on a busy machine
+    console.print("opening the monitor", style="dim")  # Its libraries take seconds to load on a busy machine.
     import uvloop
 
-    from core.commands.trust import confirm_trust
-    from core.gateway.adapters.live_venue import confirm_live
-    from core.launch import early_supervisor
-    from core.launch.start import check_data, new_session, start_swarm, take_from_exchange
     from core.runtime.session import active_sessions, stop_session
-    from core.strategy.load import check_strategies
-    from tui.keys import own_keys, parse_keys
 
-    console = remarks(console)  # the result is what the monitor shows
-    attaching = arguments.command == "attach" or (
+    is_tour = arguments.command == "tour"
+    is_attaching = arguments.command == "attach" or (
         arguments.session is not None and (arguments.session / "session.toml").exists()
     )
-    read_only = getattr(arguments, "read_only", False)
-    notice = ""
-    is_tour = arguments.command == "tour"
     wants_running = not (arguments.session or watched is not None or is_tour)
     running = next(filter(_goes_on, active_sessions()), None) if wants_running else None
-    is_new = not attaching and running is None
-    if not is_new:
-        early_supervisor.discard()
-        session = running or running_session(arguments.session)
-        if is_tour:
-            _must_have_own_venue(session.settings())
-        if read_only:  # whoever only looks on, from a served page too, does not start trading
-            session.must_run()
-        keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
-        started = session.running() is None and not session.is_remote()
-        if session.running() is None:
-            confirm_trust(session, getattr(arguments, "trust", False), console)
-        if started:
-            check_data(session.settings(to_run=True), session.instruments())
-            confirm_live(session.settings(to_run=True), arguments.live)
-            start_swarm(session.settings(to_run=True), owned=False, session=session, live=arguments.live)
-        console.print(f"attaching to {session.directory.name}", style="dim")
-        notice = _unused_settings(arguments, session)
+    if is_attaching or running is not None:
+        session, opening = _existing_swarm(running, arguments, console)
     else:
-        settings = settings_of(arguments)
-        if is_tour:
-            _must_have_own_venue(settings)
-        keymap = parse_keys(settings.keys) or own_keys()
-        check_strategies(settings)
-
-        def say(text: str) -> None:
-            console.print(text, style="dim", highlight=False, markup=False)
-
-        traded = check_data(settings, say=say, with_dates=True)
-        confirm_live(settings, arguments.live)
-        settings, traded = take_from_exchange(settings, traded, say)
-        session = new_session(settings, arguments.session, traded, console)
-        start_swarm(settings, owned=False, session=session, live=arguments.live)
-        started = True
-    if notice:
-        console.print(notice, style="yellow", highlight=False)
-    config = arguments.config if not attaching else None
-    shown = _show(
-        session,
-        owns_swarm=started,
-        read_only=read_only,
-        config=config,
-        keymap=keymap,
-        tour=is_tour,
-        is_new=is_new,
-        notice=notice,
-        watched=watched,
-    )
+        session, opening = _new_swarm(arguments, console)
+    opening.is_tour, opening.watched, opening.config = is_tour, watched, None if is_attaching else arguments.config
     try:
-        stop = uvloop.run(shown)
-    except KeyboardInterrupt:  # before there is a screen, which takes the key for itself
-        stop = started
-    if stop and not read_only:
+        stop, _ = uvloop.run(_show(session, opening))
+    except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
+        stop = opening.owns_swarm
+    if stop and not opening.read_only:
         console.print("stopping the swarm", style="dim")
         asyncio.run(stop_session(session))
-        return 0
-    console.print(way_back(session), highlight=False)
+    else:
+        console.print(way_back(session), highlight=False)
     return 0
 
 
-def _must_have_own_venue(settings: Settings) -> None:
-    if settings.venue_address:
+def _existing_swarm(
+    running: Session | None, arguments: argparse.Namespace, console: Console
+) -> tuple[Session, _Opening]:
+    """Choose `running` or else the named session, and restart its swarm if that is stopped."""
+    from core.commands.trust import confirm_trust
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch import early_supervisor
+    from core.launch.start import check_data, start_swarm
+    from tui.keys import own_keys
+
+    early_supervisor.discard()
+    session, read_only = running or running_session(arguments.session), getattr(arguments, "read_only", False)
+    _check_tour(arguments, session.settings())
+    if read_only:  # An observer, such as a page of `tradetui serve`, must not start trading.
+        session.must_run()
+    keymap = own_keys(getattr(arguments, "config", None), session.settings().keys)
+    must_start = session.running() is None and not session.is_remote()
+    if session.running() is None:
+        confirm_trust(session, getattr(arguments, "trust", False), console)
+    if must_start:
+        settings = session.settings(to_run=True)
+        check_data(settings, session.instruments())
+        confirm_live(settings, arguments.live)
+        start_swarm(settings, owned=False, session=session, live=arguments.live)
+    console.print(f"attaching to {session.directory.name}", style="dim")
+    if notice := _unused_settings(arguments, session):
+        console.print(notice, style="yellow", highlight=False)
+    return session, _Opening(keymap, read_only, owns_swarm=must_start, notice=notice)
+
+
+def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
+    from core.commands.swarm.arguments import check_new_swarm
+    from core.launch.start import new_session, start_swarm
+    from tui.keys import own_keys, parse_keys
+
+    settings = settings_of(arguments)
+    _check_tour(arguments, settings)
+    keymap = parse_keys(settings.keys) or own_keys()
+    settings, traded = check_new_swarm(settings, arguments.live, console)
+    session = new_session(settings, arguments.session, traded, console)
+    start_swarm(settings, owned=False, session=session, live=arguments.live)
+    return session, _Opening(keymap, owns_swarm=True, is_new=True)
+
+
+def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
+    if arguments.command == "tour" and settings.venue_address:
         raise ConfigError(
             "the tour switches optimisations and kills the leader, so it does not run on a swarm that trades at an "
             "outside venue; run `tradetui tour` without a session and without the setting venue_address"
@@ -256,13 +266,13 @@ def way_back(session: Session) -> str:
 
 
 def _goes_on(session: Session) -> bool:
-    """Whether a swarm that runs is there to stay: one that is being stopped has nothing to show."""
+    """Return whether a running swarm is not being stopped, and so is worth attaching to."""
     state = session.read_swarm()
     return session.is_remote() or (state is not None and state.run_state is not RunState.STOPPING)
 
 
 def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
-    """What to say of settings that were given for a swarm that has its own; empty where none were."""
+    """Return a warning that names the settings flags which an existing session ignores; empty if there are none."""
     given = [name for name in ("config", *SETTINGS_FLAGS) if getattr(arguments, name, None) is not None]
     if not given:
         return ""
@@ -273,90 +283,83 @@ def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
     )
 
 
-async def _show(
-    session: Session | RemotePlace,
-    *,
-    owns_swarm: bool,
-    read_only: bool,
-    config: Path | None = None,
-    keymap: Mapping[str, str],
-    tour: bool = False,
-    is_new: bool = False,
-    notice: str = "",
-    leaving: Callable[[SwarmSnapshot], None] = lambda last: None,
-    watched: WatchedStrategy | None = None,
-) -> bool:
-    """Run the monitor; True when the swarm is to be stopped, as it is when `watched` has changed. `notice` stands in
-    its event log; `leaving` is told how the swarm stands once the screen is closed."""
-    from core.client.client import SwarmClient
-    from core.client.seats import MissingKeyError
-    from core.model.node_status import strategy_faults, strategy_warnings
+async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
+    """Run the monitor. Return whether the swarm is to be stopped, as after a watched change, and its last snapshot."""
     from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
-    from core.runtime.session import Session, SessionError, sessions_root
-    from tui.app import FRAME_S, MonitorApp
+    from core.runtime.session import Session
+    from tui.cli.running import new_app, run_app
     from tui.keys import keys_file
-    from tui.textual_mends import leave_terminal
 
     give_way()
-    client = SwarmClient(session, owns_swarm=owns_swarm, read_only=read_only)
+    client = await _connect(place, opening)
+    if opening.notice:
+        client.add_event(Severity.WARNING, opening.notice)
+    try:
+        kept = client.kept_experiments()
+    except OSError as error:
+        kept = []
+        client.add_event(Severity.WARNING, f"earlier experiments cannot be read: {error}")
+    app = new_app(
+        client,
+        config_file=opening.config or Path("tradetui.toml"),
+        keymap=opening.keymap,
+        keys_file=keys_file(),
+        experiments=kept,
+        read_experiments=client.kept_experiments,
+        session_file=place.settings_file if isinstance(place, Session) else None,
+        table_directory=place.directory / "tables" if isinstance(place, Session) else None,
+    )
+    app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
+    tune_garbage_collection(SCREENS, collect=False)
+
+    def refuse(sentence: str) -> None:
+        client.add_event(Severity.ERROR, f"{sentence}; the swarm keeps running the previous strategy code")
+        app.notify(sentence, title="strategy file not loaded", severity="error", timeout=15, markup=False)
+
+    watching = [] if opening.watched is None else [opening.watched.follow(lambda: app.exit(True), refuse)]
+    claiming = [] if client.read_only else [client.take_control_if_free()]
+    try:
+        stop = await run_app(app, *watching, *claiming)
+    finally:
+        last = await _leave(app, client)
+    return stop, last
+
+
+async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClient:
+    """Connect to the swarm, read-only if this host has no operator's key. Raises SessionError if that fails."""
+    from core.client.client import SwarmClient
+    from core.client.seats import MissingKeyError
+    from core.runtime.session import SessionError
+
+    client = SwarmClient(place, owns_swarm=opening.owns_swarm, read_only=opening.read_only)
     try:
         await client.connect()
     except MissingKeyError:
-        if read_only:
+        if opening.read_only:
             raise
-        client = SwarmClient(session, owns_swarm=owns_swarm, read_only=True)  # an observer's machine
+        client = SwarmClient(place, owns_swarm=opening.owns_swarm, read_only=True)
         await client.connect()
     try:
         await client.must_reach()
     except SessionError:
         await client.close()
         raise
-    if notice:
-        client.add_event(Severity.WARNING, notice)
-    try:
-        kept = client.kept_experiments()
-    except OSError as error:
-        kept = []
-        client.add_event(Severity.WARNING, f"earlier experiments cannot be read: {error}")
-    app = MonitorApp(
-        client,
-        tick_s=FRAME_S,
-        config_file=config or Path("tradetui.toml"),
-        keymap=keymap,
-        keys_file=keys_file(),
-        experiments=kept,
-        session_file=session.settings_file if isinstance(session, Session) else None,
-        read_experiments=client.kept_experiments,
-        theme_file=sessions_root().parent / "theme",
-        table_directory=session.directory / "tables" if isinstance(session, Session) else None,
-    )
-    app.guide.is_wanted, app.guide.is_new_session = tour, is_new
-    tune_garbage_collection(SCREENS, collect=False)
-    loop = asyncio.get_running_loop()
+    return client
 
-    def refuse(sentence: str) -> None:
-        client.add_event(Severity.ERROR, f"{sentence}; the swarm keeps running the previous strategy code")
-        app.notify(sentence, title="strategy file not loaded", severity="error", timeout=15, markup=False)
 
-    watching = None if watched is None else asyncio.create_task(watched.follow(lambda: app.exit(True), refuse))
-    claiming = None if client.read_only else asyncio.create_task(client.take_control_if_free())
-    for number in (signal.SIGHUP, signal.SIGTERM):
-        # The terminal is gone, or we are asked to go: leave, trading goes on.
-        loop.add_signal_handler(number, app.exit, False)
-    try:
-        return bool(await app.run_async())
-    finally:
-        leave_terminal()
-        for task in (claiming, watching):
-            if task is not None:
-                task.cancel()
-        console = PlainConsole(stderr=True)
-        if app.unsettled:
-            console.print("waiting until the toggles are restored", style="dim")
-        for sentence in (*await app.settle(), *strategy_faults(client.snapshot().nodes)):
-            print_error(sentence, console)
-        for sentence in strategy_warnings(client.snapshot().nodes):
-            console.print(sentence, style="yellow", highlight=False, markup=False)
-        leaving(client.snapshot())
-        await client.close()
+async def _leave(app: MonitorApp, client: SwarmClient) -> SwarmSnapshot:
+    """Restore the toggles, print the strategy's problems, and disconnect. Return the last snapshot."""
+    from core.model.node_status import strategy_faults, strategy_warnings
+
+    console = PlainConsole(stderr=True)
+    if app.unsettled:
+        console.print("waiting until the toggles are restored", style="dim")
+    problems = await app.settle()
+    last = client.snapshot()
+    for sentence in (*problems, *strategy_faults(last.nodes)):
+        print_error(sentence, console)
+    for sentence in strategy_warnings(last.nodes):
+        console.print(sentence, style="yellow", highlight=False, markup=False)
+    await client.close()
+    return last

@@ -1,11 +1,10 @@
-"""The monitor on a profiled program: for `tradetui profile`, and for `tradetui attach` on its session."""
+"""Opens the monitor on a profiled program, for `tradetui profile` and `tradetui attach`."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import shlex
-import signal
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +26,7 @@ WATCH_INTERVAL_S: Final = 0.1
 def profile_with_monitor(
     plan: Plan, session: Session, environment: Mapping[str, str], settings: Settings, console: Console
 ) -> int:
-    """Start the program below a detached collector, and show it. Return the exit code."""
+    """Start the program as the child of a detached collector, and open the monitor. Return the exit code."""
     from core.profiling.detached import start_collector, wait_until_serving
     from tui.keys import own_keys, parse_keys
 
@@ -41,14 +40,14 @@ def profile_with_monitor(
 
             wait_until_serving(collector, session)
             last = asyncio.run(_show(session, keymap, console, started_here=True, read_only=False))
-        except KeyboardInterrupt:  # before there is a screen, which takes the key for itself
+        except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
             console.print(_way_back(session), highlight=False, soft_wrap=True)
             return 130
     return _say_goodbye(session, last, console, cycles_max=plan.cycles)
 
 
 def attach_to_program(session: Session, read_only: bool, console: Console) -> int:
-    """Show a program that is being profiled. Raises SessionError if its session has ended."""
+    """Open the monitor on a program that is being profiled. Raises SessionError if its session has ended."""
     from core.profiling.session import why_not_running
     from core.runtime.session import SessionError
     from tui.keys import own_keys
@@ -65,10 +64,8 @@ async def _show(
     """Run the monitor. Return the last snapshot, and whether the user stopped the program."""
     from core.profiling.monitors.source import ProgramSource
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
-    from core.runtime.session import sessions_root
-    from tui.app import FRAME_S, MonitorApp
+    from tui.cli.running import new_app, run_app
     from tui.keys import keys_file
-    from tui.textual_mends import leave_terminal
 
     give_way()
     source = ProgramSource(session, started_here=started_here, read_only=read_only)
@@ -76,14 +73,12 @@ async def _show(
     try:
         if _has_nothing_to_show(source):
             return source.snapshot(), False
-        app = MonitorApp(
+        app = new_app(
             source,
-            tick_s=FRAME_S,
             keymap=keymap,
             keys_file=keys_file(),
             experiments=source.kept_experiments(),
             read_experiments=source.kept_experiments,
-            theme_file=sessions_root().parent / "theme",
             table_directory=session.directory / "tables",
         )
 
@@ -93,14 +88,7 @@ async def _show(
             app.exit(False)
 
         tune_garbage_collection(SCREENS)
-        for number in (signal.SIGHUP, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, app.exit, False)
-        watching = asyncio.create_task(close_if_empty())
-        try:
-            stop = bool(await app.run_async()) and source.may_stop
-        finally:
-            leave_terminal()
-            watching.cancel()
+        stop = await run_app(app, close_if_empty()) and source.may_stop
         for sentence in await app.settle():
             print_error(sentence, console)
         if stop:
@@ -112,12 +100,12 @@ async def _show(
 
 
 def _has_nothing_to_show(source: ProgramSource) -> bool:
-    """Return whether the program has ended without a cycle; its error then belongs on the terminal."""
+    """Return whether the program has ended without a cycle. Its output is then printed instead."""
     return source.program.exit_code is not None and not source.cycles
 
 
 def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Console, *, cycles_max: int) -> int:
-    """Print how the program stands, and return the command's exit code."""
+    """Print the findings and the program's state, and return the command's exit code."""
     from core.model.toggles import Toggles
     from core.profiling.session import log_file, log_tail
     from core.profiling.signals import shell_code

@@ -40,15 +40,12 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
         remarks(console).print(f"{arguments.csv}: written", style="dim", highlight=False)
         return 0
     from core.analysis.experiment_log import read_experiments
-    from core.runtime.session import Session, sessions_root
-    from tui.app import FRAME_S, MonitorApp
+    from core.runtime.session import Session
+    from tui.cli.running import new_app
     from tui.keys import own_keys
 
     if arguments.cycle is not None:
         client.seek_to_cycle(arguments.cycle)
-    theme = sessions_root().parent / "theme"
     kept, _ = read_experiments(Session(file.parent).experiments_file)
-    MonitorApp(
-        client, clock_ns=lambda: client.now_ns, tick_s=FRAME_S, keymap=own_keys(), theme_file=theme, experiments=kept
-    ).run()
+    new_app(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), experiments=kept).run()
     return 0

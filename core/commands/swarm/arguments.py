@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+from functools import partial
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
@@ -13,7 +15,11 @@ from core.commands.session_argument import add_session_argument, profiled_progra
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
-from core.runtime.settings import ConfigError
+from core.runtime.settings import ConfigError, Settings
+
+if TYPE_CHECKING:
+    from core.market.live.opening import OpenedMarket
+    from core.market.spec import Instruments
 
 
 def add_run_command(commands: Commands) -> None:
@@ -31,26 +37,29 @@ def add_run_command(commands: Commands) -> None:
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
-    from core.gateway.adapters.live_venue import confirm_live
     from core.launch.run import run_cycles
-    from core.launch.start import check_data, take_from_exchange
-    from core.strategy.load import check_strategies
 
     if arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
     settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
-    check_strategies(settings)
-
-    def say(text: str) -> None:
-        remarks(console).print(text, style="dim", highlight=False, markup=False)
-
-    traded = check_data(settings, say=say, with_dates=True)
-    confirm_live(settings, arguments.live)
-    settings, traded = take_from_exchange(settings, traded, say)
+    settings, traded = check_new_swarm(settings, arguments.live, remarks(console))
     work = run_cycles(
         settings, arguments.cycles, arguments.json, arguments.session, console, live=arguments.live, traded=traded
     )
     return 0 if asyncio.run(work) else 1
+
+
+def check_new_swarm(settings: Settings, live: bool, console: Console) -> tuple[Settings, Instruments | OpenedMarket]:
+    """Check the strategy, the market and the venue. Return the settings with the exchange's values, and the market."""
+    from core.gateway.adapters.live_venue import confirm_live
+    from core.launch.start import check_data, take_from_exchange
+    from core.strategy.load import check_strategies
+
+    say = partial(console.print, style="dim", highlight=False, markup=False)
+    check_strategies(settings)
+    traded = check_data(settings, say=say, with_dates=True)
+    confirm_live(settings, live)
+    return take_from_exchange(settings, traded, say)
 
 
 def add_stop_command(commands: Commands) -> None:

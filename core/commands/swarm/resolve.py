@@ -1,4 +1,4 @@
-"""`tradetui resolve`: lists the orders in doubt, and ends those that the venue cannot settle by itself."""
+"""`tradetui resolve`: lists the orders in doubt, and settles those that the venue cannot settle by itself."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ async def _connected(session: Session, arguments: argparse.Namespace, console: C
 
 
 async def resolve_orders(client: SwarmClient, arguments: argparse.Namespace, console: Console) -> int:
-    """Do what the arguments ask and return the exit code. Raises SessionError if the gateway does not respond."""
+    """List or settle the orders in doubt; return the exit code. Raises SessionError if the gateway does not respond."""
     from core.runtime.session import SessionError
 
     # A connection is not enough: only the gateways' first reports show which of them is the standby.

@@ -21,7 +21,7 @@ SHELLS: Final = ("bash", "zsh", "fish")
 
 
 def add_completion_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
-    """Add the sub-command to an argparse sub-parser collection; it completes what `whole` knows when it runs."""
+    """Add `tradetui completion`, which completes the commands and flags of the parser `whole`."""
     completion = commands.add_parser(
         "completion", help="print the shell code that completes commands, flags and session names"
     )
@@ -40,7 +40,7 @@ def _completion(whole: argparse.ArgumentParser, arguments: argparse.Namespace, c
 
 
 def script(parser: argparse.ArgumentParser, shell: str) -> str:
-    """The completion of `parser`, to be sourced by `shell`, one of `SHELLS`."""
+    """Return the completion script of `parser` for `shell`, which is one of `SHELLS`."""
     import shtab
 
     sessions = _sessions()
@@ -56,7 +56,7 @@ def script(parser: argparse.ArgumentParser, shell: str) -> str:
 
 
 def _sessions() -> dict[str, Any]:
-    """Names and directories, in shtab's words; by the shell alone, as Python takes a moment to start."""
+    """Return shtab's completer for session names and directories. It is plain shell code, as Python starts slowly."""
     home = platformdirs.user_state_path("tradetui")
     names = f'ls "${{TRADETUI_HOME:-{home}}}/sessions" 2>/dev/null'
     return {

@@ -46,7 +46,7 @@ _OPTIONS: Final = ("-h", "--help", "--version", "--session", "--live", "--trust"
 
 
 def overview() -> str:
-    """Format about one screen of help: the common commands and flags, and the names of the others."""
+    """Return about one screen of help: the common commands and flags, and the names of the others."""
     shown = {name.split()[0] for name in COMMON}
     lines = [f"usage: {USAGE}", "", help_row("", DESCRIPTION, 0)]
     for heading, are_flags in (("common commands:", False), ("common options:", True)):

@@ -17,7 +17,7 @@ from net.bounded import shorten
 
 
 class CommandParser(argparse.ArgumentParser):
-    """Subcommands get parsers of this class too."""
+    """The parser of `tradetui` and of each of its subcommands."""
 
     groups: Mapping[str, Sequence[str]] = {}
     """Subcommands by the heading under which the help lists them. By default they share one heading."""
@@ -49,7 +49,7 @@ class CommandParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         """Print a one-line error and exit with code 2."""
         hint = f"did you mean {self._suggestion}?" if self._suggestion else f"see `{self.prog} --help`"
-        message = shorten(mask_text(without_controls(message)), 1_000)  # it quotes the arguments
+        message = shorten(mask_text(without_controls(message)), 1_000)  # It may quote the user's arguments.
         self.exit(2, f"{self.prog}: {message}; {hint}\n")
 
     def format_help(self) -> str:

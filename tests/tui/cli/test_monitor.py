@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -46,9 +46,9 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
     def start(settings: object, *, session: Session, **_: object) -> None:
         shown.started.append(session.directory)
 
-    async def show(session: Session, **how: Any) -> bool:
-        shown.monitor = how | {"directory": session.directory}
-        return False
+    async def show(session: Session, opening: Any) -> tuple[bool, None]:
+        shown.monitor = asdict(opening) | {"directory": session.directory}
+        return False, None
 
     monkeypatch.setattr(core.launch.start, "start_swarm", start)
     monkeypatch.setattr(tui.cli.monitor, "_show", show)

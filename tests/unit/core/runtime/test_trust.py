@@ -24,7 +24,7 @@ class User:
             self.started += 1
 
         async def show(*_, **__):
-            return False
+            return False, None
 
         monkeypatch.setattr(core.launch.start, "start_swarm", start)
         monkeypatch.setattr(tui.cli.monitor, "_show", show)
