@@ -106,11 +106,9 @@ def add_exchange_command(commands: Commands) -> None:
     )
     for flag, metavar, default, text in _LIMITS:
         exchange.add_argument(flag, default=default, metavar=metavar, help=text)
-    for flag, default, text in _FAULTS:
-        metavar = "P" if isinstance(default, float) else "TIME"
-        exchange.add_argument(
-            flag, type=type(default), default=default, metavar=metavar, help=f"injected fault: {text}"
-        )
+    for flag, value, text in _FAULTS:
+        metavar = "P" if isinstance(value, float) else "TIME"
+        exchange.add_argument(flag, type=type(value), default=value, metavar=metavar, help=f"injected fault: {text}")
     exchange.add_argument(
         "--inject",
         action="append",
