@@ -13,13 +13,13 @@ from core.model.node_status import done
 from core.model.records import SwarmSnapshot
 
 QUIET_S = 2.0
-"""Everybody who is reachable tells news more often: what has not come by then does not exist."""
+"""Every reachable node reports more often than this, so a record that has not arrived by then does not exist."""
 AWAY_S = 10.0
-"""So long a node that is away is waited for; it may have led, and come back with its records."""
+"""How long to wait for an unreachable node, which may have led and may return with its records."""
 
 
 class CycleGoal:
-    """Looks at each snapshot, and says how many cycles the swarm has to trade in all."""
+    """Decides from each snapshot how many cycles the swarm must trade in total."""
 
     def __init__(self, records: int, clock: Callable[[], float] = time.monotonic) -> None:
         self.records = records
@@ -32,7 +32,7 @@ class CycleGoal:
         return len(snapshot.cycles) >= self.records
 
     def look(self, snapshot: SwarmSnapshot) -> int:
-        """Cycles to trade, more than before where records are missing for good."""
+        """Return the number of cycles to trade. It grows when records are permanently missing."""
         now, had = self._clock(), len(snapshot.cycles)
         rests = any(node.node == snapshot.leader and node.activity == done(self.cycles) for node in snapshot.nodes)
         if had != self._had or not rests:

@@ -22,10 +22,10 @@ _NAME_BYTES_MAX: Final = 100
 
 
 class ForkedProcess:
-    """A child that was forked for us: of `asyncio.subprocess.Process` what a supervisor needs."""
+    """A forked child, with the part of the interface of `asyncio.subprocess.Process` that the supervisor uses."""
 
     def __init__(self, pid: int, stdin: int, stdout: asyncio.StreamReader) -> None:
-        """stdin: the end that is held open as long as the process shall live."""
+        """`stdin` is the write end of the child's standard input. The child exits when it is closed."""
         self.pid = pid
         self.stdout = stdout
         self.returncode: int | None = None
@@ -42,7 +42,7 @@ class ForkedProcess:
         self._ended.set()
 
     async def wait(self) -> int:
-        """Its exit code, or minus the signal that killed it."""
+        """Wait for the process, and return its exit code or the negated number of the signal that killed it."""
         await self._ended.wait()
         assert self.returncode is not None
         return self.returncode
@@ -59,7 +59,7 @@ class ForkedProcess:
 
 
 class Forking:
-    """The supervisor's side."""
+    """The supervisor's connection to the helper process that forks."""
 
     def __init__(self, pid: int, channel: socket.socket) -> None:
         self.pid = pid
@@ -67,8 +67,10 @@ class Forking:
 
     @classmethod
     def begin(cls) -> Self | str | None:
-        """To be called before there is an event loop. Returns once in the supervisor, and once in each process that it
-        has started later, with that one's name. None where the system does not know what this takes (it is Linux's).
+        """Fork the helper process. Call this before an event loop exists.
+
+        Returns a `Forking` in the supervisor, and later the process's name in each forked process. Returns None if the
+        system lacks the Linux calls that this needs.
         """
         if not hasattr(os, "pidfd_open") or ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
             return None
@@ -81,7 +83,7 @@ class Forking:
         return _serve(theirs)
 
     async def start(self, name: str, log: BinaryIO) -> ForkedProcess:
-        """Process `name` of the session. Raises OSError where the one that forks is gone."""
+        """Start the session's process `name`. Raises OSError if the helper process has exited."""
         stdin, our_stdin = os.pipe()
         our_stdout, stdout = os.pipe()
         said = asyncio.StreamReader()
@@ -99,18 +101,18 @@ class Forking:
             return ForkedProcess(int(pid), our_stdin, said)
         except BaseException:
             transport.close()
-            os.close(our_stdin)  # what was forked all the same ends itself
+            os.close(our_stdin)  # If the process was forked after all, this ends it.
             raise
 
     def end(self) -> None:
-        """No more are forked; those that were live on."""
+        """End the helper process. The processes that it forked keep running."""
         self._channel.close()
         os.kill(self.pid, signal.SIGKILL)
         os.waitpid(self.pid, 0)
 
 
 def _serve(channel: socket.socket) -> str:
-    """Returns in each forked process, with its name. The one that forks ends with the supervisor."""
+    """Fork a process for each request, and return its name in that process. The helper exits with the supervisor."""
     while True:
         name, files, _, _ = socket.recv_fds(channel, _NAME_BYTES_MAX, 3)
         if not name:
@@ -119,7 +121,7 @@ def _serve(channel: socket.socket) -> str:
         between = os.fork()
         if between == 0:
             if os.fork():
-                os._exit(0)  # which gives its child to the supervisor
+                os._exit(0)  # The orphaned child is reparented to the supervisor.
             os.close(hold)
             os.read(is_orphan, 1)
             for number, file in enumerate(files):

@@ -39,14 +39,14 @@ if TYPE_CHECKING:
 POLL_S = 0.1
 SETTLE_POLL_S = 0.02
 ASK_AGAIN_S = 1.0
-"""A node that was started again, or that leads now, has not heard that the swarm is to trade more cycles."""
+"""Interval for repeating a raised cycle goal, because a restarted node or a new leader has not received it."""
 SETTLE_S = 10.0
 """Orders confirmed in the background are waited for this long after the last cycle."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunOutcome:
-    """What a run leaves behind before its swarm is stopped."""
+    """The measurements of a run, taken before its swarm is stopped."""
 
     snapshot: SwarmSnapshot
     cycles: tuple[CycleRecord, ...]
@@ -81,9 +81,10 @@ async def run_cycles(
     live: bool = False,
     traded: Instruments | OpenedMarket | None = None,
 ) -> bool:
-    """Trade `cycles` cycles and write the result; False where the user's own strategy failed at a step. Raises
-    SessionError when the swarm fails, KeyboardInterrupt on Ctrl-C; the swarm is stopped in every case. `live`: see
-    `start_swarm`; `traded`: see `create_session`.
+    """Trade `cycles` cycles and write the result. Return False if the user's strategy failed at any step.
+
+    Raises SessionError if the swarm fails, and KeyboardInterrupt on Ctrl-C; the swarm is always stopped. See
+    `start_swarm` for `live`, and `create_session` for `traded`.
     """
     settings = settings.model_copy(update={"cycles": cycles})
     session = new_session(settings, session_directory, traded, console)
@@ -141,7 +142,7 @@ async def run_cycles(
 
 
 async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console) -> RunOutcome:
-    """began_s: Unix time at which the session was handed to the supervisor."""
+    """Wait for the cycles and show progress. `began_s` is the Unix time at which the supervisor got the session."""
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=remarks(console), transient=True) as progress:
         task = progress.add_task("starting", total=cycles)
@@ -172,7 +173,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
     await _settle(client)
     snapshot = client.snapshot()
     records = snapshot.cycles[:cycles]
-    # records carry Unix time; they are of this machine
+    # The records carry this machine's Unix time.
     return RunOutcome(snapshot, records, max(0.0, records[0].started_ns / 1e9 - began_s))
 
 
@@ -218,7 +219,7 @@ def _is_booked(snapshot: SwarmSnapshot) -> bool:
 
 
 def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
-    """The JSON of a run. `wall_s` is the time of the cycles; start-up is apart."""
+    """Return the JSON result of a run. `wall_s` covers the cycles and excludes start-up."""
     cycles = measured.cycles
     wall_s = sum(record.wall_ms for record in cycles) / 1e3
     return {
@@ -289,7 +290,7 @@ def summary_line(result: dict[str, Any]) -> str:
     orders = result["orders"]
     unfilled = f", {orders['rejected']} unfilled" if orders["rejected"] else ""
     pace = f"in {result['wall_s']:.2f} s: {result['cycles_per_s']:.1f} cycles/s"
-    if result["settings"].get("market"):  # its steps set the pace: what a cycle took says more
+    if result["settings"].get("market"):  # A live market sets the pace, so the cycle time says more.
         pace = f"of {1e3 * result['wall_s'] / max(1, result['cycles']):.0f} ms each"
     return (
         f"{result['cycles']} cycles {pace}, "

@@ -38,17 +38,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class StartedSwarm:
-    """A session whose supervisor was just started. `owner_pipe` keeps an owned one alive; closing it stops it."""
+    """A session whose supervisor was just started. An owned supervisor stops when its standard input is closed."""
 
     session: Session
     supervisor: subprocess.Popen[bytes]
 
     async def stop(self) -> None:
-        """Stop it and wait until it is gone. Raises SessionError as `stop_session`."""
+        """Stop the swarm and wait for its supervisor to exit. Raises SessionError like `stop_session`."""
         from core.runtime.session import stop_session
 
         if not await stop_session(self.session):
-            self.supervisor.terminate()  # one that was just started has not said yet that it runs
+            self.supervisor.terminate()  # A supervisor that has only just started has not written its status.
         await asyncio.to_thread(self.supervisor.wait)
 
 
@@ -82,7 +82,7 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     if settings.quic != "aioquic":
         from core.runtime.endpoints import transport_settings
 
-        transport_settings(settings)  # refuses a library that no process would find
+        transport_settings(settings)  # This refuses a QUIC library that is not installed.
     if session is None:
         session = new_session(settings)
     if any(name.startswith("gateway") for name in host_processes(session, settings)):
@@ -91,10 +91,10 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     log_file = session.folder("log") / "supervisor.log"
     early = early_supervisor.take(session.directory, owned=owned)
     process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process
-    if session.running() is None:  # it has some seconds of imports before it, and can be stopped from now on
+    if session.running() is None:  # Write the status now, so that it can be stopped while it still imports.
         try:
             session.write_swarm(SupervisorStatus(process.pid, time.time_ns(), "starting", False))
-        except OSError:  # a full disk: the command ends by that, and nobody would know of a swarm that goes on
+        except OSError:  # The disk is full and the command will fail, so the swarm must not run on unnoticed.
             process.terminate()
             raise
     if early is not None:
@@ -126,11 +126,9 @@ def why_it_stopped(session: Session) -> str:
 def take_from_exchange(
     settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]
 ) -> tuple[Settings, Instruments | OpenedMarket]:
-    """Settings and instruments of a new session, with the account and lots of the exchange that it will trade at.
+    """Return the settings and instruments of a new session, updated with the exchange's account and lot sizes.
 
-    As they were for the session's own venue, and for one that speaks FIX.
-
-    Raises ConfigError that says what the exchange has against it.
+    They are returned unchanged for the embedded venue and for FIX. Raises ConfigError if the exchange cannot be used.
     """
     if not settings.venue_address or settings.gateway_protocol == "fix":
         return settings, traded

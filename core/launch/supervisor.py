@@ -34,29 +34,29 @@ from core.runtime.settings import Settings
 from net.storage.rotation import rotate_logs
 
 STOP_GRACE_S = 5.0
-"""A process that was asked to stop and is still there after this time is killed; the gateway may finish its orders."""
+"""Time between SIGTERM and SIGKILL. A gateway gets `gateway_drain_s` more, to finish its orders."""
 STOP_AT_WORK_S = 20.0
-"""Longer, by so much at most, where it is at work: a busy machine lets it finish slowly."""
+"""Maximum extra time for a stopping process that still uses the processor, as it may on a busy machine."""
 LAST_WORD_S = 1.0
-"""What a process said before it ended is waited for this long: a child of its own may hold the pipe open."""
+"""How long to wait for the last output of an ended process, whose own child may hold the pipe open."""
 ENDED_BY = b"ended by "
 """Begins the line on standard output in which a process names the exception that ends it."""
 GATEWAY_BACK_S = 10.0
-"""A gateway that is being started again when the swarm stops gets this long to come: it may hold orders in doubt."""
+"""How long a stopping swarm waits for a restarting gateway, which may hold orders in doubt."""
 APPOINTMENT_S = 2.0
 """The nodes then run this much longer, because without them the gateway is not appointed and queries no order."""
 STUCK_S = 60.0
-"""A process that has used no processor time for so long, and is not ready yet, will not be."""
+"""A starting process that has used no processor time for this long is considered stuck."""
 PROGRESS_INTERVAL_S = 1.0
 RECORDER_BACK_S = 10.0
-"""A recorder that is being started when the swarm stops gets this long to come: nodes tell it of their last cycles."""
+"""How long a stopping swarm waits for a starting recorder, which must receive the last cycles."""
 QUICK_DEATHS_MAX = 5
 """A process that dies this often within `QUICK_DEATH_S` of its start is given up, and the monitor says why."""
 QUICK_DEATH_S = 5.0
 ROTATE_INTERVAL_S = 5.0
 """How often the sizes of the processes' logs are checked."""
 DISK_AGAIN_S = 1.0
-"""What failed for want of room on the disk is tried again after this time, and so on until there is room."""
+"""Interval for retrying what failed because the disk is full."""
 LAST_WORDS_BYTES = 4_096
 """Bytes read from the end of a process's log to find its last line."""
 CAUSE_CHARACTERS_MAX = 1_000
@@ -64,7 +64,7 @@ CAUSE_CHARACTERS_MAX = 1_000
 
 
 class StartError(RuntimeError):
-    """The swarm does not come up; the text is a sentence."""
+    """The swarm could not start; the message says why."""
 
 
 class Child:
@@ -81,25 +81,25 @@ class Child:
         self.started = 0.0
         self.processor_s = -1.0
         self.moved = 0.0
-        """When its processor time was last seen to grow, of `time.monotonic`."""
+        """Monotonic time at which its processor time was last seen to grow."""
         self.log_from = 0
         """Bytes of its log that earlier processes of this name wrote."""
         self.cause = ""
-        """The exception that ended it, in its own words."""
+        """The exception that ended the process, as the process reported it."""
         self.ready = asyncio.Event()
         self.is_stopping = False
         self.failure = ""
-        """Why it was given up; empty while it is kept alive."""
+        """Why the process is no longer restarted; empty while it is."""
         self.is_damaged = False
         """Whether it last ended for a reason that a restart cannot fix, such as a damaged file."""
 
     async def last_word(self) -> None:
-        """Wait until what an ended process said has been read."""
+        """Wait until the output of an ended process has been read."""
         if self.reader is not None:
             await asyncio.wait({self.reader}, timeout=LAST_WORD_S)
 
     def idle_s(self, forking: int) -> float:
-        """Seconds since it, or before it is there the process `forking`, was last seen to use the processor."""
+        """Return the seconds since the process last used the processor. Until it exists, process `forking` counts."""
         used_s = -1.0
         with contextlib.suppress(OSError):
             used_s = processor_s(self.process.pid if self.process else forking)
@@ -115,7 +115,7 @@ class Supervisor:
     """Runs one session until it is asked to stop."""
 
     def __init__(self, session: Session, settings: Settings, forking: Forking | None = None) -> None:
-        """forking: what its processes are forked by; without it each is started by itself."""
+        """Without `forking`, each process is started as a new interpreter."""
         self._session = session
         self._settings = settings
         self._children = [Child(name) for name in host_processes(session, settings)]
@@ -123,26 +123,27 @@ class Supervisor:
         self._watchers: dict[str, asyncio.Task[None]] = {}
         self._forking = forking
         self._leaving: list[tuple[str, asyncio.Task[None]]] = []
-        """The ends of processes that are no longer wanted, by name."""
+        """The tasks that stop processes which are no longer wanted, with the processes' names."""
         self._stopping = asyncio.Event()
         self._phase = "starting"
         self._failure = ""
-        """Why this swarm ends, where nobody asked it to: said until the very end."""
+        """Why the swarm is stopping by itself. It stays in the status to the end."""
         self._compiling = ""
-        """What the compiler says, while it runs."""
+        """The kernel compiler's progress, while it runs."""
         self._started_ns = time.time_ns()
         told = session.read_swarm()
         if told is not None and told.supervisor_pid == os.getpid():
-            self._started_ns = told.started_ns  # by who started this process: its imports are a part of the start
+            self._started_ns = told.started_ns  # The command's timestamp, so that start-up includes our imports.
         self._ready = False
         self._unsaid: asyncio.TimerHandle | None = None
-        """Says again what could not be written."""
+        """The timer for retrying a failed write of the status."""
 
     def stop(self) -> None:
         self._stopping.set()
 
     def look_again(self) -> None:
-        """Start nodes that are wanted and do not run, one given up before too, and stop those not wanted any more."""
+        """Start the wanted nodes that do not run, including failed ones, and stop the nodes that are no longer
+        wanted."""
         if not self._ready or self._stopping.is_set():
             return
         wanted = {name for name in host_processes(self._session, self._settings) if name.startswith("node")}
@@ -190,7 +191,8 @@ class Supervisor:
                 self._session.add_event(Severity.INFO, "supervisor", f"started: {took}")
                 self._watch([child for child in self._children if child.name == "recorder"])
                 if any(child.name.startswith("node") for child in self._children):
-                    compiler = asyncio.create_task(self._compile_kernels())  # not before: it takes a core for itself
+                    # The compiler takes a whole core, so it starts last.
+                    compiler = asyncio.create_task(self._compile_kernels())
             await self._stopping.wait()
         except Exception as error:
             cause = str(error) if isinstance(error, StartError) else in_words(error)
@@ -231,7 +233,7 @@ class Supervisor:
             await task
 
     async def _all_ready(self, children: list[Child]) -> None:
-        """However long that takes on a slow machine. Raises StartError for one that was given up or does nothing."""
+        """Wait for `children` without a timeout. Raises StartError if one has failed for good or is stuck."""
         while late := [c for c in children if not c.ready.is_set() and not self._is_spared(c, children)]:
             for child in late:
                 if child.failure:
@@ -253,7 +255,7 @@ class Supervisor:
         return child.is_damaged and left > (len(group) // 2 if child.name.startswith("node") else 0)
 
     async def _compile_kernels(self) -> None:
-        """Compile what the cache lacks, in a process of its own; nodes trade on numpy until they find it there."""
+        """Compile the uncached kernels in a separate process. Nodes use numpy until the cache has them."""
         if all_compiled():
             return
         self._compiler_says("")
@@ -271,7 +273,7 @@ class Supervisor:
 
     async def _keep_alive(self, child: Child) -> None:
         before = [task for name, task in self._leaving if name == child.name]
-        if before:  # the process of the same name holds its files until it has ended
+        if before:  # The previous process of this name holds its files until it has ended.
             await asyncio.wait(before)
         while True:
             cause = await self._lives(child)
@@ -279,7 +281,7 @@ class Supervisor:
                 return
             child.state = "restarting"
             child.ready.clear()
-            # Of a swarm that trades, nothing is given up for a full disk: it comes back once there is room.
+            # A full disk does not count as a crash loop in a running swarm.
             waits_for_room = self._ready and (names_full_disk(cause) or is_full(self._session.directory))
             if waits_for_room:
                 cause += "; it restarts once disk space is available"
@@ -291,7 +293,7 @@ class Supervisor:
                 child.state = "stopped"
                 what = "cannot run" if child.is_damaged else "keeps dying"
                 child.failure = f"{child.name} {what} ({cause}); see {self._log_file(child)}"
-                if child.name == "recorder":  # trading does without it
+                if child.name == "recorder":  # Trading continues without it.
                     self._session.add_event(Severity.ERROR, "supervisor", child.failure)
                     self._say(self._phase)
                 else:
@@ -302,7 +304,7 @@ class Supervisor:
             await asyncio.sleep(DISK_AGAIN_S if waits_for_room else self._settings.restart_delay_ms / 1e3)
 
     async def _lives(self, child: Child) -> str:
-        """Start it and wait for its end; returns what ended it, or why it did not start."""
+        """Start the process and wait for it. Return why it ended or could not start."""
         child.started = time.monotonic()
         try:
             await self._start(child)
@@ -332,15 +334,16 @@ class Supervisor:
         self._say(self._phase)
 
     async def _fork(self, child: Child, log: BinaryIO) -> ForkedProcess | None:
-        """None where it has to be started by itself. So is what died: were it back at once, what keeps it from running
-        would have no time to pass, and no monitor would show that it was gone.
+        """Fork the process, or return None if it must be started as a new interpreter.
+
+        A process that died is never forked: it would be back before a passing fault clears or a monitor shows the gap.
         """
         if self._forking is None or child.restarts:
             return None
         try:
             return await self._forking.start(child.name, log)
         except OSError as error:
-            if self._forking is not None:  # the first to notice
+            if self._forking is not None:  # Report the failure only once.
                 self._forking = None
                 text = f"processes start more slowly from now on: {error}"
                 self._session.add_event(Severity.WARNING, "supervisor", text)
@@ -364,10 +367,10 @@ class Supervisor:
         return self._session.folder("log") / f"{child.name}.log"
 
     async def _stop_children(self) -> None:
-        """Nodes first, once there is a recorder to hear their last words; then the gateway, which waits for the orders
-        on the wire; then the recorder, which has heard what became of them, and the venue together.
+        """Stop the processes in an order that loses no report. Each one is supervised until its turn.
 
-        All are kept alive until their turn comes.
+        The nodes stop first, once a recorder can receive their last cycles. The gateway follows after its open orders
+        have ended, and then the recorder and the venue.
         """
         self._say(self._failure or "stopping")
         by_name = {child.name: child for child in self._children}
@@ -387,7 +390,7 @@ class Supervisor:
         self._say(self._failure or "stopped")
 
     async def _until_back(self, child: Child, timeout_s: float) -> None:
-        """Wait for a process that is being started, unless the whole swarm still was and nothing failed."""
+        """Wait for a starting process, unless the swarm is being stopped during its own start."""
         reports_failure = child.name == "recorder" and bool(self._failure)
         if (
             (self._ready or reports_failure)
@@ -411,7 +414,7 @@ class Supervisor:
             await asyncio.gather(watcher, return_exceptions=True)
         process = child.process
         if process is not None and process.returncode is None:
-            process.send_signal(signal.SIGCONT)  # a paused one does not hear that it is to stop
+            process.send_signal(signal.SIGCONT)  # A paused process would not handle SIGTERM.
             process.terminate()
             ended = asyncio.ensure_future(process.wait())
             await asyncio.wait({ended}, timeout=grace_s)
@@ -436,17 +439,17 @@ class Supervisor:
             self._unsaid = None
         try:
             self._session.write_swarm(SupervisorStatus(os.getpid(), self._started_ns, words, self._ready, rows))
-        except OSError:  # a full disk: whoever says something must not end by that
+        except OSError:  # A full disk must not end the supervisor.
             self._unsaid = asyncio.get_running_loop().call_later(DISK_AGAIN_S, lambda: self._say(self._phase))
 
 
 def in_words(error: BaseException) -> str:
-    """An exception's type and text, on one line."""
+    """Return an exception's type and message on one line."""
     return " ".join(f"{type(error).__name__}: {error}".split())[:CAUSE_CHARACTERS_MAX]
 
 
 def last_line(file: Path, begin: int = 0) -> str:
-    """The last line of a log from byte `begin` on; empty where there is none."""
+    """Return the last line of a log after byte `begin`, or an empty string."""
     try:
         with file.open("rb") as log:
             log.seek(max(begin, log.seek(0, os.SEEK_END) - LAST_WORDS_BYTES))
@@ -479,8 +482,7 @@ def stop_when_closed(loop: asyncio.AbstractEventLoop, stop: object) -> None:
 
 
 def main(directory: Path, *, owned: bool, forking: Forking | None = None) -> None:
-    """Run the session at `directory` until it is asked to stop. Ends the process with a sentence where another
-    supervisor runs it already."""
+    """Run the session in `directory` until asked to stop. Exit with a message if another supervisor runs it."""
     session = Session(directory)
     try:
         with in_use(directory), session.supervised():

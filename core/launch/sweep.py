@@ -32,11 +32,11 @@ FIGURES: dict[str, Callable[[dict[str, Any]], float]] = {
     "decisions": lambda result: float(result["decisions"]["committed"]),
     "orders": lambda result: float(result["orders"]["sent"]),
 }
-"""Columns of `runs` taken from the JSON of a run, which is kept whole beside them."""
+"""The columns of `runs` that are copied from a run's JSON result, which is also stored whole."""
 
 
 class Executor(Protocol):
-    """Who runs the runs; each result comes with the number of its run, in any order."""
+    """Executes runs, and yields each result with its run's number, in any order."""
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]: ...
 
@@ -44,7 +44,7 @@ class Executor(Protocol):
 
 
 class OneAfterAnother:
-    """This machine, one swarm at a time: two would slow each other."""
+    """Executes runs on this machine one at a time, because two swarms would slow each other."""
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
         for number, task in enumerate(tasks):
@@ -56,7 +56,7 @@ class OneAfterAnother:
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """A run that is in the file."""
+    """A run that is stored in the result file."""
 
     cell: tuple[int, ...]
     replicate: int
@@ -65,10 +65,10 @@ class Finished:
 
 
 class SweepFile:
-    """One DuckDB file of one specification."""
+    """The DuckDB file with the results of one sweep specification."""
 
     def __init__(self, path: Path, spec: SweepSpec) -> None:
-        """Opens or makes it. Raises SessionError where it is of another specification, or no such file."""
+        """Open or create the file. Raises SessionError if it is not a result file of this specification."""
         self._spec = spec
         self._names = [sql.identifier(factor.name) for factor in spec.factors]
         wanted = json.dumps(spec.as_dict(), sort_keys=True)
@@ -97,7 +97,7 @@ class SweepFile:
         self._db.execute("CREATE TABLE effects (name VARCHAR, ratio DOUBLE, low DOUBLE, high DOUBLE)")
 
     def keep(self, run: Run, found: dict[str, Any]) -> None:
-        """Keep a finished run; on disk when this returns."""
+        """Store a finished run durably."""
         result = found["result"]
         levels = [str(f.labels[place]) for f, place in zip(self._spec.factors, run.cell, strict=True)]
         figures = [take(result) for take in FIGURES.values()]
@@ -113,7 +113,7 @@ class SweepFile:
         self._db.execute("CHECKPOINT")
 
     def finished(self) -> list[Finished]:
-        """What is done, by cell and replicate."""
+        """Return the stored runs, ordered by cell and replicate."""
         rows = self._db.execute(
             "SELECT cell, replicate, cycle_ms_p50, decisions FROM runs ORDER BY cell, replicate"
         ).fetchall()
@@ -123,7 +123,7 @@ class SweepFile:
         ]
 
     def write_effects(self) -> list[EffectEstimate]:
-        """Effects on the median cycle time from all finished runs, written to the file. Raises ValueError."""
+        """Estimate and store the effects on the median cycle time from all finished runs. Raises ValueError."""
         done = self.finished()
         factors = [(factor.name, [str(level) for level in factor.labels]) for factor in self._spec.factors]
         found = effects(
@@ -142,7 +142,7 @@ class SweepFile:
 
 
 def sweep(spec: SweepSpec, file: SweepFile, executor: Executor, report: Callable[[int, int], None]) -> list[str]:
-    """Run what `file` does not hold. Returns what failed, a sentence each; `report` is told runs done and in all."""
+    """Execute the runs that `file` lacks, and return a message for each failure. `report` gets (done, total)."""
     every = runs_of(spec)
     done = {(each.cell, each.replicate) for each in file.finished()}
     left = [run for run in every if (run.cell, run.replicate) not in done]
@@ -161,7 +161,7 @@ def sweep(spec: SweepSpec, file: SweepFile, executor: Executor, report: Callable
 
 
 def _not_comparable(result: dict[str, Any]) -> str:
-    """Why the figures of a run that came to its end say nothing; empty where they do."""
+    """Return why a completed run's figures cannot be compared with the others, or an empty string."""
     numpy = result["numpy_kernel_cycles"]
     if not numpy:
         return ""
@@ -172,6 +172,6 @@ def _not_comparable(result: dict[str, Any]) -> str:
 
 
 def describe(spec: SweepSpec, run: Run) -> str:
-    """`b=on p=off, replicate 1`."""
+    """Return a run's label, such as `b=on p=off, replicate 1`."""
     words = (f"{f.name}={f.labels[place]}" for f, place in zip(spec.factors, run.cell, strict=True))
     return f"{' '.join(words)}, replicate {run.replicate}"

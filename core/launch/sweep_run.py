@@ -36,7 +36,7 @@ TIMEOUT_S = 1_800.0
 
 
 def execute(run: Run) -> dict[str, Any]:
-    """The result of `tradetui run --json`, with where and how long; `error` holds what went wrong, else empty."""
+    """Execute a run. Return its `tradetui run --json` result with host and duration; `error` is empty on success."""
     began = time.time()
     with tempfile.TemporaryDirectory(prefix="tradetui-sweep-") as folder:
         out = Path(folder) / "result.json"
@@ -61,7 +61,7 @@ def execute(run: Run) -> dict[str, Any]:
 
 
 def _wait(child: subprocess.Popen[str]) -> str:
-    """What it told, once it has ended. Its standard input stays open until then: `communicate` would close it."""
+    """Wait for the child and return its output. `communicate` would close its standard input, and so stop it."""
     assert child.stderr is not None
     assert child.stdin is not None
     deadline = threading.Timer(TIMEOUT_S, child.terminate)
@@ -114,7 +114,7 @@ def main() -> None:
         sys.exit(f"the kernels do not compile: {error}")
 
 
-# What a sweep runs: a full factorial over toggles and settings, every cell so many times, in an order as drawn.
+# The design of a sweep: a full factorial over toggles and settings, replicated and in random order.
 
 RUNS_MAX = 10_000
 
@@ -125,7 +125,7 @@ _KEYS = frozenset(("cycles", "replicates", "seed", "settings", "factors"))
 
 @dataclass(frozen=True, slots=True)
 class Factor:
-    """A toggle's key or a setting's name, and the values that it takes; effects are against the first."""
+    """A toggle's key or a setting's name, with its levels. Effects are relative to the first level."""
 
     name: str
     levels: tuple[Any, ...]
@@ -144,7 +144,7 @@ def _label(name: str, value: Any) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class SweepSpec:
-    """`settings` hold for every run."""
+    """The design of a sweep. `settings` apply to every run."""
 
     factors: tuple[Factor, ...]
     settings: dict[str, Any]
@@ -153,7 +153,7 @@ class SweepSpec:
     seed: int
 
     def as_dict(self, *, masked: bool = True) -> dict[str, Any]:
-        """JSON-ready: two sweeps with the same one can share a file."""
+        """Return the specification as JSON values. Sweeps with equal specifications can share a result file."""
         return {
             "factors": {factor.name: factor.labels if masked else list(factor.levels) for factor in self.factors},
             "settings": {name: _label(name, value) if masked else value for name, value in self.settings.items()},
@@ -163,13 +163,13 @@ class SweepSpec:
         }
 
     def cells(self) -> tuple[tuple[int, ...], ...]:
-        """Every combination, as the place of each factor's level; the last factor changes fastest."""
+        """Return every combination, as the index of each factor's level. The last factor changes fastest."""
         return tuple(product(*(range(len(factor.levels)) for factor in self.factors)))
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One run of one cell. `flags` are settings as `load_settings` takes them; it is plain, so that it can travel."""
+    """One run of one cell, as plain data that can be sent to a worker. `flags` are arguments of `load_settings`."""
 
     cell: tuple[int, ...]
     replicate: int
@@ -237,7 +237,7 @@ def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
 
 
 def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
-    """The settings of a cell. Toggles that are factors are set on top of `settings.toggles`."""
+    """Return the settings of a cell. Toggles that are factors override `settings.toggles`."""
     flags = dict(spec.settings)
     toggles = [str(flags.get("toggles", "baseline"))]
     for factor, place in zip(spec.factors, cell, strict=True):
@@ -255,7 +255,7 @@ def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
 
 
 def runs_of(spec: SweepSpec) -> tuple[Run, ...]:
-    """All runs: replicate after replicate, the cells of each in an order of its own, so that drift hits none more."""
+    """Return all runs, by replicate. Each replicate's cells are shuffled, so that drift favours none of them."""
     random = np.random.default_rng(spec.seed)
     cells = spec.cells()
     return tuple(

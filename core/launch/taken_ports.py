@@ -11,11 +11,11 @@ from core.runtime.settings import Settings
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 LET_GO_S: Final = 5.0
-"""Processes of a supervisor that was killed a moment ago end by themselves, and let go of their ports."""
+"""How long to wait for the processes of a just killed supervisor to exit and free their ports."""
 
 
 def refuse_taken_ports(session: Session, settings: Settings) -> None:
-    """Raises SessionError that names the port and the way out."""
+    """Raise SessionError, with the port and a remedy, if one of the session's ports is in use."""
     if session.is_spread():  # Most ports are on other hosts; a process here names its own if it is in use.
         return
     nodes, roster = session.wanted_nodes(), session.roster()
@@ -44,7 +44,7 @@ def refuse_taken_ports(session: Session, settings: Settings) -> None:
 def _is_free(kind: socket.SocketKind, host: str, port: int, deadline_s: float) -> bool:
     while True:
         with socket.socket(family_of(host), kind) as sock:
-            if kind is socket.SOCK_STREAM:  # as the node does: an old connection that lingers is no obstacle
+            if kind is socket.SOCK_STREAM:  # The node does the same, so a lingering connection is no obstacle.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 sock.bind((host, port))
