@@ -42,6 +42,7 @@ def work_in(folder: Path, programs: Path) -> None:
     """Copy the examples to `folder`, and make it this process's working folder, with `programs` first on PATH."""
     shutil.copytree(EXAMPLES, folder, dirs_exist_ok=True)
     os.chdir(folder)
+    os.environ.pop("PYTHONPATH", None)  # `make prove-peers` has a pandas there, which would shadow the program's own.
     os.environ.update(PATH=f"{programs}{os.pathsep}{os.environ['PATH']}", TRADETUI_HOME=str(folder / "home"))
 
 
