@@ -30,11 +30,8 @@ ALIKE = {"1.9.1"}
 @pytest.mark.slow
 @pytest.mark.parametrize("version", [NEWEST, *(pytest.param(each, marks=pytest.mark.prove) for each in BETWEEN)])
 def test_the_transport_runs_on_another_known_version(version: str, tmp_path: Path) -> None:
-    install = (sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", str(tmp_path))
     packages = (f"aioquic=={version}", "pylsqpack>=1.1.1,<2")
-    installed = subprocess.run((*install, *packages), capture_output=True, text=True)
-    if installed.returncode:
-        pytest.skip(f"pip has no aioquic {version} for this machine: {installed.stderr.strip().splitlines()[-1]}")
+    uv("pip", "install", "--python", sys.executable, "--no-deps", "--target", tmp_path, *packages)
     path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH"))))
     tests = subprocess.run(
         (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-k", "not qh3", *TESTS),
