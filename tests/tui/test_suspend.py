@@ -41,10 +41,10 @@ def test_ctrl_z_returns_to_the_shell_and_fg_to_the_monitor_also_after_bg():
 def test_ctrl_z_does_not_hang_a_terminal_without_a_shell():
     with Terminal(DEMO, env=HERE) as terminal:
         answers(terminal, b"", "cycles/s")
-        terminal.screen.reset()
-        answers(terminal, b"\x1a", "`fg` returns")
-        terminal.screen.reset()
-        answers(terminal, b"", "cycles/s")
+        terminal.send(b"\x1a")
+        # The monitor resumes at once, so one read may hold both the message and the screen that replaces it.
+        redrawn = terminal.pump(60, lambda _: b"cycles/s" in terminal.recent_output.partition(b"`fg` returns")[2])
+        assert redrawn is not None, terminal.text()
         answers(terminal, b"3", "Links")
 
 

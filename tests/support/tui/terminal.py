@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 import pyte
 
 SYNC_QUERY, SYNC_ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
+RECENT_BYTES = 1 << 18
 
 
 class _Screen(pyte.Screen):
@@ -44,6 +45,8 @@ class Terminal:
         self._stream = pyte.Stream(self.screen)
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self.bytes_received = 0
+        self.recent_output = b""
+        """The last bytes received, for text that the program paints over at once."""
         self.exit_code: int | None = None
         inherited = {name: value for name, value in os.environ.items() if name not in ("COLUMNS", "LINES")}
         environment = {**inherited, "TERM": "xterm-256color", "COLORTERM": "truecolor", **(env or {})}
@@ -71,6 +74,7 @@ class Terminal:
             if not data:
                 return None
             self.bytes_received += len(data)
+            self.recent_output = self.recent_output[-RECENT_BYTES:] + data
             if SYNC_QUERY in data:
                 self.send(SYNC_ANSWER)
             self._stream.feed(self._decoder.decode(data))
