@@ -26,13 +26,12 @@ async def one_fault(swarm: RunningSwarm, source: random.Random) -> str:
     leader = swarm.snapshot().leader
     nodes = [status.node for status in swarm.snapshot().nodes]
     if kind == "both ends":
-        swarm.kill("venue")
-        swarm.kill("gateway")
+        await swarm.kill_again("venue", "gateway")
     elif kind in ("leader", "follower"):
         victims = [node for node in nodes if (node == leader) == (kind == "leader")] or nodes
-        swarm.kill(f"node-{source.choice(victims)}")
+        await swarm.kill_again(f"node-{source.choice(victims)}")
     else:
-        swarm.kill(kind)
+        await swarm.kill_again(kind)
     await asyncio.sleep(source.uniform(0, 0.5))
     return kind
 
@@ -50,6 +49,7 @@ def test_random_faults(tmp_path: Path, seed: int) -> None:
             "venue_reject_rate": 0.02,
             "venue_jitter_ms": 1.0,
             "restart_delay_ms": 100,
+            "checkpoint_interval_entries": 0,  # every order is compared with its decision, so the log must stay whole
             "order_lifetime_s": 3,  # a stop must have time for a deadline to pass and for one lookup to be dropped
             "kill_after_link_loss_s": 0,  # a busy machine may take longer to start a venue; this is not about that
         }

@@ -78,7 +78,7 @@ class Kills:
             generation = active.generation
             await swarm.cycles(3)
             await asyncio.sleep(source.uniform(0, 0.5))
-            swarm.kill(active.name)
+            await swarm.kill_again(active.name)
             self.times_ms.append(time.time() * 1e3)
             shutil.rmtree(swarm.session.directory / active.name, ignore_errors=True)
         await pair(swarm, generation)

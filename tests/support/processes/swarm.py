@@ -6,12 +6,14 @@ import asyncio
 import os
 import signal
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
+from core.launch.supervisor import QUICK_DEATH_S, QUICK_DEATHS_MAX
 from core.model.phase import RunState
 from core.model.records import SwarmSnapshot
 from core.model.toggles import FIELD_OF_KEY
@@ -47,6 +49,7 @@ class RunningSwarm:
     def __init__(self, session: Session, client: SwarmClient) -> None:
         self.session = session
         self.client = client
+        self._kills: Counter[str] = Counter()
 
     def snapshot(self) -> SwarmSnapshot:
         return self.client.snapshot()
@@ -60,6 +63,14 @@ class RunningSwarm:
         pid = self.pid(name)
         os.kill(pid, signal.SIGKILL)
         return pid
+
+    async def kill_again(self, *names: str) -> None:
+        """Kill processes together, but never so often in a row that the supervisor takes it for a crash loop."""
+        self._kills.update(names)
+        if any(self._kills[name] % (QUICK_DEATHS_MAX - 1) == 0 for name in names):
+            await asyncio.sleep(QUICK_DEATH_S)
+        for name in names:
+            self.kill(name)
 
     async def cycles(self, count: int, timeout_s: float = 60) -> None:
         """Wait for `count` more cycles."""
