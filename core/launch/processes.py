@@ -4,11 +4,11 @@ processes that are forked from it.
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import signal
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NoReturn
 
@@ -47,7 +47,7 @@ def _may_fork() -> bool:
 
 
 def preload() -> None:
-    """Import what forked processes run, which needs no session. The first cycle does not wait for the recorder."""
+    """Import the code and load the kernels that forked processes run. This needs no session."""
     if not _may_fork():
         return
     import core.gateway.process
@@ -57,18 +57,18 @@ def preload() -> None:
     from net.identity import quick_signature
 
     quick_signature(bytes(32), b"")  # imports qh3, if it is installed
+    if all_compiled():
+        KernelSwitch()
 
 
-def _load_market_and_kernels(session: Session) -> None:
-    """Load both for the forks. A request to stop waits for that, so that unpacked copies of the data are removed."""
+def _load_market(session: Session) -> None:
+    """Load the market for the forks. A request to stop waits for that, so that unpacked copies are removed."""
     from core.runtime.session.market import share_market
 
     stops: list[int] = []
     previous = signal.signal(signal.SIGTERM, lambda number, _: stops.append(number))
-    with ThreadPoolExecutor(1) as thread:  # DuckDB releases the interpreter lock.
-        thread.submit(share_market, session)  # After a failure each process tries for itself, and reports the error.
-        if all_compiled():
-            KernelSwitch()
+    with contextlib.suppress(Exception):  # each process then tries for itself, and reports the error
+        share_market(session)
     signal.signal(signal.SIGTERM, previous)
     if stops:
         take_leave_away(session)
@@ -78,7 +78,7 @@ def _load_market_and_kernels(session: Session) -> None:
 def _begin() -> Forking | str | None:
     """Load what the processes share, then call `Forking.begin`."""
     preload()
-    _load_market_and_kernels(Session(Path(sys.argv[1])))
+    _load_market(Session(Path(sys.argv[1])))
     tune_garbage_collection(collect=False)  # a collection would write to the pages that all share
     return Forking.begin()
 

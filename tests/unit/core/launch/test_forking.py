@@ -78,7 +78,7 @@ from core.runtime.session import market as session_market
 from core.runtime.session import Session
 
 session_market.share_market = lambda session: (signal.raise_signal(signal.SIGTERM), print("loaded", flush=True))
-processes._load_market_and_kernels(Session(Path(sys.argv[1])))
+processes._load_market(Session(Path(sys.argv[1])))
 print("went on")
 """
 
