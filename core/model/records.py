@@ -372,7 +372,7 @@ class Fault(StrEnum):
     LYING = "lying"
     """The node inverts its opinions: it vetoes what it would accept, and accepts what it would veto."""
     OVERLIMIT = "over the limits"
-    """As leader, the node proposes an order beyond the limits in every decision. It also votes for such orders."""
+    """While leading, the node proposes an order beyond the limits in every decision. It also votes for such orders."""
     NO_PRICES = "without prices"
     """Live markets only: the node receives nothing from the exchange."""
     LATE_PRICES = "late prices"

@@ -285,7 +285,7 @@ class Cluster(Truth):
     def change_members(
         self, node_id: int, change: Callable[[Membership], Membership], rules: int | None = None
     ) -> None:
-        """As the operator, ask `node_id` to change the membership or the log version; the node may refuse.
+        """Make the operator ask `node_id` to change the membership or the log version; the node may refuse.
 
         Raises `MembershipError` if `sign_change` refuses to sign the change.
         """
@@ -334,7 +334,7 @@ class Cluster(Truth):
             self._arm(node)
 
     def switch(self, node_id: int, mode: Mode) -> None:
-        """As the operator, ask `node_id` to switch to `mode`. An invalid switch is only noted in the trace."""
+        """Make the operator ask `node_id` to switch to `mode`. An invalid switch is only noted in the trace."""
         node = self.nodes[node_id]
         if node.replica is None or mode is node.replica.mode:
             return

@@ -206,7 +206,7 @@ class ReplicaCatchUp:
             self._laggards.heard_from(follower, now)
 
     def offer_snapshots(self, now: float) -> None:
-        """As the Raft leader, offer a checkpoint to each follower that needs compacted entries."""
+        """Raft leader only: offer a checkpoint to each follower that needs compacted entries."""
         if self._log.raft is not None:
             for peer in self._log.raft.needs_snapshot:
                 self._offer_snapshot(peer, now)

@@ -107,7 +107,7 @@ class EpochCores:
     # -- AUTO ------------------------------------------------------------------------------------------------------
 
     def _pump_auto(self, now: float) -> None:
-        """As the AUTO leader, request missing witnesses and propose the queued contents that are ready."""
+        """AUTO leader only: request missing witnesses and propose the queued contents that are ready."""
         log = self._log
         raft, bft, auto = log.raft, log.bft, log.auto
         if raft is None or bft is None or auto is None or raft.role != "leader":

@@ -132,7 +132,7 @@ class ReplicaOrdering:
         return log.raft is not None or log.judges(kind, payload)
 
     def _order_again(self, contents: list[Content], now: float) -> None:
-        """As the leader, propose those of this node's own `contents` that its full queue had dropped."""
+        """Leader only: propose those of this node's own `contents` that its full queue had dropped."""
         log = self._log
         if log.raft is None:
             self._cores.absorb_byzantine(log.byzantine.on_forward(log.node, contents, now), now)

@@ -205,7 +205,7 @@ class BftCore:
         return self._take(now)
 
     def propose_contents(self, contents: Iterable[Content], now: float) -> list[Effect]:
-        """As the leader, queue `contents` and propose as many as the window allows.
+        """Leader only: queue `contents` and propose as many as the window allows.
 
         Invalid contents are reported as `Refused`. Those beyond the queue's limit are dropped, and their submitters
         resend them.
@@ -260,7 +260,7 @@ class BftCore:
         return self.state.accepts(kind, payload, self.state.highest_height + 1)
 
     def resign(self, now: float) -> list[Effect]:
-        """As the leader, give up the view. Peers follow a leader's own NULLIFY at once, without a timeout."""
+        """Leader only: give up the view. Peers follow a leader's own NULLIFY at once, without a timeout."""
         if self.state.leader == self.state.node:
             self._views.nullify(now)
         return self._take(now)

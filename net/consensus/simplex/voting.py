@@ -61,7 +61,7 @@ class BftVoting:
     # -- proposing ----------------------------------------------------------------------------------------------------
 
     def propose_where_possible(self, now: float) -> None:
-        """As the leader, propose the queued contents, as far as the window allows."""
+        """Leader only: propose the queued contents, as far as the window allows."""
         state = self._state
         if state.leader != state.node or state.nullified or state.sealed or not state.voting:
             return
@@ -222,7 +222,7 @@ class BftVoting:
             self._out.send(state.leader, vote)
 
     def _relay(self, certificate: Certificate, now: float) -> None:
-        """As the leader, broadcast a certificate built from the replicas' votes.
+        """Leader only: broadcast a certificate built from the replicas' votes.
 
         A notarization is sent at once. A finalization is sent with the next proposal, or alone after a short delay.
         """
