@@ -19,7 +19,7 @@ from core.report.verify import Finding, verify
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import process_ids, running, until
+from tests.support.processes.swarm import process_ids, process_state, running, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 
@@ -50,6 +50,21 @@ async def freeze_with_orders_on_the_wire(session: Session) -> int:
     os.kill(venue, signal.SIGSTOP)
     await until(lambda: verify(session).counts["orders in doubt"] > 0, 60, "orders are on the wire")
     return venue
+
+
+async def freeze_gateway_and_venue_with_orders_on_the_wire(session: Session) -> None:
+    """A frozen venue is not enough before a kill: its last answers may still be on their way into the journal."""
+    pids = [process_ids(session)[name] for name in ("gateway", "venue")]
+    for _ in range(50):
+        await until(lambda: verify(session).counts["orders in doubt"] > 0, 60, "orders are on the wire")
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        await until(lambda: all(process_state(pid) == "T" for pid in pids), 60, "both are frozen")
+        if verify(session).counts["orders in doubt"] > 0:
+            return
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    raise AssertionError("no order was on the wire at any of 50 attempts")
 
 
 def nodes_are_stopped(session: Session) -> bool:
@@ -95,7 +110,7 @@ def test_a_killed_session_has_orders_in_doubt_until_it_is_started_again(tmp_path
 
     async def work() -> None:
         started = await trade(session, 5)
-        await freeze_with_orders_on_the_wire(session)
+        await freeze_gateway_and_venue_with_orders_on_the_wire(session)
         state = session.read_swarm()
         assert state is not None
         # All at once and the supervisor first, as a power cut does.

@@ -148,12 +148,12 @@ async def running_session(session: Session) -> AsyncIterator[RunningSwarm]:
 
 def running(pids: Iterable[int]) -> list[int]:
     """Those of the processes that have not ended. A killed one may still run: it ends when its write to disk does."""
-    return [pid for pid in pids if _is_running(pid)]
+    return [pid for pid in pids if process_state(pid) not in (None, "Z")]
 
 
-def _is_running(pid: int) -> bool:
+def process_state(pid: int) -> str | None:
+    """The kernel's letter for the state of a process, such as T for stopped; None if there is no such process."""
     try:
-        state = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()[0]
+        return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()[0]
     except OSError:
-        return False
-    return state != "Z"
+        return None
