@@ -23,6 +23,7 @@ _ENDED: Final = {
     OrderState.UNKNOWN: ("in doubt: no response from the venue yet", "warning"),
 }
 _HEAD_CELLS: Final = 30
+_NO_OPINIONS: Final = "the log does not hold the other nodes' opinions yet"
 
 
 class OrderPage:
@@ -76,7 +77,9 @@ def _way(history: OrderHistory, order: OrderRow, started_ns: int, nodes: int, wi
         for opinion in decision.opinions:
             yield from _step(0, f"  node {opinion.node}", _opinion(opinion, order.side), width)
         if len(decision.opinions) + 1 < nodes:
-            yield from _step(0, "", (Part("quorum reached: did not wait for the other nodes", "muted"),), width)
+            # After a single round, the opinions are logged with a later entry than the order's.
+            text = "quorum reached: did not wait for the other nodes" if decision.opinions else _NO_OPINIONS
+            yield from _step(0, "", (Part(text, "muted"),), width)
     place = f"entry {history.index:,} of the log, epoch {history.epoch}"
     yield from _step(0, "agreed on", (Part(place),), width)
     if history.received_ns:

@@ -49,8 +49,12 @@ async def hears_of_an_order_and_of_each_process(swarm: RunningSwarm) -> None:
     filled = lambda: [each for each in swarm.snapshot().orders if each.state is OrderState.FILLED]  # noqa: E731
     await until(filled, 60, "an order is filled")
     ended = filled()[0]
-    found = await swarm.client.order_history(ended.client_order_id)
-    assert found.decision is not None, found.decision_note
+    for _ in range(100):  # after a single round, the opinions are logged with a later entry than the order's
+        found = await swarm.client.order_history(ended.client_order_id)
+        assert found.decision is not None, found.decision_note
+        if found.decision.opinions:
+            break
+        await swarm.cycles(1)
     assert {found.decision.proposer, *(each.node for each in found.decision.opinions)} <= {0, 1, 2, 3}
     assert len(found.decision.opinions) >= 2
     assert sum(each.quantity for each in found.changes) == pytest.approx(ended.quantity)

@@ -113,6 +113,11 @@ def test_an_order_shows_its_way_with_who_refused_it_and_where_it_ended(size):
         client.histories[order.client_order_id] = replace(HISTORY, decision=few)
         text = await opened(app, pilot, "order", order.client_order_id)
         assert "quorum reached: did not wait for the other nodes" in text
+        await pilot.press("escape")
+        client.histories[order.client_order_id] = replace(HISTORY, decision=replace(HISTORY.decision, opinions=()))
+        text = await opened(app, pilot, "order", order.client_order_id)
+        assert "does not hold the other nodes' opinions yet" in text
+        assert "quorum reached" not in text
 
     drive(size, body)
 
