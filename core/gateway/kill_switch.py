@@ -5,18 +5,18 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from typing import Protocol
 
 from core.gateway.gateway import Gateway
 from core.gateway.guard import GuardError, OrderGuard
 from core.gateway.in_force import LimitsGate, TradingGate
 from core.gateway.monitors import MonitorFeed
-from core.model.messages import Control, OrderKind, application, unpack
+from core.model.messages import Control, application, unpack
 from core.model.records import Severity, VenueState
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import decode as decode_payload
 from core.state.handover import Handover
 from core.state.limits import Limits
+from core.state.order_messages import UncommittedChange, Wire
 from core.state.signed_changes import (
     LimitsChange,
     TradingChange,
@@ -34,10 +34,6 @@ from net.wire.codec import decode
 
 REMIND_AFTER_S = 2.0
 """Time that a change's signer has to get it committed before the gateway reminds the nodes; also between reminders."""
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
 
 
 class KillSwitch:
@@ -180,9 +176,9 @@ class KillSwitch:
             self._ask_to_commit(change, (leader, *others))
 
     def _ask_to_commit(self, change: TradingChange, nodes: Sequence[int]) -> None:
-        body = {"change": encode_trading(change), "generation": self._guard.generation}
+        message = UncommittedChange(encode_trading(change), self._guard.generation).message()
         for node in nodes:
-            self._wire.send(node, application(Channel.ORDER, OrderKind.TRADING, body))
+            self._wire.send(node, message)
 
     def _proven(self, proof: bytes) -> Committed:
         message = decode(proof)

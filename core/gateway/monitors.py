@@ -8,7 +8,7 @@ import time
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Reversible, Sequence
 from itertools import takewhile
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
@@ -22,6 +22,7 @@ from core.model.trade_changes import TradeChanges
 from core.runtime.hosts.systemd import journal
 from core.runtime.masking import mask_text
 from core.runtime.push_schedule import PUSH_INTERVAL_S, PushSchedule, last_heard
+from core.state.order_messages import Wire
 from core.state.reports import CLOSED_STATES
 from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
@@ -34,10 +35,6 @@ EVENTS_KEPT = 200
 
 
 Item = TypeVar("Item")
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
 
 
 class MonitorFeed:

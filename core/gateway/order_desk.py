@@ -11,7 +11,7 @@ import time
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any
 
 from core.gateway.gateway import Gateway
 from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
@@ -21,14 +21,14 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.gateway.release import Authority, GatewayError
 from core.gateway.rules.paper import PaperRules
-from core.model.messages import OrderKind, application
 from core.model.order_ends import LATE_VETOES
 from core.model.orders import ExecutionReport, OrderRequest
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
+from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
-from net.messages import Application, Channel, Committed, CommittedEntries
+from net.messages import Application, Committed, CommittedEntries
 from net.wire.codec import decode
 
 ORDERS_REMEMBERED = 10_000
@@ -49,10 +49,6 @@ class _Response:
     since: int
     open_names: set[str]
     timer: asyncio.Handle | None = None
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
 
 
 class OrderDesk:
@@ -86,17 +82,17 @@ class OrderDesk:
         self._trace = trace
         self._asked_by: OrderedDict[str, set[int]] = OrderedDict()
         """The nodes that requested each order. All get the outcome, because the last one may be a former leader."""
-        self._held: deque[tuple[int, dict[str, Any], int, list[str], asyncio.TimerHandle]] = deque()
-        """Requests whose epoch is not known yet, oldest first."""
+        self._held: deque[tuple[int, Execute, int, asyncio.TimerHandle]] = deque()
+        """Requests whose epoch is not known yet, with their sender and step, oldest first."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
         self._step = -1
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
-        """Build, sign and encode orders ahead of their commit, for optimistic execution. Nothing is sent."""
+        """Build, sign and encode orders ahead of their commit. `values` is an unpacked `Prepare`. Nothing is sent."""
         start_ns = time.perf_counter_ns()
         try:
-            epoch, index, payload = int(values["epoch"]), int(values["index"]), bytes(values["payload"])
-            requests = self._guard.requests(epoch, index, payload)
+            request = Prepare.from_values(values)
+            requests = self._guard.requests(request.epoch, request.index, request.payload)
             self._gateway.prepare(requests, sender)
             if requests:
                 self._trace.add(Stage.PREPARE, start_ns, requests[0].step)
@@ -106,17 +102,24 @@ class OrderDesk:
             )
 
     def execute(self, sender: int, values: dict[str, Any], step: int) -> None:
-        """Send the orders of a committed entry, and respond with JOURNALED or REFUSED. `step` is the message's step."""
+        """Send the orders of an unpacked `Execute`, and respond. `step` is the message's step."""
         start_ns = time.perf_counter_ns()
-        names: list[str] = []
         try:
-            names = list(map(str, values["ids"]))
-            since = int(values.get("since", -1))
-            self._release(sender, values, names)
+            request = Execute.from_values(values)
+        except Exception as error:
+            self._refuse(sender, ids_in(values), error)
+            self._trace.refused(start_ns, step, error, _said(error))
+        else:
+            self._execute(sender, request, step, start_ns)
+
+    def _execute(self, sender: int, request: Execute, step: int, start_ns: int) -> None:
+        names, since = request.ids, request.since
+        try:
+            self._send_new(sender, request)
         except UnknownEpochError as error:
             if sum(held[0] == sender for held in self._held) < HELD_MAX:
                 timer = asyncio.get_running_loop().call_later(HOLD_S, self._give_up)
-                self._held.append((sender, values, step, names, timer))
+                self._held.append((sender, request, step, timer))
             else:
                 self._refuse(sender, names, error)
             return
@@ -125,7 +128,7 @@ class OrderDesk:
             self._trace.refused(start_ns, step, error, _said(error))
             return
         if since < 0 or not self._due.keys().isdisjoint(names):
-            self._wire.send(sender, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
+            self._wire.send(sender, Journaled(names).message())
             self._tell_states(sender, names)
         else:
             response = _Response(sender, names, since, set(names).difference(self._closed(names)))
@@ -152,7 +155,7 @@ class OrderDesk:
             if self._reports is not None and (reports := self._reports(response.since)).records:
                 self._wire.send(node, reports)
             if response.open_names:
-                self._wire.send(node, application(Channel.ORDER, OrderKind.JOURNALED, {"ids": names}))
+                self._wire.send(node, Journaled(names).message())
                 self._tell_states(node, names)
             else:
                 self._tell_closed(node, names)
@@ -161,37 +164,34 @@ class OrderDesk:
 
     def _refuse(self, sender: int, names: list[str], error: Exception) -> None:
         self._feed.event(Severity.ERROR, f"refused orders of node {sender}: {_said(error)}")
-        body: dict[str, Any] = {"ids": names, "reason": _said(error)}
-        if isinstance(error, sqlite3.Error | OSError):
-            body["trouble"] = True  # the gateway failed, not the orders, so they may be retried
-        self._wire.send(sender, application(Channel.ORDER, OrderKind.REFUSED, body))
+        is_trouble = isinstance(error, sqlite3.Error | OSError)
+        self._wire.send(sender, Refused(names, _said(error), is_trouble).message())
 
     def epoch_known(self) -> None:
         """Retry the held requests, because the gateway has adopted a new epoch."""
         held = list(self._held)
         self._held.clear()
-        for sender, values, step, _, timer in held:
+        for sender, request, step, timer in held:
             timer.cancel()
-            self.execute(sender, values, step)
+            self._execute(sender, request, step, time.perf_counter_ns())
 
     def _give_up(self) -> None:
         """Refuse the oldest held request, whose epoch has not become known in time."""
-        sender, _, _, names, _ = self._held.popleft()
-        self._refuse(sender, names, UnknownEpochError(f"too few nodes reported their epoch within {HOLD_S:g} s"))
+        sender, request, _, _ = self._held.popleft()
+        error = UnknownEpochError(f"too few nodes reported their epoch within {HOLD_S:g} s")
+        self._refuse(sender, request.ids, error)
 
-    def _release(self, sender: int, values: dict[str, Any], names: list[str]) -> None:
+    def _send_new(self, sender: int, asked: Execute) -> None:
         """Check, journal and send the new orders of a request. Known orders keep their outcome."""
-        proof = decode(bytes(values["proof"]))
+        proof = decode(asked.proof)
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
             raise GuardError("invalid order request: it must carry exactly one committed log entry as proof")
-        committed = proof.entries[0]
-        positions, part = list(map(int, values["positions"])), int(values["part"])
-        office, in_flight = (int(values["epoch"]), int(values["term"])), int(values["in_flight"])
-        self._gateway.refuse_in_flight(in_flight)
+        committed, part, names = proof.entries[0], asked.part, asked.ids
+        self._gateway.refuse_in_flight(asked.in_flight)
         self._guard.verify(committed)
         batch = self._guard.decisions(committed, part)
         refuse_other_generation(batch, self._guard.generation)
-        requests = self._guard.requests_at(committed, positions, part)
+        requests = self._guard.requests_at(committed, asked.positions, part)
         if [request.client_order_id for request in requests] != names:
             raise GuardError("invalid order request: the client order ids are not those of the committed decisions")
         self._remember(sender, names)
@@ -201,11 +201,10 @@ class OrderDesk:
             return
         vetoed: dict[str, str] = {}
         if not batch.opinions:
-            opinions = bytes(values.get("opinions", b""))
             try:
-                vetoed = veto_denials(batch, fresh, opinions, self._guard.verifiers(committed.epoch))
+                vetoed = veto_denials(batch, fresh, asked.opinions, self._guard.verifiers(committed.epoch))
             except ValueError:  # The leader may have gathered them from the voters of its own, later epoch.
-                self._guard.refuse_unknown_epoch(office[0])
+                self._guard.refuse_unknown_epoch(asked.epoch)
                 raise
         passed = [request for request in fresh if request.client_order_id not in vetoed]
         denials = (self._guard.check(committed, passed, part) if passed else {}) | vetoed
@@ -226,10 +225,10 @@ class OrderDesk:
             return
         proven = (committed.epoch, committed.certificate.term)
         payload = self._guard.payload(committed, part)
-        authority = Authority(*office, committed, payload, proven, is_by_quorum(committed))
+        authority = Authority(asked.epoch, asked.term, committed, payload, proven, is_by_quorum(committed))
         try:
             self._guard.reserve(sendable)
-            self._gateway.send(sendable, authority, in_flight, lambda: self._advance_venue(batch.step))
+            self._gateway.send(sendable, authority, asked.in_flight, lambda: self._advance_venue(batch.step))
         except Exception:
             self._guard.release(sendable)
             raise
@@ -299,10 +298,7 @@ class OrderDesk:
                 self._tell_closed(node, closed)
 
     def _tell_placed(self, node: int, names: list[str]) -> None:
-        body = {"ids": names, "in_doubt": self._in_doubt(names)}
-        self._wire.send(
-            node, application(Channel.ORDER, OrderKind.PLACED, body if body["in_doubt"] else {"ids": names})
-        )
+        self._wire.send(node, Placed(names, self._in_doubt(names)).message())
 
     def _in_doubt(self, names: list[str]) -> list[str]:
         """Return the orders in doubt, which the leader must not wait for.
@@ -316,7 +312,13 @@ class OrderDesk:
     def _tell_closed(self, node: int, names: list[str]) -> None:
         orders = self._gateway.orders(names)
         states = [VETOED if each.reason in LATE_VETOES else str(each.state) for each in orders if each is not None]
-        self._wire.send(node, application(Channel.ORDER, OrderKind.CLOSED, {"ids": names, "states": states}))
+        self._wire.send(node, Closed(names, states).message())
+
+
+def ids_in(values: object) -> list[str]:
+    """Return the order ids of an unpacked `Execute` whose other fields may be malformed; empty if it has no ids."""
+    ids = values.get("ids") if isinstance(values, dict) else None
+    return list(map(str, ids)) if isinstance(ids, list) else []
 
 
 def _said(error: Exception) -> str:

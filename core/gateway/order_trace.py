@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
-from core.gateway.monitors import MonitorAnswers, Wire
+from core.gateway.monitors import MonitorAnswers
 from core.model.messages import unpack
 from core.model.orders import OrderRequest
 from core.protocols.credentials import PREFIX, Credentials
 from core.runtime.session import GATEWAY_ID
+from core.state.order_messages import Wire
 from core.tracing.cycle_trace import OrderInterval, Stage, clock_now
 from net.messages import Application
 from net.transport.loopback import host_port, loopback

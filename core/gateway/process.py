@@ -20,6 +20,7 @@ from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
+from core.gateway.order_desk import ids_in
 from core.gateway.order_trace import OrderTrace, TraceAnswers, VenueTimes
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
@@ -48,9 +49,9 @@ from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
+from core.state.order_messages import Appointed, Members, OperatorChange, Refused, ReportsSince, VenueStatus
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
-from net.consensus.certificate import FIRST_RULES
 from net.consensus.membership import MembershipError
 from net.consensus.replica.warrant import Warrants
 from net.messages import Application, Channel, Message, Mode
@@ -235,8 +236,7 @@ class GatewayProcess:
         if (term := self._office.term) is not None:
             if term.rules is not None:
                 term.rules.send_to(node)
-            body = {"state": term.gateway.state.value, "generation": term.generation}
-            self._endpoint.send(node, application(Channel.ORDER, OrderKind.VENUE, body))
+            self._endpoint.send(node, VenueStatus(term.gateway.state, term.generation).message())
 
     def _on_message(self, sender: int, message: Message) -> None:
         if not isinstance(message, Application):
@@ -284,30 +284,32 @@ class GatewayProcess:
             term.resolutions.answer(sender, message)
 
     def _on_order(self, sender: int, message: Application) -> None:
-        values, term = unpack(message.body), self._office.term
-        if message.kind == OrderKind.EXECUTE:
-            self._execute(sender, values, message.step)
-        elif message.kind == OrderKind.PREPARE and term is not None:
-            term.desk.prepare(sender, values)
-        elif message.kind == OrderKind.REPORTS_SINCE and term is not None:
-            self._check_journal(sender, int(values["sequence"]))
-            self._endpoint.send(sender, term.reports_message(int(values["sequence"])))
-        elif message.kind == OrderKind.GENERATION:
-            self._office.hear(sender, values)
-        elif message.kind == OrderKind.TOGGLES:
-            self._toggles.hear(sender, LinkToggles.from_dict(values), self._members.membership.voters)
-        elif message.kind == OrderKind.TRADING:
-            if "applied" in values:
-                self._switch.on_applied(sender, bytes(values["applied"]))
+        kind, body, term = message.kind, message.body, self._office.term
+        if kind == OrderKind.EXECUTE:
+            self._execute(sender, unpack(body), message.step)
+        elif kind == OrderKind.PREPARE and term is not None:
+            term.desk.prepare(sender, unpack(body))
+        elif kind == OrderKind.REPORTS_SINCE and term is not None:
+            sequence = ReportsSince.decode(body).sequence
+            self._check_journal(sender, sequence)
+            self._endpoint.send(sender, term.reports_message(sequence))
+        elif kind == OrderKind.GENERATION:
+            self._office.hear(sender, Appointed.decode(body))
+        elif kind == OrderKind.TOGGLES:
+            self._toggles.hear(sender, LinkToggles.from_dict(unpack(body)), self._members.membership.voters)
+        elif kind == OrderKind.TRADING:
+            change = OperatorChange.decode(body)
+            if change.applied:
+                self._switch.on_applied(sender, change.applied)
             else:
-                self._switch.on_committed(sender, bytes(values["proof"]))
-        elif message.kind == OrderKind.MEMBERS:
+                self._switch.on_committed(sender, change.proof)
+        elif kind == OrderKind.MEMBERS:
             self._told_members[sender] = message
-            rules = int(values.get("rules", FIRST_RULES))
-            self._members.take_warrant(sender, bytes(values.get("warrant", b"")))
-            self._on_members(sender, int(values["epoch"]), Mode(values["mode"]), bytes(values["membership"]), rules)
-            if rules < RULES_OF_GENERATIONS:
-                self._check_journal(sender, int(values.get("last_report", 0)))
+            told = Members.decode(body)
+            self._members.take_warrant(sender, told.warrant or b"")
+            self._on_members(sender, told.epoch, told.mode, told.membership, told.rules)
+            if told.rules < RULES_OF_GENERATIONS:
+                self._check_journal(sender, told.last_report)
             else:
                 self._upgraded.add(sender)
 
@@ -316,8 +318,8 @@ class GatewayProcess:
         if term is not None and not term.generation and sender in self._upgraded:
             term = None
         if term is None or (not term.generation and self._journal_check.refuses(sender)):
-            body = {"ids": values["ids"], "reason": _NOT_ACTIVE if term is None else JOURNAL_LOST, "trouble": True}
-            self._endpoint.send(sender, application(Channel.ORDER, OrderKind.REFUSED, body))
+            reason = _NOT_ACTIVE if term is None else JOURNAL_LOST
+            self._endpoint.send(sender, Refused(ids_in(values), reason, trouble=True).message())
             return
         term.desk.execute(sender, values, step)
         self._switch.remind(sender)

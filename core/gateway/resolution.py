@@ -15,7 +15,7 @@ import msgspec
 
 from core.gateway.connector import ConnectorError
 from core.gateway.gateway import Gateway
-from core.gateway.monitors import MonitorAnswers, Wire
+from core.gateway.monitors import MonitorAnswers
 from core.gateway.reconcile import NEVER_REACHED
 from core.market.live.responses import decimal_of
 from core.model.messages import unpack
@@ -23,6 +23,7 @@ from core.model.orders import NUMBER_MAX, Order
 from core.model.records import OrderState, Severity, VenueState
 from core.model.resolution import OrderInDoubt, Resolution
 from core.model.scale import MarketScale
+from core.state.order_messages import Wire
 from net.bounded import shorten
 from net.messages import Application
 

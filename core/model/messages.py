@@ -123,35 +123,21 @@ class Control(IntEnum):
 
 @unique
 class OrderKind(IntEnum):
-    """Message kinds on `Channel.ORDER`, between the nodes and the gateway."""
+    """Message kinds on `Channel.ORDER`, between nodes and gateways. `core.state.order_messages` has most bodies."""
 
     PREPARE = 1
-    """Leader to gateway: build the orders of an uncommitted payload, but do not send them."""
     EXECUTE = 2
-    """Leader to gateway: send the orders at the given positions of a committed entry, with its certificate."""
     JOURNALED = 3
     PLACED = 4
-    """The venue acknowledged the order."""
     CLOSED = 5
-    """Orders have ended; the body lists their ids and, in the same order, their states."""
     REPORTS_SINCE = 6
     REPORTS = 7
+    """Gateway to node: execution reports as records. The body is their signature, and `step` is the generation."""
     REFUSED = 8
     VENUE = 9
-    """Gateway to node: the state of the venue connection; body {"state": str, "generation": int}."""
     MEMBERS = 10
-    """Node to gateway: the current voters (`net.consensus.membership`), consensus mode and log version; body {"epoch":
-    int, "mode": int, "membership": bytes, "rules": int}. Release 0.1 omits `rules`, which means version 1."""
     TRADING = 11
-    """Node to gateway: a change of the trading state or of the limits. The body is either {"proof": bytes}, the
-    committed entry, or {"applied": bytes}, the log payload of the last such change that the node applied.
-
-    Gateway to node: a change of the trading state to be committed; body {"change": bytes, "generation": int}.
-    """
     GENERATION = 16
-    """Node to gateway: the appointed generation; body {"number": int, "nonce": bytes, "wanted": bool}. `wanted`: the
-    receiver should offer to succeed it. The appointed gateway also gets {"handover": bytes, "signature": bytes}
-    (`core.state.handover`)."""
     CANDIDACY = 17
     """Gateway to node: the body is an encoded `core.state.generations.Candidacy`."""
     TOGGLES = 18

@@ -15,31 +15,26 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 import numpy as np
 
-from core.model.messages import OrderKind, application, pack, unpack
+from core.model.messages import OrderKind
 from core.model.records import OrderState
 from core.model.toggles import Toggles
 from core.model.trade_changes import VETOED
 from core.node.optimistic.single_round import SingleRound
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
+from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, ReportsSince, Wire
 from core.tracing.tracer import CycleTracer
-from net.messages import Application, Channel, Committed, CommittedEntries
+from net.messages import Application, Committed, CommittedEntries
 from net.wire.codec import encode
 from net.wire.kinds import CodecKind
 
 WAITING_MAX = 10_000
 BATCHES_KEPT = 8
 """Maximum number of report batches queued for the next log entry. Dropped reports are requested again."""
-_ANSWERS = (OrderKind.JOURNALED, OrderKind.PLACED, OrderKind.CLOSED)
+_JOURNALED, _PLACED, _CLOSED = range(3)
 """The stages of an order, in order. Each implies the earlier ones."""
-_JOURNALED, _PLACED, _CLOSED = range(len(_ANSWERS))
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
 
 
 class GatewayAwayError(ConnectionError):
@@ -137,8 +132,7 @@ class OrderFlow:
 
         `epoch` and `index` are the entry's expected position in the log; the certificate gives the actual one.
         """
-        body = pack({"epoch": epoch, "index": index, "payload": payload})
-        self._wire.send(self._gateway, Application(Channel.ORDER, OrderKind.PREPARE, 0, 0, 0, b"", body))
+        self._wire.send(self._gateway, Prepare(epoch, index, payload).message())
 
     async def execute(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
         """Send the orders of these decisions. Raises GatewayAwayError if the gateway or venue is lost meanwhile."""
@@ -224,8 +218,7 @@ class OrderFlow:
     def request_reports(self, since: int) -> bool:
         """Request the execution reports after number `since`. Return False if the gateway is unreachable."""
         self.reports_arrived.clear()
-        message = application(Channel.ORDER, OrderKind.REPORTS_SINCE, {"sequence": since})
-        return self._wire.send(self._gateway, message)
+        return self._wire.send(self._gateway, ReportsSince(since).message())
 
     def take_reports(self, since: int) -> ReportBatch | None:
         """Remove and return the signed batch that reaches furthest past report `since` without a gap, or None."""
@@ -258,21 +251,27 @@ class OrderFlow:
             if reports.size:
                 self._reports.append(ReportBatch(reports, message.body, self._generation, self._gateway))
             self.reports_arrived.set()
-            return
-        values = unpack(message.body)
-        if message.kind == OrderKind.REFUSED:
-            self._on_refused(values["reason"])
-            kind = GatewayTroubleError if values.get("trouble") else GatewayAwayError
-            for name in values["ids"]:
-                self._fail(name, kind(values["reason"]))
-            return
-        if message.kind == OrderKind.CLOSED:
-            filled = values["states"].count(OrderState.FILLED.value)
+        elif message.kind == OrderKind.JOURNALED:
+            self._advance(Journaled.decode(message.body).ids, _JOURNALED)
+        elif message.kind == OrderKind.PLACED:
+            placed = Placed.decode(message.body)
+            self._advance(placed.ids, _PLACED)
+            # Doubt can last long, and must not hold up other instruments.
+            self._advance(placed.in_doubt, _CLOSED, is_confirmed=False)
+        elif message.kind == OrderKind.CLOSED:
+            closed = Closed.decode(message.body)
+            filled = closed.states.count(OrderState.FILLED.value)
             self._filled += filled
-            self._unfilled += len(values["states"]) - filled - values["states"].count(VETOED)
-        self._advance(values["ids"], _ANSWERS.index(message.kind))
-        if in_doubt := values.get("in_doubt"):  # doubt can last long, and must not hold up other instruments
-            self._advance(in_doubt, _CLOSED, is_confirmed=False)
+            self._unfilled += len(closed.states) - filled - closed.states.count(VETOED)
+            self._advance(closed.ids, _CLOSED)
+        elif message.kind == OrderKind.REFUSED:
+            refused = Refused.decode(message.body)
+            self._on_refused(refused.reason)
+            error = GatewayTroubleError if refused.trouble else GatewayAwayError
+            for name in refused.ids:
+                self._fail(name, error(refused.reason))
+        else:
+            raise ValueError(f"the gateway sent a message of the unknown kind {message.kind}")
 
     def _advance(self, names: list[str], stage: int, *, is_confirmed: bool = True) -> None:
         find = self._waiting.pop if stage == _CLOSED else self._waiting.get
@@ -309,18 +308,12 @@ class OrderFlow:
         messages: list[Application] = []
         for (index, part), rows in by_payload.items():
             committed = self._certify(rows[0].committed)
-            body = {
-                "epoch": fence.epoch,
-                "term": fence.term,
-                "in_flight": in_flight,
-                "part": part,
-                "positions": [row.position for row in rows],
-                "ids": [row.client_order_id for row in rows],
-                "proof": encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS),
-            }
-            if self._single_round is not None and (opinions := self._single_round.opinions_on(index, part)):
-                body["opinions"] = opinions
+            proof = encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS)
+            positions, names = [row.position for row in rows], [row.client_order_id for row in rows]
+            request = Execute(fence.epoch, fence.term, in_flight, part, positions, names, proof)
+            if self._single_round is not None:
+                request.opinions = self._single_round.opinions_on(index, part) or b""
             if since is not None and len(messages) + 1 == len(by_payload):
-                body["since"] = since
-            messages.append(Application(Channel.ORDER, OrderKind.EXECUTE, 0, rows[0].step, 0, b"", pack(body)))
+                request.since = since
+            messages.append(request.message(rows[0].step))
         return messages

@@ -34,6 +34,7 @@ from core.state.entries import (
     payload_kind,
 )
 from core.state.machine import SwarmState
+from core.state.order_messages import Members, OperatorChange
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
@@ -204,14 +205,13 @@ class ConsensusObserver:
         certificate and the leader may die.
         """
         for word in self._operators_words():
-            self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, {"applied": word}))
+            self._tell_gateways(OperatorChange(applied=word).message())
         for entry in self._operators_entries.values():
             raft = entry.certificate.mode is not Mode.BFT
             if raft and self._replica.leader != self._node:
                 continue
             proof = CommittedEntries(entry.epoch, entry.entry.index, (self._certify(entry) if raft else entry,))
-            body = {"proof": encode(proof, CodecKind.CAPNP)}
-            self._tell_gateways(application(Channel.ORDER, OrderKind.TRADING, body))
+            self._tell_gateways(OperatorChange(proof=encode(proof, CodecKind.CAPNP)).message())
 
     def _operators_words(self) -> list[bytes]:
         """Return the changes of the trading state and the limits that are in force, encoded as log payloads."""
@@ -304,17 +304,10 @@ class ConsensusObserver:
         """
         replica = self._replica
         membership = encode_membership(replica.membership)
-        rules = replica.running_epoch.rules
-        body: dict[str, object] = {
-            "epoch": replica.epoch,
-            "mode": int(replica.mode),
-            "membership": membership,
-            "rules": rules,
-            "last_report": self._state.last_report,
-        }
+        body = Members(replica.epoch, replica.mode, membership, replica.running_epoch.rules, self._state.last_report)
         if replica.log.warrant is not None:
-            body["warrant"] = encode_record(replica.log.warrant)
-        self._tell_gateways(application(Channel.ORDER, OrderKind.MEMBERS, body))
+            body.warrant = encode_record(replica.log.warrant)
+        self._tell_gateways(body.message())
         self._tell_toggles()  # the gateway may be new, or may count other voters now
         if self._gateways is not None:
             self._gateways.announce()

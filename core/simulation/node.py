@@ -12,7 +12,7 @@ from typing import Any, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.messages import OrderKind, application, unpack
+from core.model.messages import OrderKind
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
@@ -43,13 +43,14 @@ from core.state.entries import (
     encode_trading_change,
     opinion_bytes,
 )
+from core.state.order_messages import Members, OperatorChange, OrderBody, VenueStatus
 from core.state.signed_changes import LimitsChange, TradingChange, decode_trading
 from core.state.snapshot import genesis_state
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
 from net.consensus.membership import encode_membership
 from net.consensus.payload_batch import payloads_of
-from net.messages import ENDS_EPOCH, Application, Channel, Committed, Entry
+from net.messages import ENDS_EPOCH, Application, Committed, Entry
 from net.transport.settings import PeerEvent, PeerEventKind
 
 
@@ -143,7 +144,7 @@ class SimulatedNode:
         if message.kind != OrderKind.REPORTS:
             self.process.wake()
         self._gateways.deliver(sender, message)
-        if message.kind == OrderKind.VENUE and unpack(message.body)["state"] == VenueState.CONNECTED:
+        if message.kind == OrderKind.VENUE and VenueStatus.decode(message.body).state is VenueState.CONNECTED:
             self._repeat_old_requests(sender)
 
     def _repeat_old_requests(self, gateway: int) -> None:
@@ -197,20 +198,19 @@ class SimulatedNode:
             self._leader.start()
 
     def _tell_members(self) -> None:
-        state = self.state
-        body = {"epoch": self._epoch, "mode": int(self._log.epoch.mode), "rules": state.rules}
-        members = {"membership": encode_membership(state.membership), "last_report": state.last_report}
-        self._tell_gateways(OrderKind.MEMBERS, body | members)
+        state, mode = self.state, self._log.epoch.mode
+        membership = encode_membership(state.membership)
+        self._tell_gateways(Members(self._epoch, mode, membership, state.rules, state.last_report))
         self._gateways.announce()
 
     def _tell_changes(self) -> None:
         if self.state.trading_change is not None:
-            self._tell_gateways(OrderKind.TRADING, {"applied": encode_trading_change(self.state.trading_change)})
+            self._tell_gateways(OperatorChange(applied=encode_trading_change(self.state.trading_change)))
         if self.state.limits_change is not None:
-            self._tell_gateways(OrderKind.TRADING, {"applied": encode_limits_change(self.state.limits_change)})
+            self._tell_gateways(OperatorChange(applied=encode_limits_change(self.state.limits_change)))
 
-    def _tell_gateways(self, kind: OrderKind, body: dict[str, Any]) -> None:
-        message = application(Channel.ORDER, kind, body)
+    def _tell_gateways(self, body: OrderBody) -> None:
+        message = body.message()
         for gateway in self.state.generations.keys:
             self.port.send(gateway, message)
 

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.messages import OrderKind, pack, unpack
+from core.model.messages import OrderKind
 from core.model.proposals import OPINION_DTYPE, Veto
 from core.model.toggles import Serialization
 from core.node.opinions import OpinionKind, Opinions, Request, unwrapped
@@ -17,6 +17,7 @@ from core.simulation.network import Port
 from core.simulation.world import NODES, Key, World
 from core.state.deadlines import Deadlines
 from core.state.entries import LateOpinions, SignedOpinions, decode, encode_late_opinions
+from core.state.order_messages import Execute
 from net.messages import Application
 
 QUORUM: Final = 3
@@ -91,10 +92,9 @@ class Peer(Opinions):
 
 def tampered(message: Application, lie: str, node: int) -> Application:
     """Return a leader's message to the gateway with its opinions changed according to one of the `LIES`."""
-    values = unpack(message.body) if message.kind == OrderKind.EXECUTE else {}
-    if "opinions" not in values:
+    if message.kind != OrderKind.EXECUTE or not (request := Execute.decode(message.body)).opinions:
         return message
-    late = decode(values.pop("opinions"))
+    late = decode(request.opinions)
     assert isinstance(late, LateOpinions)
     kept = [each for each in late.opinions if not each.opinions["veto"].any()]
     for each in late.opinions if lie in ("erases vetoes", "signs as its peers") else ():
@@ -104,6 +104,6 @@ def tampered(message: Application, lie: str, node: int) -> Application:
         kept.append(SignedOpinions(each.peer, rows, signature))
     if lie == "repeats an opinion":
         kept = [late.opinions[0]] * QUORUM
-    if lie != "withholds all opinions":
-        values["opinions"] = encode_late_opinions(LateOpinions(late.index, late.part, tuple(kept)), Serialization.CAPNP)
-    return Application(message.channel, message.kind, 0, message.step, 0, b"", pack(values))
+    opinions = encode_late_opinions(LateOpinions(late.index, late.part, tuple(kept)), Serialization.CAPNP)
+    request.opinions = b"" if lie == "withholds all opinions" else opinions
+    return request.message(message.step)

@@ -6,7 +6,7 @@ import asyncio
 import os
 import time
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from core.gateway.connector import Connector
 from core.gateway.generations.candidate import Candidate
@@ -15,7 +15,7 @@ from core.gateway.generations.term import Term, TermParts
 from core.gateway.in_force import GatewayMembers
 from core.gateway.journal import OrderJournal
 from core.gateway.kill_switch import KillSwitch
-from core.model.messages import OrderKind, application
+from core.model.messages import OrderKind
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.disk_trouble import is_full
@@ -23,6 +23,7 @@ from core.runtime.process_care import end_process, essential
 from core.runtime.session import GATEWAY_ID
 from core.state.generations import encode_candidacy
 from core.state.handover import Handover
+from core.state.order_messages import Appointed, VenueStatus
 from net.messages import Application, Channel
 
 CHECK_INTERVAL_S: Final = 0.5
@@ -85,11 +86,11 @@ class Office:
         if self.term is not None:
             await self.term.close(drain_s)
 
-    def hear(self, node: int, values: dict[str, Any]) -> None:
-        """Handle a node's `OrderKind.GENERATION`."""
-        self._candidate.hear(node, int(values["number"]), bytes(values["nonce"]), wanted=bool(values["wanted"]))
-        if "handover" in values and self._is_waiting():
-            self._handovers[node] = bytes(values["handover"]), bytes(values["signature"])
+    def hear(self, node: int, appointed: Appointed) -> None:
+        """Handle a node's report of the appointed generation."""
+        self._candidate.hear(node, appointed.number, appointed.nonce, wanted=appointed.wanted)
+        if appointed.handover and self._is_waiting():
+            self._handovers[node] = appointed.handover, appointed.signature
             self._confirm(node)
         self._leave_if_replaced()
         self._offer()
@@ -219,9 +220,8 @@ class Office:
             self._parts.feed.event(Severity.ERROR, text)
         if self._was_full and self.term is not None:
             self._end(0.0)
-            body = {"state": VenueState.UNKNOWN.value, "generation": 0}
             for node in self._members.membership.nodes:
-                self._parts.wire.send(node, application(Channel.ORDER, OrderKind.VENUE, body))
+                self._parts.wire.send(node, VenueStatus(VenueState.UNKNOWN).message())
         elif was_full and not self._was_full:
             self._offer()
 

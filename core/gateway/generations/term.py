@@ -16,7 +16,7 @@ from core.gateway.guard import OrderGuard
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.live_quotes import LiveQuotes
-from core.gateway.monitors import ROWS_KEPT, Ladders, MonitorFeed, Wire
+from core.gateway.monitors import ROWS_KEPT, Ladders, MonitorFeed
 from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.order_trace import OrderTrace
@@ -33,6 +33,7 @@ from core.model.scale import scale_of
 from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
 from core.state.generations import Generation
 from core.state.handover import Handover
+from core.state.order_messages import Wire
 from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Application, Channel, Committed
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from core.gateway.monitors import Wire
 from core.gateway.rules.watch import RulesWatch
 from core.model.messages import OrderKind
 from core.model.order_rules import InstrumentRules, differences
 from core.state.generations import Generation
+from core.state.order_messages import Wire
 from core.state.venue_rules import RulesUpdate, encode_update
 from net.messages import Application, Channel
 

@@ -8,11 +8,11 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from core.model.messages import OrderKind, application, unpack
+from core.model.messages import OrderKind
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
-from core.node.execution import OrderFlow, Wire
+from core.node.execution import OrderFlow
 from core.node.gateways.appointer import Appointer
 from core.node.gateways.rules_relay import RulesRelay
 from core.runtime.endpoints import peer_name
@@ -21,8 +21,9 @@ from core.state.entries import encode_appointment
 from core.state.generations import Candidacy, decode_candidacy
 from core.state.handover import encode_handover, handover_bytes
 from core.state.machine import SwarmState
+from core.state.order_messages import Appointed, UncommittedChange, VenueStatus, Wire
 from core.state.signed_changes import decode_trading
-from net.messages import Application, Channel
+from net.messages import Application
 
 CHECK_INTERVAL_S: Final = 0.1
 
@@ -55,8 +56,8 @@ class GatewayLinks:
         self._appointer = Appointer()
         self._rules = RulesRelay(state, agreement, event)
         self._known = state.generations.current
-        self._handover: dict[str, bytes] = {}
-        """The signed handover of the current generation; empty if the appointment arrived through a snapshot."""
+        self._handover = (b"", b"")
+        """The current generation's handover and its signature; empty if the appointment came with a snapshot."""
         self._offered = asyncio.Event()
         self._wants_standby = False
 
@@ -76,10 +77,10 @@ class GatewayLinks:
         if current is self._known:
             return
         if current != self._known:
-            self._handover, self._wants_standby = {}, False
+            self._handover, self._wants_standby = (b"", b""), False
             if epoch is not None:
                 data = encode_handover(self._state, epoch)
-                self._handover = {"handover": data, "signature": self._sign(handover_bytes(data))}
+                self._handover = data, self._sign(handover_bytes(data))
             self._orders.turn_to(current.gateway, current.number)
         self._known = current
         self._on_venue(self._appointer.venue(current))
@@ -91,11 +92,12 @@ class GatewayLinks:
             return
         self._offered.set()  # Wake `run`, which must start watching any newly admitted standby.
         current = self._state.generations.current
-        told: dict[str, object] = {"number": current.number, "nonce": current.nonce}
         for gateway in self._state.generations.keys:
             is_appointed = gateway == current.gateway
-            body = told | {"wanted": is_appointed or self._wants_standby} | (self._handover if is_appointed else {})
-            self._wire.send(gateway, application(Channel.ORDER, OrderKind.GENERATION, body))
+            body = Appointed(current.number, current.nonce, wanted=is_appointed or self._wants_standby)
+            if is_appointed:
+                body.handover, body.signature = self._handover
+            self._wire.send(gateway, body.message())
 
     def connected(self, gateway: int) -> None:
         """Record that the link to a gateway is up."""
@@ -115,15 +117,14 @@ class GatewayLinks:
                 self._offered.set()
                 self._on_venue(self._appointer.venue(self._known))
         elif message.kind == OrderKind.VENUE:
-            values = unpack(message.body)
-            self._appointer.serves(sender, int(values.get("generation", 0)), VenueState(values["state"]))
+            status = VenueStatus.decode(message.body)
+            self._appointer.serves(sender, status.generation, status.state)
             self._on_venue(self._appointer.venue(self._known))
         elif message.kind == OrderKind.TRADING:
-            values = unpack(message.body)
-            change = bytes(values["change"])
-            is_current = (sender, values.get("generation", 0)) == (self.active, self._known.number)
-            if is_current or decode_trading(change).signer not in self._state.generations.keys:
-                self._on_trading(change)
+            offer = UncommittedChange.decode(message.body)
+            is_current = (sender, offer.generation) == (self.active, self._known.number)
+            if is_current or decode_trading(offer.change).signer not in self._state.generations.keys:
+                self._on_trading(offer.change)
         elif message.kind == OrderKind.VENUE_RULES:
             self._rules.offered(sender, message.body)
         elif sender == self.active:

@@ -87,13 +87,13 @@ STUCK, HALT_IGNORED = ("no recovery",), ("kill switch ignored",)
 HALT_NOT_IN_LOG = ("no recovery: a halt",)
 VETO_IGNORED, SINGLE_ROUND = ("vetoed order sent",), "gateways, single round"
 
-ANY_GENERATION: Edit = (OrderDesk._release, "refuse_other_generation(", "(")
+ANY_GENERATION: Edit = (OrderDesk._send_new, "refuse_other_generation(", "(")
 FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
 EARLY_BASELINE: Edit = (Reconciler._take_baseline, "(before or under_way", "(under_way")
 
 MUTATIONS = {
     "the gateway sends an entry that comes without opinions": Mutation(
-        ((OrderDesk._release, "if not batch.opinions:", 'if "opinions" in values:'),),
+        ((OrderDesk._send_new, "if not batch.opinions:", "if asked.opinions:"),),
         VETO_IGNORED,
         20,
         kind=SINGLE_ROUND,

@@ -1,0 +1,161 @@
+"""The bodies of the messages between nodes and gateways, on `Channel.ORDER`. Both ends use these definitions.
+
+A body is a MessagePack map with the fields' names as keys. Members of different releases work together, so a field must
+keep its name, a new field needs a default, and unknown keys are ignored.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Protocol, Self
+
+import msgspec
+
+from core.model.messages import OrderKind
+from core.model.records import VenueState
+from net.consensus.certificate import FIRST_RULES
+from net.messages import Application, Channel, Mode
+
+
+class Wire(Protocol):
+    """Sends messages to peers. `send` returns False if the peer is unreachable."""
+
+    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
+
+
+class OrderBody(msgspec.Struct, omit_defaults=True):
+    """The base of all bodies. A field that has its default value is not sent."""
+
+    kind: ClassVar[OrderKind]
+
+    def message(self, step: int = 0) -> Application:
+        return Application(Channel.ORDER, self.kind, 0, step, 0, b"", msgspec.msgpack.encode(self))
+
+    @classmethod
+    def decode(cls, body: bytes) -> Self:
+        """Raises ValueError if `body` is malformed. An integer may also be sent as a float or a string."""
+        return msgspec.msgpack.decode(body, type=cls, strict=False)
+
+    @classmethod
+    def from_values(cls, values: object) -> Self:
+        """Convert a body that is already unpacked. Raises ValueError, TypeError or OverflowError if it is malformed."""
+        # `msgspec.convert` would accept a string in place of bytes, as Base64.
+        return cls.decode(msgspec.msgpack.encode(values))
+
+
+# Node to gateway
+
+
+class Prepare(OrderBody):
+    """Build the orders of an uncommitted payload, but do not send them. `epoch` and `index` are its expected place."""
+
+    kind = OrderKind.PREPARE
+    epoch: int
+    index: int
+    payload: bytes
+
+
+class Execute(OrderBody):
+    """Send the orders at `positions` of payload number `part` of a committed entry."""
+
+    kind = OrderKind.EXECUTE
+    epoch: int
+    term: int
+    """With `epoch`, the sender's fencing token."""
+    in_flight: int
+    part: int
+    positions: list[int]
+    ids: list[str]
+    proof: bytes
+    """An encoded `CommittedEntries` that holds the entry and its certificate."""
+    opinions: bytes = b""
+    """The encoded `LateOpinions`, if the entry was decided in a single round."""
+    since: int = -1
+    """Unless negative, the response includes the reports after this number."""
+
+
+class ReportsSince(OrderBody):
+    kind = OrderKind.REPORTS_SINCE
+    sequence: int
+
+
+class Members(OrderBody, omit_defaults=False):
+    """The voters (`net.consensus.membership`), consensus mode and log version of the sender's epoch."""
+
+    kind = OrderKind.MEMBERS
+    epoch: int
+    mode: Mode
+    membership: bytes
+    rules: int = FIRST_RULES
+    last_report: int = 0
+    """The number of the last report in the sender's log."""
+    warrant: bytes | msgspec.UnsetType = msgspec.UNSET
+
+
+class OperatorChange(OrderBody):
+    """A committed change of the trading state or of the limits. One of the two fields is set."""
+
+    kind = OrderKind.TRADING
+    applied: bytes = b""
+    """The log payload of the last such change that the sender applied."""
+    proof: bytes = b""
+    """An encoded `CommittedEntries` that holds the change's entry and its certificate."""
+
+
+class Appointed(OrderBody):
+    """The appointed generation. Only the appointed gateway gets the signed `handover` (`core.state.handover`)."""
+
+    kind = OrderKind.GENERATION
+    number: int
+    nonce: bytes
+    wanted: bool
+    """Whether the receiver should offer to succeed this generation."""
+    handover: bytes = b""
+    signature: bytes = b""
+
+
+# Gateway to node
+
+
+class Journaled(OrderBody):
+    kind = OrderKind.JOURNALED
+    ids: list[str]
+
+
+class Placed(OrderBody):
+    """The venue acknowledged these orders, except for those `in_doubt`, which the leader must not wait for."""
+
+    kind = OrderKind.PLACED
+    ids: list[str]
+    in_doubt: list[str] = msgspec.field(default_factory=list)
+
+
+class Closed(OrderBody):
+    """These orders have ended. `states` has each order's `OrderState`, or `trade_changes.VETOED`."""
+
+    kind = OrderKind.CLOSED
+    ids: list[str]
+    states: list[str]
+
+
+class Refused(OrderBody):
+    kind = OrderKind.REFUSED
+    ids: list[str]
+    reason: str
+    trouble: bool = False
+    """Whether the gateway failed, not the orders, so that they may be requested again."""
+
+
+class VenueStatus(OrderBody, omit_defaults=False):
+    """The state of a generation's connection to the venue."""
+
+    kind = OrderKind.VENUE
+    state: VenueState
+    generation: int = 0
+
+
+class UncommittedChange(OrderBody, omit_defaults=False):
+    """A signed change of the trading state that the gateway has applied, and that the leader should commit."""
+
+    kind = OrderKind.TRADING
+    change: bytes
+    generation: int = 0
