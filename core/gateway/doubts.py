@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
-from typing import Final
+from collections.abc import Callable
+from typing import Final, Protocol
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, PROCESSING_MS_MAX, Connector, ConnectorError, VenueClock
 from core.gateway.ledger import OrderLedger
@@ -30,6 +30,20 @@ NO_DEADLINES: Final = (
 )
 
 
+class Sender(Protocol):
+    """The part of the gateway that sends orders and looks them up (`Placement`)."""
+
+    def is_connected(self) -> bool: ...
+
+    def awaits_response(self, name: str) -> bool:
+        """Return whether this process has queued or sent the order, and has no response yet."""
+
+    async def look_up(self, order: Order) -> bool:
+        """Book the venue's report, and return whether the venue knows the order. Raises ConnectorError."""
+
+    def expire(self, order: Order) -> None: ...
+
+
 class DoubtWatch:
     """The orders in doubt of one gateway, each with a task that looks it up."""
 
@@ -37,25 +51,15 @@ class DoubtWatch:
         self,
         connector: Connector,
         ledger: OrderLedger,
-        *,
-        is_connected: Callable[[], bool],
-        is_own: Callable[[str], bool],
-        look_up: Callable[[Order], Awaitable[bool]],
-        expire: Callable[[Order], None],
+        sender: Sender,
         on_end: Callable[[], None],
         on_error: Callable[[str], None],
     ) -> None:
-        """`look_up` books the venue's report and returns whether the venue knows the order; it raises ConnectorError.
-
-        `is_own` returns whether this process sent an order. `on_end` is called when the last doubt has ended.
-        """
+        """`on_end` is called when the last doubt has ended."""
         self._clock = connector if isinstance(connector, VenueClock) else None
         self._is_embedded = connector.replays
         self._ledger = ledger
-        self._is_connected = is_connected
-        self._is_own = is_own
-        self._look_up = look_up
-        self._expire = expire
+        self._sender = sender
         self._on_end = on_end
         self._on_error = on_error
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -107,7 +111,7 @@ class DoubtWatch:
         return True
 
     def _outlasts_wait(self, request: OrderRequest) -> bool:
-        if request.deadline_ms and not self._is_own(request.client_order_id):
+        if request.deadline_ms and not self._sender.awaits_response(request.client_order_id):
             return True  # the gateway that may send it can still be running
         if self._clock is None or self._is_embedded:
             return False
@@ -142,7 +146,7 @@ class DoubtWatch:
                     left_s = await self._check(name)
             except Exception as error:
                 text = str(error) if isinstance(error, ConnectorError) else repr(error)
-                if text != failure and self._is_connected():
+                if text != failure and self._sender.is_connected():
                     self._on_error(f"order {name} stays in doubt, because looking it up at the venue failed: {text}")
                 failure = text
             if self._in_doubt(name) is not None:
@@ -157,16 +161,16 @@ class DoubtWatch:
     async def _check(self, name: str) -> float:
         """Look the order up once, and expire it if it is due. Return the seconds until it is due."""
         order = self._in_doubt(name)
-        if order is None or not self._is_connected():
+        if order is None or not self._sender.is_connected():
             return PAUSE_S_MAX
         due_ms = self.gives_up_at_ms(order.request)
         if due_ms is None or self._clock is None:
-            await self._look_up(order)
+            await self._sender.look_up(order)
             return PAUSE_S_MAX
         # The clock is read first: only a lookup that began after the due time proves anything.
         left_ms = due_ms - await self._clock.venue_time_ms()
-        if await self._look_up(order):
+        if await self._sender.look_up(order):
             return PAUSE_S_MAX
         if left_ms < 0 and (order := self._in_doubt(name)) is not None:
-            self._expire(order)
+            self._sender.expire(order)
         return max(left_ms + 1, 50) / 1e3

@@ -221,8 +221,8 @@ class Gateway(Generic[CertificateT]):
         Nothing is journalled or sent if this raises: an error of `verify`, FencedError, UnknownOrder (never prepared),
         VenueUnavailable, GatewayFull, ValueError (bad `in_flight`) or sqlite3.Error (the journal cannot be written).
         """
-        self._refuse_release(authority, in_flight)
-        fresh = self._release([self._known(name) for name in client_order_ids], authority, in_flight)
+        self._refuse_sending(authority, in_flight)
+        fresh = self._send_new([self._known(name) for name in client_order_ids], authority, in_flight)
         return Release([self._placement.outcome(name, name not in fresh) for name in client_order_ids])
 
     async def execute(
@@ -258,8 +258,8 @@ class Gateway(Generic[CertificateT]):
         journalled: Callable[[], object] = lambda: None,
     ) -> Collection[str]:
         """Do what `submit` does, for a caller that follows the reports. Return the ids of the orders that were new."""
-        self._refuse_release(authority, in_flight)
-        return self._release(self._orders(requests), authority, in_flight, journalled)
+        self._refuse_sending(authority, in_flight)
+        return self._send_new(self._orders(requests), authority, in_flight, journalled)
 
     @staticmethod
     def refuse_in_flight(in_flight: int) -> None:
@@ -379,7 +379,7 @@ class Gateway(Generic[CertificateT]):
         if not self._link.is_connected:
             raise VenueUnavailable(self.state, self.state_reason)
 
-    def _refuse_release(self, authority: Authority[CertificateT], in_flight: int) -> None:
+    def _refuse_sending(self, authority: Authority[CertificateT], in_flight: int) -> None:
         self._refuse_unavailable()
         self.refuse_in_flight(in_flight)
         self._check_authority(authority)
@@ -421,7 +421,7 @@ class Gateway(Generic[CertificateT]):
         prepared = self._preparations.find(name)
         return initialise(prepared[0].request) if order is None and prepared else self._placement.known(name)
 
-    def _release(
+    def _send_new(
         self,
         orders: Sequence[Order],
         authority: Authority[CertificateT],

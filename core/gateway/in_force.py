@@ -1,4 +1,4 @@
-"""The trading state, limits and membership that the gateway enforces; all survive a restart.
+"""The trading state, limits, membership and link toggles in force at the gateway; all survive a restart.
 
 A stricter trading state applies as soon as the gateway receives the signed change. A less strict one needs the
 certificate of its log entry, or f + 1 voters that applied it, and must be newer than every change applied before.
@@ -6,7 +6,7 @@ certificate of its log entry, or f + 1 voters that applied it, and must be newer
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +14,8 @@ from typing import Final
 
 import msgpack
 
+from core.model.messages import pack, unpack
+from core.model.toggles import Links, LinkToggles
 from core.runtime.session import is_gateway
 from core.state.entries import PayloadError, decode
 from core.state.limits import Limits
@@ -294,3 +296,32 @@ class GatewayMembers:
     def _write(self, membership: Membership, modes: dict[int, Mode], rules: dict[int, int]) -> None:
         rows = [(epoch, int(mode), rules[epoch]) for epoch, mode in sorted(modes.items())]
         replace_file(self._file, with_checksum(msgpack.packb((encode_membership(membership), rows))), durable=True)
+
+
+class GatewayToggles:
+    """Applies the link toggles that f + 1 voters report, since one of them is honest. The gateway reads no log."""
+
+    def __init__(self, links: Links, first: LinkToggles, file: Path) -> None:
+        """`file` keeps the toggles over a restart, because a gateway must accept 0-RTT before any node can report it.
+
+        `first` applies if the file is missing or damaged, until the nodes have connected.
+        """
+        self._links, self._file = links, file
+        self._reported: dict[int, LinkToggles] = {}
+        self._current = first
+        with suppress(OSError, KeyError, TypeError, ValueError):
+            self._current = LinkToggles.from_dict(unpack(file.read_bytes()))
+        self._current.apply(links)
+
+    def hear(self, node: int, toggles: LinkToggles, voters: Collection[int]) -> None:
+        """Record a node's toggles. Raises OSError if a change cannot be stored; it applies nevertheless."""
+        self._reported[node] = toggles
+        agreeing = sum(self._reported.get(voter) == toggles for voter in voters)
+        if toggles != self._current and node in voters and agreeing > byzantine_faults(len(voters)):
+            self._current = toggles
+            toggles.apply(self._links)
+            replace_file(self._file, pack(toggles.to_dict()))
+
+    def forget(self, node: int) -> None:
+        """Drop the report of a disconnected node, which may be outdated by the time it returns."""
+        self._reported.pop(node, None)

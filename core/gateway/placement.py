@@ -65,7 +65,7 @@ class Placement:
         self._connector = connector
         self._ledger = ledger
         self._clock_ms = clock_ms
-        self._is_connected = is_connected
+        self.is_connected = is_connected
         self._give_up_link = give_up_link
         self._on_report = on_report
         self._on_difference = on_difference
@@ -73,16 +73,7 @@ class Placement:
         self._on_answer = on_answer
         self.reconciler: Reconciler | None = None
         """Looks orders up at the venue. It must be set before the first order."""
-        self.doubts = DoubtWatch(
-            connector,
-            ledger,
-            is_connected=is_connected,
-            is_own=lambda name: name in self._waiters,
-            look_up=lambda order: self._reconciler.look_up(order),
-            expire=lambda order: self._reconciler.expire(order),
-            on_end=reconcile_soon,
-            on_error=on_error,
-        )
+        self.doubts = DoubtWatch(connector, ledger, self, reconcile_soon, on_error)
         self.orders_sent = 0
         """Number of orders sent since this process started."""
         self.cancels_sent = 0
@@ -117,6 +108,17 @@ class Placement:
             elif known.state not in FINAL:
                 self._ledger.stage(replace(known, request=order.request))
         self.commit()
+
+    # `doubts.Sender`
+
+    def awaits_response(self, name: str) -> bool:
+        return name in self._waiters
+
+    async def look_up(self, order: Order) -> bool:
+        return await self._reconciler.look_up(order)
+
+    def expire(self, order: Order) -> None:
+        self._reconciler.expire(order)
 
     # Outgoing orders
 
@@ -302,7 +304,7 @@ class Placement:
     async def _resolve(self, order: Order, pause_s: float) -> None:
         if pause_s:
             await asyncio.sleep(pause_s)
-            if not self._is_connected():
+            if not self.is_connected():
                 return  # the next connection looks up every open order
         try:
             await self._reconciler.resolve(order, self._clock_ms())
@@ -339,13 +341,13 @@ class Placement:
             name = update.client_order_id
             self._on_difference(Difference("life cycle", name, error.old, update.state, str(error)))
         else:
-            if missing is not None and self._is_connected():
+            if missing is not None and self.is_connected():
                 self._ask_after(missing)
 
     def commit(self) -> None:
         """Journal the staged changes, publish their reports, and resolve the outcomes that waited for them."""
         self.tell(self._ledger.commit())
-        if self.cancels_all_for and self._is_connected() and self._holds_cancellable():
+        if self.cancels_all_for and self.is_connected() and self._holds_cancellable():
             self.cancel_open(self.cancels_all_for)
         settled, self._settled = self._settled, []
         for name in settled:

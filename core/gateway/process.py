@@ -10,13 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from core.gateway.adapters.factory import make_connector
-from core.gateway.generations.lost_journal import JOURNAL_LOST, JournalCheck
-from core.gateway.generations.office import Office
-from core.gateway.generations.signers import Signers
-from core.gateway.generations.term import REPORTS_MAX as REPORTS_MAX
-from core.gateway.generations.term import TermParts
+from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
+from core.gateway.generations.failover import Failover
+from core.gateway.generations.journals import JOURNAL_LOST, JournalCheck
+from core.gateway.generations.parts import GatewayParts, Signers, SwarmLink
 from core.gateway.guard import OrderGuard
-from core.gateway.in_force import GatewayMembers, LimitsGate, TradingGate
+from core.gateway.in_force import GatewayMembers, GatewayToggles, LimitsGate, TradingGate
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
@@ -24,7 +23,6 @@ from core.gateway.order_desk import ids_in
 from core.gateway.order_trace import OrderTrace, TraceAnswers, VenueTimes
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
-from core.gateway.toggles import GatewayToggles
 from core.market.live.books import LiveBooks
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.listing_watch import watch_listings
@@ -34,7 +32,6 @@ from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
-from core.model.node_status import mode_name
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.model.scale import scale_of
@@ -49,12 +46,11 @@ from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
-from core.state.order_messages import Appointed, Members, OperatorChange, Refused, ReportsSince, VenueStatus
+from core.state.order_messages import Appointed, Members, OperatorChange, Refused, ReportsSince
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
-from net.consensus.membership import MembershipError
 from net.consensus.replica.warrant import Warrants
-from net.messages import Application, Channel, Message, Mode
+from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
 from net.transport.loopback import host_port, loopback
 from net.transport.roster.chain import RosterChange
@@ -69,95 +65,76 @@ class GatewayProcess:
 
     def __init__(self, session: Session, listen: str | None = None, gateway_id: int = GATEWAY_ID) -> None:
         settings = session.settings(to_run=True)
-        self._chain = chain = session.roster_chain()
-        self._is_spread, roster = session.is_spread(), chain.roster
-        entry, name = roster.get(gateway_id), gateway_name(gateway_id)
+        self._chain, self._is_spread = session.roster_chain(), session.is_spread()
+        entry, name = self._chain.roster.get(gateway_id), gateway_name(gateway_id)
         if entry is None:
             raise SessionError(
                 f"this session has no gateway named {name}; to get a standby gateway, start a session with --gateways "
                 "2, or admit one with `tradetui join` and `admit`"
             )
-        folder = session.folder(name)
-        data = market_data(session, settings)
-        self._identity = load_identity(session, name, gateway_id)
-        state = genesis_state(settings, data.spec, chain.first)
-        first_toggles = parse_toggles(settings.toggles)
-        first_mode = MODE_OF[first_toggles.consensus]
-        self._signers = signers = Signers(chain)
-        operators = signers.operators
-        warrants = Warrants(operators, fast_path=settings.fast_path)
-        self._members = GatewayMembers(state.membership, first_mode, folder / "members", settings.rules, warrants)
+        folder, data = session.folder(name), market_data(session, settings)
+        identity = load_identity(session, name, gateway_id)
+        state, toggles = genesis_state(settings, data.spec, self._chain.first), parse_toggles(settings.toggles)
+
+        signers = Signers(self._chain)
+        warrants, mode = Warrants(signers.operators, fast_path=settings.fast_path), MODE_OF[toggles.consensus]
+        self._members = members = GatewayMembers(state.membership, mode, folder / "members", settings.rules, warrants)
         limits = LimitsGate(signers.of_limits, state.limits, folder / "limits")
-        members = self._members
-        self._guard = OrderGuard(members.membership, members.modes, limits.limits, state.portfolio, members.rules)
-        self._endpoint = Endpoint(
-            self._identity,
-            roster,
-            listen_address(entry, listen, has_joined=session.is_joined),
+        guard = OrderGuard(members.membership, members.modes, limits.limits, state.portfolio, members.rules)
+
+        address = listen_address(entry, listen, has_joined=session.is_joined)
+        self._endpoint = endpoint = Endpoint(
+            identity,
+            self._chain.roster,
+            address,
             transport_settings(settings),
             self._on_message,
             self._on_peer,
             tickets=folder / "tickets",
         )
-        self._service = MemberService(session.directory, self._endpoint)
-        self._endpoint.roster_may_lag = True
-        self._told_members: dict[int, Application] = {}
-        self._toggles = GatewayToggles(self._endpoint, LinkToggles.of(first_toggles), folder / "toggles")
-        self._feed = MonitorFeed(self._endpoint, data.spec, lambda step: step_time_ns(data, step), name)
-        self._switch = KillSwitch(
-            TradingGate(signers.of_trading, gateway_id, folder / "trading"),
-            limits,
-            None,
-            self._guard,
-            self._feed,
-            self._endpoint,
-            sign=self._identity.sign,
-            nodes=lambda: self._members.membership.nodes,
-            voters=lambda: self._members.membership.voters,
-            link_loss_s=settings.kill_after_link_loss_s,
-            gateway_id=gateway_id,
-        )
+        endpoint.roster_may_lag = True
+        self._swarm = SwarmLink(gateway_id, identity.sign, endpoint, members, signers)
+        self._service = MemberService(session.directory, endpoint)
+        self._toggles = GatewayToggles(endpoint, LinkToggles.of(toggles), folder / "toggles")
+        self._feed = MonitorFeed(endpoint, data.spec, partial(step_time_ns, data), name)
+        self._switch = self._kill_switch(settings, folder, limits, guard)
+
         self._source = source = _quote_source(session, settings) if settings.market else None
         self._quotes = None if source is None else self._live_quotes(session, settings, source, limits)
-        self._timekeeping = contextlib.AsyncExitStack()
         self._paper_rules = _paper_rules(session) if settings.market and not settings.venue_address else None
         chosen, trace = _gateway_settings(settings, folder, None if source is None else source.clock), OrderTrace()
-        parts = TermParts(
-            settings=chosen,
-            spec=data.spec,
-            guard=self._guard,
-            feed=self._feed,
-            wire=self._endpoint,
-            trace=trace,
-            quotes=self._quotes,
-            operators=operators,
-            sign=self._identity.sign,
-            on_venue_state=self._on_venue_state,
-            nodes=lambda: members.membership.nodes,
-            paper_rules=self._paper_rules,
+        parts = GatewayParts(chosen, data.spec, self._swarm, guard, self._feed, trace, self._quotes, self._paper_rules)
+        self._failover = Failover(
+            parts, self._switch, lambda: make_connector(session, settings, scale_of(data.spec), chosen)
         )
-        self._office = Office(
-            gateway_id,
-            parts,
-            members,
-            self._switch,
-            make_connector=lambda: make_connector(session, settings, scale_of(data.spec), chosen),
-            on_members=lambda node, told: self._on_members(
-                node, told.epoch, Mode(told.mode), told.membership, told.rules
-            ),
-            is_alone=lambda: signers.has_standby and not any(map(self._endpoint.connected, members.membership.nodes)),
-            has_standby=lambda: signers.has_standby,
-        )
-        venue = VenueTimes(
-            session.venue_rest_port_file, lambda: load_credentials(session.venue_keys_file), chosen.now_ms
-        )
-        self._traces = TraceAnswers(self._endpoint, trace, venue if self._office.connector.replays else None)
+        credentials = partial(load_credentials, session.venue_keys_file)
+        venue = VenueTimes(session.venue_rest_port_file, credentials, chosen.now_ms)
+        self._traces = TraceAnswers(endpoint, trace, venue if self._failover.connector.replays else None)
+
+        self._told_members: dict[int, Application] = {}
         self._journal_check = JournalCheck()
         self._upgraded: set[int] = set()
         """Nodes that reported a log version with generations. With a lost or restored folder, the gateway starts under
         the session's earlier version, and would send old decisions again until f + 1 voters report the upgrade."""
         self._drain_s = settings.gateway_drain_s
+        self._timekeeping = contextlib.AsyncExitStack()
         self._following: asyncio.Task[None] | None = None
+
+    def _kill_switch(self, settings: Settings, folder: Path, limits: LimitsGate, guard: OrderGuard) -> KillSwitch:
+        swarm = self._swarm
+        return KillSwitch(
+            TradingGate(swarm.signers.of_trading, swarm.gateway_id, folder / "trading"),
+            limits,
+            None,
+            guard,
+            self._feed,
+            swarm.wire,
+            sign=swarm.sign,
+            nodes=lambda: swarm.nodes,
+            voters=lambda: swarm.members.membership.voters,
+            link_loss_s=settings.kill_after_link_loss_s,
+            gateway_id=swarm.gateway_id,
+        )
 
     def _live_quotes(
         self, session: Session, settings: Settings, source: MarketSource, limits: LimitsGate
@@ -168,9 +145,7 @@ class GatewayProcess:
         books = LiveBooks(
             source, count, 1, market.step_ms, partial(self._feed.event, Severity.WARNING), listings=listings
         )
-        return LiveQuotes(
-            market, books, lambda: limits.limits, source.clock.now_ms, lambda text: self._switch.pull(text)
-        )
+        return LiveQuotes(market, books, lambda: limits.limits, source.clock.now_ms, self._switch.pull)
 
     async def start(self) -> None:
         """Bind the socket. The venue is connected in the background, once this gateway is appointed."""
@@ -181,7 +156,7 @@ class GatewayProcess:
         self._feed.start()
         if self._quotes is not None:
             self._following = asyncio.create_task(self._quotes.books.follow())
-        await self._office.start()
+        await self._failover.start()
 
     async def follow_roster(self) -> None:
         """Exchange changes of the roster with the other members, for ever."""
@@ -191,7 +166,7 @@ class GatewayProcess:
         await RosterFollower(self._chain, self._endpoint, self._on_roster).run(asks_first=self._is_spread)
 
     def _on_roster(self, change: RosterChange) -> None:
-        self._signers.update()
+        self._swarm.signers.update()
         # Process the membership reports again: a warrant in one may be from an operator who was unknown until now.
         for node, message in list(self._told_members.items()):
             if node in self._chain.roster:
@@ -202,7 +177,7 @@ class GatewayProcess:
         if self._following is not None:
             self._following.cancel()
             await asyncio.gather(self._following, return_exceptions=True)
-        await self._office.close(self._drain_s)
+        await self._failover.close(self._drain_s)
         await self._timekeeping.aclose()
         if self._paper_rules is not None:
             await self._paper_rules.close()
@@ -214,10 +189,10 @@ class GatewayProcess:
 
     def why_not_ready(self) -> str:
         """Return why this gateway can neither send orders nor take over; empty if it can."""
-        if not any(map(self._endpoint.connected, self._members.membership.nodes)):
+        if not self._swarm.reaches_a_node():
             return "no node is reachable"
-        term = self._office.term
-        return "" if term is None or term.gateway.state is VenueState.CONNECTED else "the venue is not connected"
+        active = self._failover.active
+        return "" if active is None or active.gateway.state is VenueState.CONNECTED else "the venue is not connected"
 
     def _on_peer(self, event: PeerEvent) -> None:
         peer = event.peer
@@ -225,18 +200,12 @@ class GatewayProcess:
             if is_refusal(event):
                 self._feed.event(Severity.WARNING, refusal(event, self._endpoint.roster))
         elif event.kind is PeerEventKind.CONNECTED and peer < GATEWAY_ID:
-            self._tell_venue(peer)
+            self._failover.send_venue_state(peer)
         elif event.kind is PeerEventKind.DISCONNECTED and peer >= OPERATOR_ID:
             self._feed.unsubscribe(peer)
             self._service.disconnected(peer)
         elif event.kind is PeerEventKind.DISCONNECTED:
             self._toggles.forget(peer)
-
-    def _tell_venue(self, node: int) -> None:
-        if (term := self._office.term) is not None:
-            if term.rules is not None:
-                term.rules.send_to(node)
-            self._endpoint.send(node, VenueStatus(term.gateway.state, term.generation).message())
 
     def _on_message(self, sender: int, message: Message) -> None:
         if not isinstance(message, Application):
@@ -261,40 +230,40 @@ class GatewayProcess:
         """Return whether to handle a message. Some kinds are accepted from any node, because it may be a new voter."""
         if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES):
             return sender < GATEWAY_ID
-        return sender in self._members.membership.nodes
+        return sender in self._swarm.nodes
 
     def _on_control(self, sender: int, message: Application) -> None:
-        term = self._office.term
+        active = self._failover.active
         if self._service.take(sender, message):
             return
         if message.kind == Control.TRADING:
             self._switch.on_operator(sender, message)
         elif message.kind == Control.TRACE:
             self._traces.answer(sender, message)
-        elif term is None:
+        elif active is None:
             body = {"text": _NOT_ACTIVE, "refused": True}
             self._endpoint.send(
                 sender, application(Channel.CONTROL, Control.REPLY, body, request_id=message.request_id)
             )
         elif message.kind == Control.LADDER:
-            term.ladders.answer(sender, message)
+            active.ladders.answer(sender, message)
         elif message.kind == Control.ORDER:
-            term.histories.answer(sender, message)
+            active.histories.answer(sender, message)
         elif message.kind == Control.RESOLVE:
-            term.resolutions.answer(sender, message)
+            active.resolutions.answer(sender, message)
 
     def _on_order(self, sender: int, message: Application) -> None:
-        kind, body, term = message.kind, message.body, self._office.term
+        kind, body, active = message.kind, message.body, self._failover.active
         if kind == OrderKind.EXECUTE:
             self._execute(sender, unpack(body), message.step)
-        elif kind == OrderKind.PREPARE and term is not None:
-            term.desk.prepare(sender, unpack(body))
-        elif kind == OrderKind.REPORTS_SINCE and term is not None:
+        elif kind == OrderKind.PREPARE and active is not None:
+            active.desk.prepare(sender, unpack(body))
+        elif kind == OrderKind.REPORTS_SINCE and active is not None:
             sequence = ReportsSince.decode(body).sequence
             self._check_journal(sender, sequence)
-            self._endpoint.send(sender, term.reports_message(sequence))
+            self._endpoint.send(sender, active.reports_message(sequence))
         elif kind == OrderKind.GENERATION:
-            self._office.hear(sender, Appointed.decode(body))
+            self._failover.hear(sender, Appointed.decode(body))
         elif kind == OrderKind.TOGGLES:
             self._toggles.hear(sender, LinkToggles.from_dict(unpack(body)), self._members.membership.voters)
         elif kind == OrderKind.TRADING:
@@ -307,61 +276,29 @@ class GatewayProcess:
             self._told_members[sender] = message
             told = Members.decode(body)
             self._members.take_warrant(sender, told.warrant or b"")
-            self._on_members(sender, told.epoch, told.mode, told.membership, told.rules)
+            self._failover.hear_members(sender, told.epoch, told.mode, told.membership, told.rules)
             if told.rules < RULES_OF_GENERATIONS:
                 self._check_journal(sender, told.last_report)
             else:
                 self._upgraded.add(sender)
 
     def _execute(self, sender: int, values: dict[str, Any], step: int) -> None:
-        term = self._office.term
-        if term is not None and not term.generation and sender in self._upgraded:
-            term = None
-        if term is None or (not term.generation and self._journal_check.refuses(sender)):
-            reason = _NOT_ACTIVE if term is None else JOURNAL_LOST
+        active = self._failover.active
+        if active is not None and not active.generation and sender in self._upgraded:
+            active = None
+        if active is None or (not active.generation and self._journal_check.refuses(sender)):
+            reason = _NOT_ACTIVE if active is None else JOURNAL_LOST
             self._endpoint.send(sender, Refused(ids_in(values), reason, trouble=True).message())
             return
-        term.desk.execute(sender, values, step)
+        active.desk.execute(sender, values, step)
         self._switch.remind(sender)
 
     def _check_journal(self, sender: int, last_report: int) -> None:
-        term = self._office.term
-        if term is not None and not term.generation:
-            self._journal_check.hear(sender, last_report, term.journal.last_sequence())
+        active = self._failover.active
+        if active is not None and not active.generation:
+            self._journal_check.hear(sender, last_report, active.journal.last_sequence())
             if self._journal_check.must_halt(self._members.membership):
                 self._switch.pull(JOURNAL_LOST)
-
-    def _on_members(self, sender: int, epoch: int, mode: Mode, membership: bytes, rules: int) -> None:
-        try:
-            if not self._members.heard(sender, epoch, mode, membership, rules):
-                return
-        except (MembershipError, OSError) as error:
-            self._feed.event(Severity.WARNING, f"node {sender} reported a membership that cannot be stored: {error}")
-            return
-        self._guard.set_members(self._members.membership, self._members.modes, self._members.rules)
-        self._office.members_changed()
-        if self._office.term is not None:
-            self._office.term.desk.epoch_known()
-        voters = ", ".join(map(str, self._members.membership.voters))
-        self._feed.event(
-            Severity.INFO,
-            f"the gateway accepts signatures of nodes {voters} starting with epoch {epoch} (consensus mode "
-            f"{mode_name(mode)}, log rules version {rules})",
-        )
-
-    def _on_venue_state(self, state: VenueState, reason: str) -> None:
-        term = self._office.term
-        if term is None:  # a late event from an active period that is ending
-            return
-        severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
-        if state is not VenueState.UNKNOWN:
-            self._feed.event(severity, f"venue is {state.value}{': ' if reason else ''}{reason}")
-        self._feed.venue = state
-        self._switch.watch_link(state)
-        if state is not VenueState.CONNECTED:
-            term.desk.forget_step()
-        for node in self._members.membership.nodes:
-            self._tell_venue(node)
 
 
 def _paper_rules(session: Session) -> PaperRules:

@@ -120,8 +120,8 @@ class Reconciler:
         signed_until_ms = self._clock_ms()
         # Orders sent from here on are signed after `signed_until_ms`, so this run leaves them out.
         waiting = frozenset() if under_way is None else under_way()
-        released = [order for order in self._ledger.unfinished() if order.state is not S.INITIALISED]
-        names = [order.request.client_order_id for order in released]
+        journalled = [order for order in self._ledger.unfinished() if order.state is not S.INITIALISED]
+        names = [order.request.client_order_id for order in journalled]
         if isinstance(self._connector, RenamesOrders):
             self._connector.expect(names)
         at_venue = {update.client_order_id: update for update in await self._connector.open_orders()}

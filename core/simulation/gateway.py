@@ -157,7 +157,7 @@ def sandbox(world: World) -> Iterator[None]:
         (MonitorFeed, "event", lambda feed, severity, text: world.note(text)),
         # No power is cut, so nothing needs to be synced.
         (journal, "sync_folder", lambda folder: None),
-        (in_force, "replace_file", lambda file, data, durable: file.write_bytes(data)),
+        (in_force, "replace_file", lambda file, data, durable=False: file.write_bytes(data)),
     ]
     with contextlib.ExitStack() as stack:
         for owner, name, replacement in replacements:

@@ -25,7 +25,6 @@ from core.protocols.websocket import PATH
 from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
 
-_NO_SUCH_SYMBOL: Final = -1121
 TEST_ID: Final = "tt-test"
 LOTS_ENOUGH: Final = 10_000_000
 """Lots are fine enough if the account is worth this many. With much finer lots, its cash would overflow 64 bits."""

@@ -13,9 +13,9 @@ import pytest
 from core.gateway.adapters.binance.connector import BinanceConnector
 from core.gateway.doubts import DoubtWatch
 from core.gateway.generations import journals
+from core.gateway.generations.active import ActiveGateway
 from core.gateway.generations.candidate import Candidate
-from core.gateway.generations.office import Office
-from core.gateway.generations.term import Term
+from core.gateway.generations.failover import Failover
 from core.gateway.in_force import TradingGate
 from core.gateway.kill_switch import KillSwitch
 from core.gateway.order_desk import OrderDesk
@@ -180,7 +180,7 @@ MUTATIONS = {
         ((Portfolio.reserve, "if not (0 <=", "return\n    if not (0 <="),), ("limit exceeded",), 41
     ),
     "a successor does not inherit open orders": Mutation(
-        ((Term._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
+        ((ActiveGateway._take_over, "self.gateway.inherit(", "("),), STUCK + UNCOUNTED
     ),
     "the log books a replaced generation's reports": Mutation(
         ((apply_reports, "!= (current.number, current.gateway)", "is None"),),
@@ -233,7 +233,7 @@ MUTATIONS = {
         ((TradingGate._read, "self.uncommitted = change", "pass"),), HALT_NOT_IN_LOG, 42, Faults._kill_switch
     ),
     "only a standby offers a halt to the log by itself": Mutation(
-        ((Office._check_forever, "self._switch.remind(", "self.term or self._switch.remind("),),
+        ((Failover._check_forever, "self._switch.remind(", "self.active or self._switch.remind("),),
         HALT_NOT_IN_LOG,
         46,
         Faults._kill_switch,
@@ -254,6 +254,6 @@ MUTATIONS = {
         ((Leader._has_late_decisions, "return is_late", "return False"),), STUCK, 20, _overtake_leader
     ),
     "a successor reports booked fills again": Mutation(
-        ((Term._take_over, "each.counted for", "{} for"),), MISCOUNTED, 105
+        ((ActiveGateway._take_over, "each.counted for", "{} for"),), MISCOUNTED, 105
     ),
 }

@@ -8,9 +8,9 @@ from itertools import accumulate
 from typing import Any, Final
 
 from core.gateway.adapters.binance.commission_rates import CommissionRates
+from core.gateway.adapters.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
-from core.gateway.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.market.live.responses import decimal_of, integer_of
 from core.market.symbol_rules import SymbolRules
 from core.model.orders import OrderRequest, TimeInForce

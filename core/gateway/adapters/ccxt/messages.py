@@ -11,9 +11,9 @@ from decimal import Decimal
 from itertools import accumulate
 from typing import Any, Final
 
+from core.gateway.adapters.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
-from core.gateway.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.trade_numbers import first_number_after as first_number_after
 from core.gateway.trade_numbers import is_number, number_by_time
 from core.gateway.trade_numbers import number_of as number_of

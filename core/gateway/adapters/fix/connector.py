@@ -19,6 +19,7 @@ from core.gateway.adapters.fix.messages import CORRECTION, PENDING, FixMessages,
 from core.gateway.adapters.fix.pending import Placed, Question, Refused
 from core.gateway.adapters.fix.refusals import BUSINESS_REJECT as BUSINESS_REJECT
 from core.gateway.adapters.fix.refusals import is_definite
+from core.gateway.adapters.ranges import checked_balances
 from core.gateway.connector import (
     AccountTrade,
     Answer,
@@ -33,7 +34,6 @@ from core.gateway.connector import (
     fail,
     reading,
 )
-from core.gateway.ranges import checked_balances
 from core.gateway.settings import GatewaySettings
 from core.gateway.trade_numbers import first_number_after, is_by_time
 from core.market.live.responses import MALFORMED

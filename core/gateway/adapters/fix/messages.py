@@ -5,8 +5,8 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Final
 
+from core.gateway.adapters.ranges import checked_account_trade, checked_trade, checked_update
 from core.gateway.connector import AccountTrade, VenueTrade, VenueUpdate
-from core.gateway.ranges import checked_account_trade, checked_trade, checked_update
 from core.gateway.trade_numbers import is_number, number_by_time, number_of
 from core.market.live.responses import INTEGER_BOUND, decimal_of, integer_of
 from core.model.orders import OrderRequest, TimeInForce

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from core.gateway.adapters.binance.connection import MISSED_HEARTBEATS_MAX
-from core.gateway.generations import office
+from core.gateway.generations import failover
 from core.gateway.process import GatewayProcess, _gateway_settings
 from core.model.messages import Control, OrderKind, application, unpack
 from core.runtime.session import OPERATOR_ID, create_session
@@ -39,7 +39,7 @@ def test_malformed_messages_are_shown_and_raise_nothing(tmp_path: Path) -> None:
             body._on_message(sender, message)
             assert len(body._feed._events) == number, message
         body._on_message(OPERATOR_ID, application(Channel.CONTROL, Control.TRADING, {"change": 5}))
-        await body._office.close(0.0)
+        await body._failover.close(0.0)
 
     asyncio.run(work())
 
@@ -49,32 +49,32 @@ def test_a_gateway_that_forgot_the_upgrade_takes_no_orders_from_a_node_that_repo
 ) -> None:
     async def work() -> None:
         body = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session"))
-        assert body._office.term is not None
+        assert body._failover.active is not None
         served: list[int] = []
-        monkeypatch.setattr(body._office.term.desk, "execute", lambda sender, values, step: served.append(sender))
+        monkeypatch.setattr(body._failover.active.desk, "execute", lambda sender, values, step: served.append(sender))
         membership = encode_membership(body._members.membership)
         for node, epoch, rules in ((NODE, 2, 3), (NODE + 1, 1, 2)):
             members = {"epoch": epoch, "mode": int(Mode.BFT), "membership": membership, "rules": rules}
             body._on_message(node, application(Channel.ORDER, OrderKind.MEMBERS, members))
             body._on_message(node, application(Channel.ORDER, OrderKind.EXECUTE, {"ids": ["tt-a"]}))
         assert served == [NODE + 1]
-        await body._office.close(0.0)
+        await body._failover.close(0.0)
 
     asyncio.run(work())
 
 
-def test_the_nodes_hear_of_a_term_before_its_venue_is_connected(
+def test_the_nodes_hear_of_a_generation_before_its_venue_is_connected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def work() -> None:
         body = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session"))
-        term, sent = body._office.term, dict[int, Application]()
-        assert term is not None
-        monkeypatch.setattr(term.gateway, "start", AsyncMock())
+        active, sent = body._failover.active, dict[int, Application]()
+        assert active is not None
+        monkeypatch.setattr(active.gateway, "start", AsyncMock())
         monkeypatch.setattr(body._endpoint, "send", sent.__setitem__)
-        await body._office._connect(term)
+        await body._failover._connect(active)
         assert {node: unpack(each.body)["state"] for node, each in sent.items()} == dict.fromkeys(range(4), "unknown")
-        await body._office.close(0.0)
+        await body._failover.close(0.0)
 
     asyncio.run(work())
 
@@ -85,37 +85,37 @@ def test_a_gateway_with_a_full_disk_leaves_the_job_to_the_other_until_it_has_roo
     async def work() -> None:
         body, sent = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session")), []
         monkeypatch.setattr(body._endpoint, "send", lambda node, message: sent.append(message))
-        monkeypatch.setattr(office, "is_full", lambda folder: True)
-        body._office._check_disk()
-        assert body._office.term is not None, "the only gateway stays"
+        monkeypatch.setattr(failover, "is_full", lambda folder: True)
+        body._failover._check_disk()
+        assert body._failover.active is not None, "the only gateway stays"
 
-        monkeypatch.setattr(body._office, "_has_standby", lambda: True)
+        body._swarm.signers.has_standby = True
         for node in range(4):
-            body._office._candidate.hear(node, 1, b"", wanted=True)
-        body._office._check_disk()
-        await body._office._ending
+            body._failover._candidate.hear(node, 1, b"", wanted=True)
+        body._failover._check_disk()
+        await body._failover._ending
         assert [unpack(each.body) for each in sent] == [{"state": "unknown", "generation": 0}] * 4
 
-        monkeypatch.setattr(office, "is_full", lambda folder: False)
-        body._office._check_disk()
+        monkeypatch.setattr(failover, "is_full", lambda folder: False)
+        body._failover._check_disk()
         assert [each.kind for each in sent[4:]] == [OrderKind.CANDIDACY] * 4
-        await body._office.close(0.0)
+        await body._failover.close(0.0)
 
     asyncio.run(work())
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("jump_s", "ends"), [(0, False), (3, True), (-3_600, True)])
-def test_a_jump_of_the_clock_ends_the_term(
+def test_a_jump_of_the_clock_ends_the_active_period(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jump_s: int, ends: bool
 ) -> None:
     async def work() -> None:
         body, time_ns = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session")), time.time_ns
-        body._office.term.generation = 1
+        body._failover.active.generation = 1
         monkeypatch.setattr(time, "time_ns", lambda: time_ns() + jump_s * 10**9)
-        body._office._check_clock()
-        assert (body._office.term is None) is ends
-        await body._office.close(0.0)
+        body._failover._check_clock()
+        assert (body._failover.active is None) is ends
+        await body._failover.close(0.0)
 
     asyncio.run(work())
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from core.gateway.toggles import GatewayToggles
+from core.gateway.in_force import GatewayToggles
 from core.model.toggles import BASELINE, OPTIMISED, LinkToggles
 from net.identity import Identity
 from net.transport.endpoint import Endpoint, TransportSettings

@@ -9,13 +9,14 @@ from collections.abc import Callable
 from typing import Final
 
 from core.gateway.connector import Connector
+from core.gateway.generations.active import ActiveGateway
 from core.gateway.generations.candidate import Candidate
 from core.gateway.generations.journals import open_journal, open_only_journal
-from core.gateway.generations.term import Term, TermParts
-from core.gateway.in_force import GatewayMembers
+from core.gateway.generations.parts import GatewayParts
 from core.gateway.journal import OrderJournal
 from core.gateway.kill_switch import KillSwitch
 from core.model.messages import OrderKind
+from core.model.node_status import mode_name
 from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.disk_trouble import is_full
@@ -24,7 +25,8 @@ from core.runtime.session import GATEWAY_ID
 from core.state.generations import encode_candidacy
 from core.state.handover import Handover
 from core.state.order_messages import Appointed, VenueStatus
-from net.messages import Application, Channel
+from net.consensus.membership import MembershipError
+from net.messages import Application, Channel, Mode
 
 CHECK_INTERVAL_S: Final = 0.5
 DRAIN_S: Final = 2.0
@@ -36,46 +38,30 @@ CLOCK_JUMP_S: Final = 0.5
 when it connects; until then, every order would expire unsent or be refused."""
 
 
-class Office:
-    """Holds the gateway's current active period (`Term`), if any. Without one the gateway is a standby."""
+class Failover:
+    """Holds the `ActiveGateway` while this process is appointed. Without one, the process is a standby."""
 
-    def __init__(
-        self,
-        gateway_id: int,
-        parts: TermParts,
-        members: GatewayMembers,
-        switch: KillSwitch,
-        *,
-        make_connector: Callable[[], Connector],
-        on_members: Callable[[int, Handover], None],
-        is_alone: Callable[[], bool],
-        has_standby: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """`on_members` receives the members that a node has confirmed with its handover. `is_alone` returns whether no
-        node is reachable while the session has another gateway.
-
-        Raises the errors of `make_connector`, and GatewayJournalError under log versions 1 and 2.
-        """
-        self._parts, self._members, self._switch = parts, members, switch
-        self._make_connector, self._on_members, self._is_alone = make_connector, on_members, is_alone
-        self._has_standby = has_standby
+    def __init__(self, parts: GatewayParts, switch: KillSwitch, make_connector: Callable[[], Connector]) -> None:
+        """Raises the errors of `make_connector`, and GatewayJournalError under log versions 1 and 2."""
+        self._parts, self._switch, self._make_connector = parts, switch, make_connector
+        self._swarm, self._members, self._feed = parts.swarm, parts.swarm.members, parts.feed
         self._was_full = False
         self._clock_offset_s = _clock_offset_s()
-        self._candidate = Candidate(gateway_id, parts.sign, os.urandom)
+        self._candidate = Candidate(parts.swarm.gateway_id, parts.swarm.sign, os.urandom)
         self._handovers: dict[int, tuple[bytes, bytes]] = {}
         self._ending: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._is_closed = False
         self.connector = make_connector()  # early, so that bad settings fail before a takeover depends on them
-        self.term: Term | None = None
+        self.active: ActiveGateway | None = None
         parts.feed.is_standby = True
-        if gateway_id == GATEWAY_ID and not self._has_generations():
+        if parts.swarm.gateway_id == GATEWAY_ID and not self._has_generations():
             self._begin(open_only_journal(parts.settings), None)
 
     async def start(self) -> None:
         """Connect to the venue in the background if no appointment is needed, and start the periodic checks."""
-        if self.term is not None:
-            await self.term.gateway.start(wait=False)
+        if self.active is not None:
+            await self.active.gateway.start(wait=False)
         self._tasks.append(essential(self._check_forever()))
 
     async def close(self, drain_s: float) -> None:
@@ -83,8 +69,8 @@ class Office:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, *filter(None, [self._ending]), return_exceptions=True)
-        if self.term is not None:
-            await self.term.close(drain_s)
+        if self.active is not None:
+            await self.active.close(drain_s)
 
     def hear(self, node: int, appointed: Appointed) -> None:
         """Handle a node's report of the appointed generation."""
@@ -95,9 +81,49 @@ class Office:
         self._leave_if_replaced()
         self._offer()
 
-    def members_changed(self) -> None:
-        """Handle a new epoch, which may require an appointment, or confirm or replace this gateway."""
-        if self.term is not None and not self.term.generation and self._has_generations():
+    def hear_members(self, node: int, epoch: int, mode: Mode, membership: bytes, rules: int) -> None:
+        """Handle a node's report of an epoch. A new epoch may require an appointment, or confirm or end one."""
+        members = self._members
+        try:
+            if not members.heard(node, epoch, mode, membership, rules):
+                return
+        except (MembershipError, OSError) as error:
+            self._feed.event(Severity.WARNING, f"node {node} reported a membership that cannot be stored: {error}")
+            return
+        self._parts.guard.set_members(members.membership, members.modes, members.rules)
+        self._members_changed()
+        if self.active is not None:
+            self.active.desk.epoch_known()
+        voters = ", ".join(map(str, members.membership.voters))
+        self._feed.event(
+            Severity.INFO,
+            f"the gateway accepts signatures of nodes {voters} starting with epoch {epoch} (consensus mode "
+            f"{mode_name(mode)}, log rules version {rules})",
+        )
+
+    def send_venue_state(self, node: int) -> None:
+        """Send a node the venue's order rules and the state of its connection, unless this gateway is a standby."""
+        if (active := self.active) is not None:
+            if active.rules is not None:
+                active.rules.send_to(node)
+            self._swarm.wire.send(node, VenueStatus(active.gateway.state, active.generation).message())
+
+    def _on_venue_state(self, state: VenueState, reason: str) -> None:
+        active = self.active
+        if active is None:  # a late event from an active period that is ending
+            return
+        severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
+        if state is not VenueState.UNKNOWN:
+            self._feed.event(severity, f"venue is {state.value}{': ' if reason else ''}{reason}")
+        self._feed.venue = state
+        self._switch.watch_link(state)
+        if state is not VenueState.CONNECTED:
+            active.desk.forget_step()
+        for node in self._swarm.nodes:
+            self.send_venue_state(node)
+
+    def _members_changed(self) -> None:
+        if self.active is not None and not self.active.generation and self._has_generations():
             self._end(DRAIN_S)
         for node in list(self._handovers):
             self._confirm(node)
@@ -108,14 +134,13 @@ class Office:
         return self._members.rules[self._members.epoch] >= RULES_OF_GENERATIONS
 
     def _is_waiting(self) -> bool:
-        return self.term is None and self._ending is None and not self._is_closed
+        return self.active is None and self._ending is None and not self._is_closed
 
     def _offer(self) -> None:
         members = self._members.membership
         if self._is_waiting() and not self._was_full and (candidacy := self._candidate.offer(members)) is not None:
             message = Application(Channel.ORDER, OrderKind.CANDIDACY, 0, 0, 0, b"", encode_candidacy(candidacy))
-            for node in members.nodes:
-                self._parts.wire.send(node, message)
+            self._swarm.send_to_nodes(message)
 
     def _confirm(self, node: int) -> None:
         if node not in self._handovers or not self._is_waiting():
@@ -128,65 +153,64 @@ class Office:
         self._handovers.clear()
         try:
             for signer in signers:
-                self._on_members(signer, handover)
-            term = self._begin(open_journal(self._parts.settings, handover, self._parts.feed.event), handover)
+                self.hear_members(signer, handover.epoch, Mode(handover.mode), handover.membership, handover.rules)
+            active = self._begin(open_journal(self._parts.settings, handover, self._feed.event), handover)
         except Exception as error:
             # An appointed gateway that cannot work must exit, so that a standby or its own restart takes over.
             end_process(error)
-        text = f"generation {term.generation} starts, confirmed by nodes {', '.join(map(str, sorted(signers)))}"
-        self._parts.feed.event(Severity.INFO, text)
-        self._tasks = [task for task in self._tasks if not task.done()] + [essential(self._connect(term))]
+        text = f"generation {active.generation} starts, confirmed by nodes {', '.join(map(str, sorted(signers)))}"
+        self._feed.event(Severity.INFO, text)
+        self._tasks = [task for task in self._tasks if not task.done()] + [essential(self._connect(active))]
 
-    async def _connect(self, term: Term) -> None:
-        if self.term is term:
+    async def _connect(self, active: ActiveGateway) -> None:
+        if self.active is active:
             # Report that this generation has started, or the nodes would replace it while it connects.
-            self._parts.on_venue_state(term.gateway.state, "")
-            await term.gateway.start(wait=False)
+            self._on_venue_state(active.gateway.state, "")
+            await active.gateway.start(wait=False)
 
-    def _begin(self, journal: OrderJournal, handover: Handover | None) -> Term:
-        term = Term(self._parts, self.connector, journal, handover)
-        term.load_books()
-        self._switch.attach(term.gateway, handover)
-        self.term = term
-        self._parts.feed.generation, self._parts.feed.is_standby = term.generation, False
+    def _begin(self, journal: OrderJournal, handover: Handover | None) -> ActiveGateway:
+        active = ActiveGateway(self._parts, self.connector, journal, handover, self._on_venue_state)
+        active.load_books()
+        self._switch.attach(active.gateway, handover)
+        self.active = active
+        self._feed.generation, self._feed.is_standby = active.generation, False
         loop = asyncio.get_running_loop()
 
         def on_error(text: str) -> None:
-            loop.call_soon_threadsafe(self._parts.feed.event, Severity.WARNING, text)
+            loop.call_soon_threadsafe(self._feed.event, Severity.WARNING, text)
+
+        def on_damaged(error: Exception) -> None:
+            loop.call_soon_threadsafe(self._give_up_journal, active, error)
 
         journal.on_error = on_error
         if handover is not None:
-
-            def on_damaged(error: Exception) -> None:
-                loop.call_soon_threadsafe(self._give_up_journal, term, error)
-
             journal.on_damaged = on_damaged
-        return term
+        return active
 
-    def _give_up_journal(self, term: Term, error: Exception) -> None:
+    def _give_up_journal(self, active: ActiveGateway, error: Exception) -> None:
         """End the active period. The next one finds the journal marked as damaged, and sets it aside."""
-        if self.term is term:
-            self._parts.feed.event(Severity.ERROR, f"{error}; generation {term.generation} ends")
+        if self.active is active:
+            self._feed.event(Severity.ERROR, f"{error}; generation {active.generation} ends")
             self._end(0.0)
 
     def _leave_if_replaced(self) -> None:
-        if self.term is not None and self._candidate.is_replaced(self._members.membership):
-            text = f"generation {self.term.generation} was replaced; this gateway is now a standby"
-            self._parts.feed.event(Severity.WARNING, text)
+        if self.active is not None and self._candidate.is_replaced(self._members.membership):
+            text = f"generation {self.active.generation} was replaced; this gateway is now a standby"
+            self._feed.event(Severity.WARNING, text)
             self._end(0.0, is_replaced=True)
 
     def _end(self, drain_s: float, *, is_replaced: bool = False) -> None:
-        term, feed = self.term, self._parts.feed
-        if term is None or self._is_closed:
+        active, feed = self.active, self._feed
+        if active is None or self._is_closed:
             return
-        self.term = None
+        self.active = None
         feed.generation, feed.is_standby, feed.venue = 0, True, VenueState.UNKNOWN
         feed.count_doubts = lambda: (0, 0)
         self._switch.detach(is_replaced=is_replaced)
-        self._ending = essential(self._finish(term, drain_s))
+        self._ending = essential(self._finish(active, drain_s))
 
-    async def _finish(self, term: Term, drain_s: float) -> None:
-        await term.close(drain_s)
+    async def _finish(self, active: ActiveGateway, drain_s: float) -> None:
+        await active.close(drain_s)
         self.connector = self._make_connector()
         self._ending = None
         self._resign()
@@ -200,28 +224,27 @@ class Office:
         alone = 0
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
-            alone = alone + 1 if self._is_alone() else 0
-            if self.term is not None and alone >= ALONE_CHECKS:
-                self._parts.feed.event(Severity.WARNING, "no node is reachable; this gateway is now a standby")
+            alone = alone + 1 if self._swarm.signers.has_standby and not self._swarm.reaches_a_node() else 0
+            if self.active is not None and alone >= ALONE_CHECKS:
+                self._feed.event(Severity.WARNING, "no node is reachable; this gateway is now a standby")
                 self._end(DRAIN_S)
             self._check_disk()
             self._check_clock()
             if self._is_waiting() and self._candidate.is_overdue(self._members.membership, time.monotonic()):
                 self._resign()
             # Resend an uncommitted halt: it binds other gateways only once it is in the log.
-            self._switch.remind(*self._members.membership.nodes)
+            self._switch.remind(*self._swarm.nodes)
 
     def _check_disk(self) -> None:
         """Become a standby while the disk is full, if another gateway can take over."""
         folder, was_full = self._parts.settings.directory, self._was_full
-        self._was_full = self._has_standby() and is_full(folder)
+        self._was_full = self._swarm.signers.has_standby and is_full(folder)
         if self._was_full and not was_full:
             text = f"the disk that holds {folder} is full; this gateway is a standby until you free some space"
-            self._parts.feed.event(Severity.ERROR, text)
-        if self._was_full and self.term is not None:
+            self._feed.event(Severity.ERROR, text)
+        if self._was_full and self.active is not None:
             self._end(0.0)
-            for node in self._members.membership.nodes:
-                self._parts.wire.send(node, VenueStatus(VenueState.UNKNOWN).message())
+            self._swarm.send_to_nodes(VenueStatus(VenueState.UNKNOWN).message())
         elif was_full and not self._was_full:
             self._offer()
 
@@ -230,9 +253,9 @@ class Office:
             return
         before_s, self._clock_offset_s = self._clock_offset_s, _clock_offset_s()
         jump_s = self._clock_offset_s - before_s
-        if abs(jump_s) > CLOCK_JUMP_S and self.term is not None and self.term.generation:
+        if abs(jump_s) > CLOCK_JUMP_S and self.active is not None and self.active.generation:
             text = f"this machine's clock jumped by {jump_s:+,.1f} s; the gateway connects to the venue again"
-            self._parts.feed.event(Severity.WARNING, text)
+            self._feed.event(Severity.WARNING, text)
             self._end(DRAIN_S)
 
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
 from core.gateway.connector import VenueTrade, VenueUpdate
-from core.gateway.generations.journals import open_journal, open_only_journal
-from core.gateway.generations.lost_journal import JournalCheck
-from core.gateway.generations.term import Term, TermParts
+from core.gateway.generations.active import ActiveGateway
+from core.gateway.generations.journals import JournalCheck, open_journal, open_only_journal
+from core.gateway.generations.parts import GatewayParts, SwarmLink
 from core.gateway.journal import JOURNAL_NAME, JournalDamagedError
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
@@ -55,26 +56,25 @@ class Appointed:
         self.events: list[str] = []
         handover, settings = log.appoint(), GatewaySettings(folder, synchronous="NORMAL")
         feed = MonitorFeed(self.wire, SPEC)
-        parts = TermParts(
-            settings, SPEC, make_guard(), feed, self.wire, OrderTrace(), None, {}, signer(GATEWAY_ID), lambda *_: None
-        )
+        swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), self.wire, log.state, SimpleNamespace(operators={}))
+        parts = GatewayParts(settings, SPEC, swarm, make_guard(), feed, OrderTrace())
         journal = open_journal(settings, handover, lambda severity, text: self.events.append(text))
-        self.term = Term(parts, self.connector, journal, handover)
-        self.term.load_books()
+        self.active = ActiveGateway(parts, self.connector, journal, handover, lambda state, reason: None)
+        self.active.load_books()
 
     def execute(self, name: str) -> None:
         entry = self.log.state.open_decisions[name].committed.entry
         proof = encode(CommittedEntries(1, 1, (byzantine(entry.payload, index=entry.index),)), CodecKind.CAPNP)
         values = {"epoch": 1, "term": 4, "in_flight": 1, "part": 0, "positions": [0], "ids": [name], "proof": proof}
-        self.term.desk.execute(0, values, 0)
+        self.active.desk.execute(0, values, 0)
 
     def hear(self, name: str, state: OrderState, trades: tuple[VenueTrade, ...]) -> None:
         lots = sum(trade.quantity_lots for trade in trades)
-        self.term.gateway.ledger.absorb(VenueUpdate(name, 1, 0, state, lots, trades, "", NOW_NS))
-        self.term.gateway.ledger.commit()
+        self.active.gateway.ledger.absorb(VenueUpdate(name, 1, 0, state, lots, trades, "", NOW_NS))
+        self.active.gateway.ledger.commit()
 
     def commit_reports(self) -> None:
-        message = self.term.reports_message(self.log.state.last_report)
+        message = self.active.reports_message(self.log.state.last_report)
         batch = ReportBatch(np.frombuffer(message.records, REPORT_DTYPE), message.body, message.step)
         payload = encode_reports(batch, Serialization.CAPNP)
         assert self.log.state.content_is_valid(payload, signatures=True)
@@ -90,7 +90,7 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
     async def work() -> None:
         log, folder = Log(), tmp_path / "gateway"
         first = Appointed(log, folder)
-        await first.term.gateway.start()
+        await first.active.gateway.start()
         shutil.copytree(folder, tmp_path / "backup")
         name = log.buy(0)
         first.execute(name)
@@ -98,7 +98,7 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
         first.hear(name, OrderState.PARTIALLY_FILLED, TRADES[:1])
         first.commit_reports()
         first.hear(name, OrderState.FILLED, TRADES)
-        await first.term.close(0.0)
+        await first.active.close(0.0)
 
         if journal == "damaged":
             (folder / JOURNAL_NAME).write_bytes(b"\xff" * 8_192)
@@ -109,11 +109,11 @@ def test_a_half_logged_order_is_not_sent_again_and_is_booked_once(
         second = Appointed(log, folder)
         trades, value = (TRADES, None) if tells_trades else ((), 10 * PRICE_TICKS)
         second.connector.at_venue[name] = VenueUpdate(name, 1, 0, OrderState.FILLED, 10, trades, "", NOW_NS, value)
-        await second.term.gateway.start()
+        await second.active.gateway.start()
         second.execute(name)
         refusal = second.wire.sent[-1][1]
         second.commit_reports()
-        await second.term.close(0.0)
+        await second.active.close(0.0)
 
         assert (refusal.kind, second.connector.placed) == (OrderKind.REFUSED, [])
         assert "only gateway generation 1 may send" in unpack(refusal.body)["reason"]

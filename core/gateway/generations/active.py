@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable
 from typing import Final
 
 import numpy as np
@@ -12,28 +11,24 @@ import numpy as np
 from core.gateway.connector import Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
-from core.gateway.guard import OrderGuard
+from core.gateway.generations.parts import GatewayParts
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
-from core.gateway.live_quotes import LiveQuotes
-from core.gateway.monitors import ROWS_KEPT, Ladders, MonitorFeed
+from core.gateway.monitors import ROWS_KEPT, Ladders
 from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
-from core.gateway.order_trace import OrderTrace
 from core.gateway.resolution import Resolutions
-from core.gateway.rules.paper import PaperRules
-from core.gateway.rules.publisher import RulesPublisher
-from core.gateway.settings import GatewaySettings
-from core.market.spec import MarketSpec
+from core.gateway.rules.watch import RulesWatch
 from core.model.messages import OrderKind
 from core.model.order_ends import LATE_VETOES
+from core.model.order_rules import InstrumentRules, differences
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState, Severity, VenueState
 from core.model.scale import scale_of
 from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes
 from core.state.generations import Generation
 from core.state.handover import Handover
-from core.state.order_messages import Wire
+from core.state.venue_rules import RulesUpdate, encode_update
 from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Application, Channel, Committed
 
@@ -42,44 +37,29 @@ REPORTS_MAX: Final = 3_000
 fewer it could not keep up with 2,000 instruments."""
 
 
-@dataclass(frozen=True, slots=True)
-class TermParts:
-    """The parts of a gateway process that outlast its active periods."""
-
-    settings: GatewaySettings
-    spec: MarketSpec
-    guard: OrderGuard
-    feed: MonitorFeed
-    wire: Wire
-    trace: OrderTrace
-    quotes: LiveQuotes | None
-    operators: dict[int, bytes]
-    """The operators' public keys by roster id."""
-    sign: Callable[[bytes], bytes]
-    on_venue_state: Callable[[VenueState, str], None]
-    nodes: Callable[[], Iterable[int]] = tuple
-    paper_rules: PaperRules | None = None
-    """The exchange's rules, if the session's own venue fills paper orders on a live market."""
-
-
-class Term:
+class ActiveGateway:
     """One generation's active period: it owns the journal, the venue connection and the order desk."""
 
     def __init__(
-        self, parts: TermParts, connector: Connector, journal: OrderJournal, handover: Handover | None
+        self,
+        parts: GatewayParts,
+        connector: Connector,
+        journal: OrderJournal,
+        handover: Handover | None,
+        on_venue_state: Callable[[VenueState, str], None],
     ) -> None:
         """`handover` is None under log versions 1 and 2, where only the journal holds the gateway's history."""
         self._parts, self._handover = parts, handover
         self.journal = journal
         self.generation = 0 if handover is None else handover.generation.number
-        guard, feed, scale = parts.guard, parts.feed, scale_of(parts.spec)
+        guard, feed, wire, scale = parts.guard, parts.feed, parts.swarm.wire, scale_of(parts.spec)
         self.gateway: Gateway[Committed] = Gateway(
             parts.settings,
             scale,
             connector,
             verify=lambda committed, payload: guard.verify(committed),
             on_report=lambda report: self.desk.reported(report),
-            on_venue_state=parts.on_venue_state,
+            on_venue_state=on_venue_state,
             on_difference=lambda difference: feed.event(Severity.WARNING, f"reconciliation: {difference}"),
             on_error=lambda text: feed.event(Severity.ERROR, text),
             on_answer=parts.trace.answered,
@@ -91,23 +71,15 @@ class Term:
             connector.distrust_numbers()  # a journal without a baseline is new
         replays = connector.replays and parts.quotes is None
         self.desk: OrderDesk = OrderDesk(
-            self.gateway,
-            guard,
-            feed,
-            parts.wire,
-            replays,
-            parts.trace,
-            parts.quotes,
-            self.reports_message,
-            parts.paper_rules,
+            self.gateway, guard, feed, wire, replays, parts.trace, parts.quotes, self.reports_message, parts.paper_rules
         )
-        self.ladders = Ladders(parts.wire, connector, scale, self.gateway.open_orders)
-        self.resolutions = Resolutions(parts.wire, self.gateway, scale, parts.operators, feed.event)
+        self.ladders = Ladders(wire, connector, scale, self.gateway.open_orders)
+        self.resolutions = Resolutions(wire, self.gateway, scale, parts.swarm.signers.operators, feed.event)
         feed.count_doubts = self.gateway.doubts.counts
         if not self.gateway.doubts.venue_enforces_deadlines:
             feed.event(Severity.WARNING, NO_DEADLINES)
         journal_file = parts.settings.directory / JOURNAL_NAME
-        self.histories = OrderHistories(parts.wire, parts.spec, self.gateway.order, parts.trace, journal_file)
+        self.histories = OrderHistories(wire, parts.spec, self.gateway.order, parts.trace, journal_file)
 
     def _follow_rules(self) -> RulesPublisher | None:
         parts, watch, handover = self._parts, self.gateway.rules, self._handover
@@ -118,16 +90,7 @@ class Term:
         if parts.paper_rules is not None:
             parts.paper_rules.expire()
             watch.read_soon()
-        return RulesPublisher(
-            watch,
-            Generation() if handover is None else handover.generation,
-            parts.spec.symbols,
-            parts.wire,
-            nodes=parts.nodes,
-            sign=parts.sign,
-            warn=lambda text: parts.feed.event(Severity.WARNING, text),
-            now_ms=parts.settings.now_ms,
-        )
+        return RulesPublisher(watch, Generation() if handover is None else handover.generation, parts)
 
     def load_books(self) -> None:
         """Bring the guard's books and the monitors' totals up to date. Call it before the venue is connected."""
@@ -199,7 +162,7 @@ class Term:
             for report in reports
         ]
         rows = np.array(values, REPORT_DTYPE)
-        signature = self._parts.sign(report_bytes(rows, self.generation)) if reports else b""
+        signature = self._parts.swarm.sign(report_bytes(rows, self.generation)) if reports else b""
         layout = REPORT_LAYOUT if reports else 0
         return Application(Channel.ORDER, OrderKind.REPORTS, 0, self.generation, layout, rows.tobytes(), signature)
 
@@ -214,3 +177,33 @@ class Term:
             await self.histories.close()
             await self.resolutions.close()
             await self.gateway.stop()
+
+
+class RulesPublisher:
+    """Signs the order rules that a `RulesWatch` finds, and sends them to the nodes, whose leader commits them."""
+
+    def __init__(self, watch: RulesWatch, generation: Generation, parts: GatewayParts) -> None:
+        """Generation 0 runs under a log version that cannot carry an update, so it only warns of a change."""
+        self._watch, self._generation, self._parts = watch, generation, parts
+        self._sequence = 0
+        self._message: Application | None = None
+        watch.on_change = self._publish if generation.number else self._warn_of
+
+    def send_to(self, node: int) -> None:
+        """Send the latest update to a node, for example because it has just connected."""
+        if self._message is not None:
+            self._parts.swarm.wire.send(node, self._message)
+
+    def _publish(self, before: tuple[InstrumentRules, ...]) -> None:
+        swarm = self._parts.swarm
+        self._sequence += 1
+        place = self._generation.gateway, self._generation.number, self._sequence
+        update = RulesUpdate(*place, self._parts.settings.now_ms(), self._watch.current).signed(swarm.sign)
+        self._message = Application(Channel.ORDER, OrderKind.VENUE_RULES, 0, 0, 0, b"", encode_update(update))
+        swarm.send_to_nodes(self._message)
+
+    def _warn_of(self, before: tuple[InstrumentRules, ...]) -> None:
+        for symbol, old, new in zip(self._parts.spec.symbols, before, self._watch.current, strict=False):
+            if changes := differences(old, new):
+                remedy = "proposals follow such a change only after `tradetui members rules`"
+                self._parts.feed.event(Severity.WARNING, f"{symbol}: {', '.join(changes)}; {remedy}")

@@ -1,0 +1,80 @@
+"""The objects that a gateway process shares with its parts, whether it is active or a standby."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from core.gateway.guard import OrderGuard
+from core.gateway.in_force import GatewayMembers
+from core.gateway.live_quotes import LiveQuotes
+from core.gateway.monitors import MonitorFeed
+from core.gateway.order_trace import OrderTrace
+from core.gateway.rules.paper import PaperRules
+from core.gateway.settings import GatewaySettings
+from core.market.spec import MarketSpec
+from net.messages import Application
+from net.transport.endpoint import Endpoint
+from net.transport.roster.chain import RosterChain
+
+
+class Signers:
+    """The public keys that a gateway accepts, by roster id. The dictionaries are shared, and change in place."""
+
+    def __init__(self, chain: RosterChain) -> None:
+        self._chain = chain
+        self.operators: dict[int, bytes] = {}
+        """The current operators."""
+        self.of_limits: dict[int, bytes] = {}
+        """Current and former operators: a committed change stays in force after its signer is revoked. A revoked key
+        cannot make new changes, because it cannot connect and the log refuses them."""
+        self.of_trading: dict[int, bytes] = {}
+        """The signers of the trading state: current and former operators and gateways."""
+        self.has_standby = False
+        self.update()
+
+    def update(self) -> None:
+        """Update the keys from the chain's current roster."""
+        roster = self._chain.roster
+        self.operators.clear()
+        self.operators.update((entry.id, entry.public_key) for entry in roster.of_role("operator"))
+        self.of_limits.update(self._chain.keys_ever("operator"))
+        self.of_trading.update(self.of_limits | self._chain.keys_ever("gateway"))
+        self.has_standby = len(roster.of_role("gateway")) > 1
+
+
+@dataclass(frozen=True, slots=True)
+class SwarmLink:
+    """A gateway's identity, its connections, and its knowledge of the other members."""
+
+    gateway_id: int
+    sign: Callable[[bytes], bytes]
+    wire: Endpoint
+    members: GatewayMembers
+    signers: Signers
+
+    @property
+    def nodes(self) -> tuple[int, ...]:
+        return self.members.membership.nodes
+
+    def reaches_a_node(self) -> bool:
+        return any(map(self.wire.connected, self.nodes))
+
+    def send_to_nodes(self, message: Application) -> None:
+        for node in self.nodes:
+            self.wire.send(node, message)
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayParts:
+    """The parts of a gateway process that outlast its active periods."""
+
+    settings: GatewaySettings
+    spec: MarketSpec
+    swarm: SwarmLink
+    guard: OrderGuard
+    feed: MonitorFeed
+    trace: OrderTrace
+    quotes: LiveQuotes | None = None
+    paper_rules: PaperRules | None = None
+    """The exchange's rules, if the session's own venue fills paper orders on a live market."""
