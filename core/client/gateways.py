@@ -53,10 +53,19 @@ class GatewayNews:
         return self.trading is not None and self._reports.get(gateway) is self.trading
 
 
-def confirms(reply: Any, state: TradingState) -> bool:
-    """Return whether a gateway's reply to a change of the trading state says that it is now at least that strict."""
+def confirmed_state(reply: Any) -> TradingState | None:
+    """Return the state that a gateway reports in its reply to a change of the trading state; None for a failure.
+
+    Gateways of every release send the state only as the start of the reply's text, so that text is a wire format.
+    """
     text = str(reply["text"]) if isinstance(reply, dict) else ""
-    return any(text.startswith(each.confirmation) for each in TradingState if STRICTNESS[each] >= STRICTNESS[state])
+    return next((state for state in TradingState if text.startswith(state.confirmation)), None)
+
+
+def confirms(reply: Any, state: TradingState) -> bool:
+    """Return whether a gateway's reply to a change of the trading state shows that it is at least that strict."""
+    confirmed = confirmed_state(reply)
+    return confirmed is not None and STRICTNESS[confirmed] >= STRICTNESS[state]
 
 
 def reply_text(gateway: int, reply: Any, *, is_alone: bool) -> str:

@@ -106,6 +106,9 @@ class NoAnswer:
     """True if no byte of the order left this process, so that it is not in doubt."""
 
 
+TOO_LATE: Final = NoAnswer(DEADLINE_PASSED, unsent=True)
+"""A connector's response to an order whose deadline passed before it could be sent."""
+
 Answer = VenueUpdate | Refusal | NoAnswer
 
 

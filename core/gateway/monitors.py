@@ -14,7 +14,7 @@ from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
-from core.model.order_ends import LATE_VETOES, why_not_filled
+from core.model.order_ends import Cause, cause_of, why_not_filled
 from core.model.orders import Order, OrderRequest
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
@@ -135,7 +135,7 @@ class MonitorFeed:
                     self._untold[operator] += 1
 
     def _count(self, order: Order) -> None:
-        if order.reason not in LATE_VETOES:
+        if cause_of(order.reason) is not Cause.LATE_VETO:
             self._changes.add(*why_not_filled(order))
 
     def _row(self, order: Order) -> OrderRow:

@@ -21,7 +21,7 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.gateway.release import Authority, GatewayError
 from core.gateway.rules.paper import PaperRules
-from core.model.order_ends import LATE_VETOES
+from core.model.order_ends import Cause, cause_of
 from core.model.orders import ExecutionReport, OrderRequest
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
@@ -310,8 +310,8 @@ class OrderDesk:
         return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]
 
     def _tell_closed(self, node: int, names: list[str]) -> None:
-        orders = self._gateway.orders(names)
-        states = [VETOED if each.reason in LATE_VETOES else str(each.state) for each in orders if each is not None]
+        orders = filter(None, self._gateway.orders(names))
+        states = [VETOED if cause_of(each.reason) is Cause.LATE_VETO else str(each.state) for each in orders]
         self._wire.send(node, Closed(names, states).message())
 
 

@@ -14,6 +14,7 @@ from typing import Final
 
 from core.gateway.connector import (
     DEADLINE_PASSED,
+    TOO_LATE,
     Answer,
     Connector,
     ConnectorError,
@@ -25,8 +26,9 @@ from core.gateway.connector import (
 )
 from core.gateway.doubts import FIRST_PAUSE_S, DoubtWatch
 from core.gateway.ledger import OrderLedger
-from core.gateway.reconcile import NEVER_REACHED, Difference, Reconciler
+from core.gateway.reconcile import Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
+from core.model.order_ends import NEVER_REACHED
 from core.model.orders import FINAL, ExecutionReport, Order, OrderRequest, RefusedTransition, move
 from core.model.records import OrderState
 
@@ -270,7 +272,7 @@ class Placement:
             self._settle(name)
         elif answer.unsent:
             if (order := self.known(name)).state in BEING_ANSWERED:
-                detail = f": {DEADLINE_PASSED}" if answer.reason == DEADLINE_PASSED else ""
+                detail = f": {DEADLINE_PASSED}" if answer is TOO_LATE else ""
                 self._ledger.mark(order, OrderState.EXPIRED, NEVER_REACHED + detail)
             self._settle(name)
         else:

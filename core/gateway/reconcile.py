@@ -42,11 +42,10 @@ from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
+from core.model.order_ends import FORGOTTEN, NEVER_REACHED, Cause, cause_of
 from core.model.orders import FINAL, OPEN, PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, TimeInForce
 from core.model.records import OrderState as S
 
-NEVER_REACHED: Final = "never reached the venue"
-FORGOTTEN: Final = "the venue took it and does not know it any more"  # stored in journals and compared: do not reword
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
 """States that imply an acknowledgement by the venue. Only acknowledged orders become PENDING_CANCEL."""
 _BALANCE_TRIES: Final = 3
@@ -310,7 +309,7 @@ class Reconciler:
     def _take_trade(self, name: str, found: AccountTrade) -> None:
         """Book a trade of an order that the venue has forgotten. For other orders, the lookup returns all trades."""
         order, trade = self._ledger.get(name), found.trade
-        if order is None or order.reason != FORGOTTEN or trade.trade_id in order.trade_ids:
+        if order is None or cause_of(order.reason) is not Cause.FORGOTTEN or trade.trade_id in order.trade_ids:
             return
         cumulative = order.cumulative_quantity + trade.quantity_lots
         told = VenueUpdate(

@@ -1,12 +1,13 @@
-"""Classifies an order that ended without being filled, for the counts of `core.model.trade_changes`.
+"""Interprets the reason with which an order ended. No other module reads that text.
 
-The journal keeps only the text of an order's reason. These patterns match the texts of the gateway and of Binance's
-error messages, so that the orders of earlier releases are counted too.
+The journal keeps only the text of an order's reason, so the constants here are a stored format: do not reword them. The
+patterns match the texts of the gateway and of Binance's error messages.
 """
 
 from __future__ import annotations
 
 import re
+from enum import Enum, auto
 from typing import Final
 
 from core.model.orders import Order
@@ -20,6 +21,10 @@ LATE_VETO_REASONS: Final = {
 """The reason that the gateway journals for each `Veto` of single-round execution. The nodes count these orders."""
 LATE_VETOES: Final = {reason: code for code, reason in LATE_VETO_REASONS.items()}
 
+NEVER_REACHED: Final = "never reached the venue"
+"""Prefix of the reason for an order that expired without arriving at the venue."""
+FORGOTTEN: Final = "the venue took it and does not know it any more"
+NEVER_COMMITTED: Final = "prepared, and never committed in this place"
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 
@@ -36,12 +41,33 @@ _VENUE: Final = {
     "market is closed": "market closed",
     "reject_rate": "injected",
 }
-_UNDELIVERED: Final = ("never reached the venue", "does not know it", "no longer knows it")
+_UNDELIVERED: Final = (NEVER_REACHED, "does not know it", "no longer knows it")
 _ABOUT_RULES: Final = re.compile(
     r"filter|lot.?size|notional|precision|decimal|minimum|too small|increment|tick|step|multiple|order value"
     r"|invalid (symbol|quantity|amount|price)|market is closed|not traded now|no fresh quote",
     re.IGNORECASE,
 )
+
+
+class Cause(Enum):
+    """The causes of an order's end that need special handling."""
+
+    LATE_VETO = auto()
+    """The nodes vetoed the order after a single round had committed its decision."""
+    NEVER_REACHED = auto()
+    FORGOTTEN = auto()
+    """The venue acknowledged the order, but a later lookup did not find it."""
+    NEVER_COMMITTED = auto()
+    """An earlier release denied an order that was prepared for a decision that never came."""
+
+
+def cause_of(reason: str) -> Cause | None:
+    """Parse the journalled reason of an order. Return None for any other cause."""
+    if reason in LATE_VETOES:
+        return Cause.LATE_VETO
+    if reason.startswith(NEVER_REACHED):
+        return Cause.NEVER_REACHED
+    return {FORGOTTEN: Cause.FORGOTTEN, NEVER_COMMITTED: Cause.NEVER_COMMITTED}.get(reason)
 
 
 def may_follow_rule_change(reason: str) -> bool:

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
 from core.model.node_status import own_switches
-from core.model.order_ends import LATE_VETOES
+from core.model.order_ends import Cause, cause_of
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount
@@ -118,7 +118,8 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         recorded = recording.cycle_count()
         since_ns = end.cycles[0].started_ns if end.cycles else last_ns
         times, captions = zip(*recording.captions(since_ns), strict=True)
-        ends = [(step, state) for step, state, why in recording.order_ends(since_ns) if why not in LATE_VETOES]
+        orders = recording.order_ends(since_ns)
+        ends = [(step, state) for step, state, why in orders if cause_of(why) is not Cause.LATE_VETO]
     finally:
         recording.close()
     groups = {setting: tuple(found) for setting, found in by_toggles(warmed_up(end.cycles)).items()}

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from core.client.gateways import confirms
 from core.model.messages import Control, application, unpack
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.simulation.disks import Disks, damage
@@ -328,7 +329,7 @@ class Faults:
 
         def on_reply(gateway: SimulatedGateway, reply: Application) -> None:
             if reply.channel is Channel.CONTROL and pressed_ns > self._resumed_ns:
-                gateway.has_confirmed_halt |= unpack(reply.body)["text"] == TradingState.HALTED.confirmation
+                gateway.has_confirmed_halt |= confirms(unpack(reply.body), TradingState.HALTED)
 
         request = application(Channel.CONTROL, Control.TRADING, {"change": encode_trading(change)})
         for gateway in self._hosts.values():

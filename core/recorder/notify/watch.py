@@ -30,7 +30,7 @@ from core.client.alerts import (
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
 from core.model.node_status import Duty, NodeStatus, why_no_signals
-from core.model.order_ends import LATE_VETOES, may_follow_rule_change
+from core.model.order_ends import Cause, cause_of, may_follow_rule_change
 from core.model.phase import RunState
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
 from core.recorder.notify.instruments import InstrumentWatch
@@ -130,7 +130,8 @@ class AlertWatch:
         is_placed = any(order.state in _PLACED for order in changed)
         self._refused_looks = 0 if is_placed else self._refused_looks + bool(fresh)
         # A veto is routine, also when it comes after the commit and so leaves a denied order.
-        fresh = self._without_repeats(snapshot, [order for order in fresh if order.reason not in LATE_VETOES])
+        fresh = [order for order in fresh if cause_of(order.reason) is not Cause.LATE_VETO]
+        fresh = self._without_repeats(snapshot, fresh)
         if not fresh:
             return []
         last = fresh[-1]

@@ -6,8 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.reconcile import NEVER_REACHED
-from core.model.order_ends import LATE_VETOES
+from core.model.order_ends import NEVER_REACHED, Cause, cause_of
 from core.model.orders import PREFIX, OrderRequest, TimeInForce
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
@@ -25,8 +24,6 @@ STATE_OF: Final = {
     OrderStatus.EXPIRED: S.EXPIRED,
     OrderStatus.EXPIRED_IN_MATCH: S.EXPIRED,
 }
-NEVER_COMMITTED: Final = "prepared, and never committed in this place"  # stored in journals: do not reword
-"""The reason with which earlier releases denied orders that were prepared for a decision that never came."""
 
 _UNSENT: Final = (S.INITIALISED, S.DENIED)
 _UNSETTLED: Final = (S.SUBMITTED, S.UNKNOWN, S.PENDING_CANCEL)
@@ -79,13 +76,14 @@ class OrderChecks:
             if decision is None and row is not None:
                 self._order_has_decision(name, row)
         if ours is not None and ours.state == S.DENIED:
-            self.counts["vetoed after the commit" if ours.reason in LATE_VETOES else "denied by the gateway"] += 1
+            is_vetoed = cause_of(ours.reason) is Cause.LATE_VETO
+            self.counts["vetoed after the commit" if is_vetoed else "denied by the gateway"] += 1
         if self._has_venue:
             self._venue_agrees(name, ours, at_venue[0] if at_venue else None, reported.filled if reported else None)
 
     def _count_end(self, parts: list[Reported]) -> None:
         for part in parts:
-            if part.state in FINAL_STATES and (part.state, part.reason) != (S.DENIED, NEVER_COMMITTED):
+            if part.state in FINAL_STATES and (part.state, cause_of(part.reason)) != (S.DENIED, Cause.NEVER_COMMITTED):
                 self.ended[part.state] += part.sequence <= self._state.last_report
                 return
 
@@ -212,7 +210,7 @@ class OrderChecks:
     def _is_not_at_venue(self, name: str, ours: Reported) -> None:
         if self._running or ours.state in (*_UNSENT, S.REJECTED):
             return
-        if not (ours.state == S.EXPIRED and ours.reason.startswith(NEVER_REACHED)):
+        if not (ours.state == S.EXPIRED and cause_of(ours.reason) is Cause.NEVER_REACHED):
             self._found("order is at the venue", name, f"it is {ours.state}, but the venue never accepted it")
         if ours.filled[0]:
             self._found("fills", name, f"{ours.filled[0]} lots filled, but the venue never accepted the order")

@@ -21,8 +21,10 @@ from core.gateway.adapters.binance.connection import PENDING_MAX as PENDING_MAX
 from core.gateway.adapters.binance.connection import TOO_MANY_ORDERS, UNREADABLE, BinanceWire, Reply
 from core.gateway.adapters.binance.messages import BinanceMessages
 from core.gateway.adapters.binance.refusals import is_definite
+from core.gateway.connector import HISTORY_LAG_MS_MAX as HISTORY_LAG_MS_MAX
+from core.gateway.connector import PROCESSING_MS_MAX as PROCESSING_MS_MAX
 from core.gateway.connector import (
-    DEADLINE_PASSED,
+    TOO_LATE,
     AccountTrade,
     Answer,
     Balances,
@@ -37,8 +39,6 @@ from core.gateway.connector import (
     receive_window_over,
     window_until_ms,
 )
-from core.gateway.connector import HISTORY_LAG_MS_MAX as HISTORY_LAG_MS_MAX
-from core.gateway.connector import PROCESSING_MS_MAX as PROCESSING_MS_MAX
 from core.gateway.settings import GatewaySettings
 from core.market.live.request_budget import Counted
 from core.market.live.responses import decimal_of, integer_of, symbol_rules_of, time_ms_of
@@ -262,7 +262,7 @@ class BinanceConnector:
         if not 0 <= age_ms <= self._settings.recv_window_ms // 2:  # negative if the clock was set back
             order = self.encode(order.request)
         if not order.body:
-            asyncio.get_running_loop().call_soon(self._refuse, answered, NoAnswer(DEADLINE_PASSED, unsent=True))
+            asyncio.get_running_loop().call_soon(self._refuse, answered, TOO_LATE)
             return
         if is_checked:
             self._client.budget.spend(Counted.ORDERS, 1, clock_ms)

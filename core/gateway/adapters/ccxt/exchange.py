@@ -18,7 +18,7 @@ from core.gateway.adapters.ccxt.deadlines import DeadlinePassed
 from core.gateway.adapters.ccxt.order_ids import ways_of
 from core.gateway.adapters.ccxt.refusals import code_of as code_of
 from core.gateway.adapters.ccxt.refusals import is_definite
-from core.gateway.connector import DEADLINE_PASSED, Answer, ConnectorError, NoAnswer, Refusal
+from core.gateway.connector import TOO_LATE, Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.settings import GatewaySettings
 from core.market.live.budget.ccxt_budget import CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
@@ -240,7 +240,7 @@ class CcxtRequests:
         except TimeoutError:
             return NoAnswer(f"no answer within {self._timeout_ms:g} ms")
         except DeadlinePassed:
-            return NoAnswer(DEADLINE_PASSED, unsent=True)
+            return TOO_LATE
         except errors.BaseError as error:
             if is_definite(self._exchange, error, request.status):
                 return Refusal(code_of(error), said(error))

@@ -309,7 +309,10 @@ class FixConnector:
             return checked_balances(Balances(found.get(None, 0), tuple(found.get(at, 0) for at in range(count))))
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """Wait for one round trip: FIX delivers in order, so all earlier messages have then arrived."""
+        """Wait for one round trip: FIX delivers in order, so all earlier messages have then arrived.
+
+        If the venue cannot list open orders, this returns at once; the caller's preceding lookup was that round trip.
+        """
         await self.open_orders()
 
     async def venue_time_ms(self) -> int:

@@ -13,7 +13,7 @@ from rich.console import Console
 
 from core.commands.results.pnl import show_performance
 from core.model.node_status import StrategyStatus
-from core.model.order_ends import LATE_VETO_REASONS
+from core.model.order_ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
 from core.model.records import OrderState
 from core.model.toggles import BASELINE, pressed
@@ -23,7 +23,6 @@ from core.recorder.recording import Moment, SessionRecording
 from core.report.document import document_of
 from core.report.evidence import read_evidence
 from core.report.layout import to_markdown
-from core.report.orders.checks import NEVER_COMMITTED
 from core.report.profile import summary_of_all
 from core.report.profit import equity_curve
 from core.report.report import make_report, to_dict
