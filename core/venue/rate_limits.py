@@ -33,7 +33,7 @@ class RateLimit:
     def parse(cls, text: str) -> RateLimit:
         """Parse a limit such as `6000/1m` or `6000/m`. Raises ValueError."""
         found = re.fullmatch(r"(\d{1,9})/(\d{0,5})([smhd])", text)
-        if found is None or not int(found[1]) or found[2] == "0":
+        if found is None or not int(found[1]) or not int(found[2] or 1):
             raise ValueError(f"invalid rate limit {text!r}: expected a value such as 6000/1m or 50/10s")
         return cls(int(found[1]), int(found[2] or 1), found[3])
 

@@ -82,7 +82,7 @@ def test_requests_weigh_what_is_documented(method: str, params: dict[str, object
     assert weight_of(method, params) == weight
 
 
-@pytest.mark.parametrize("text", ["", "10", "0/1m", "10/0s", "10/1y", "-1/1s"])
+@pytest.mark.parametrize("text", ["", "10", "0/1m", "10/0s", "5/00m", "10/1y", "-1/1s"])
 def test_what_is_no_limit_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="invalid rate limit"):
         RateLimit.parse(text)
