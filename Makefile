@@ -124,7 +124,7 @@ lock:
 		$$(sed -n 's/^\([a-z0-9.-]*\)==.*/--no-emit-package \1/p' requirements.lock)
 
 # The Python files are copied into the environment: see `force-include` in pyproject.toml.
-$(READY): requirements.lock pyproject.toml core/own_packages.py core/strategy/lazy_package.py core/strategy/tradetui.py \
+$(READY): requirements.lock pyproject.toml core/own_packages.py core/public/tradetui.py core/strategy/api.py \
 		core/probe/probe.py
 	@PYTHON="$(PYTHON)" .ci/install
 

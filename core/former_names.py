@@ -187,6 +187,7 @@ MOVED: Final = {
     "core.strategy.pattern": "core.strategy.patterns",
     "core.strategy.risk": "core.strategy.sizing",
     "core.strategy.situation": "core.strategy.agents",
+    "core.strategy.tradetui": "core.public.tradetui",
     "core.supervisor": "core.launch.supervisor",
     "core.swarm_link": "core.client.link",
     "core.swarm_news": "core.client.pushes",

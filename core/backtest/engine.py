@@ -31,6 +31,7 @@ from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.state.position_tracks import PositionTracks
 from core.state.snapshot import starting_limits, starting_portfolio
+from core.strategy.api import Market, Strategy
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
 from core.strategy.load import StrategyError, check_classes, history_of, load_strategy
@@ -39,7 +40,6 @@ from core.strategy.planning.planner import Planner
 from core.strategy.planning.windows import Windows
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
-from core.strategy.tradetui import Market, Strategy
 from core.strategy.user.history import BarHistory
 from core.venue.recorded import ReplayedPrices, exchange_settings
 from kernels.indicator_table import BAND_PERIOD

@@ -16,7 +16,7 @@ from core.backtest.request import Request, carry_out
 from core.market.errors import MarketDataError
 from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError, load_settings
-from core.strategy import tradetui
+from core.strategy import api
 from core.strategy.load import StrategyError
 
 _FRAME_FILE: Final = "data.csv"
@@ -115,13 +115,13 @@ def _is_installed_api(cls: type, *names: str) -> bool:
     return cls.__module__.partition(".")[0] == "tradetui" and cls.__name__ in names
 
 
-def _adopted(strategy: type) -> type[tradetui.Strategy]:
-    """Return the class as a subclass of our `Strategy`.
+def _adopted(strategy: type) -> type[api.Strategy]:
+    """Return the class as a subclass of `core.strategy.api.Strategy`.
 
-    The wheel installs the API twice, as `tradetui` and as `core.strategy.tradetui`. A class in a notebook inherits
-    from the first, whose `Parameter`, `Switch` and `Targets` the shared code would not recognise.
+    An editable installation has the API twice: `core.strategy.api`, and a copy in `tradetui`. A class in a notebook
+    inherits from the copy, whose `Parameter`, `Switch` and `Targets` the shared code would not recognise.
     """
-    if issubclass(strategy, tradetui.Strategy):
+    if issubclass(strategy, api.Strategy):
         return strategy
     if not any(_is_installed_api(base, "Strategy") for base in strategy.__mro__):
         raise ConfigError(f"the class {strategy.__name__} must inherit from tradetui.Strategy")
@@ -129,12 +129,12 @@ def _adopted(strategy: type) -> type[tradetui.Strategy]:
     for name in dir(strategy):
         value = getattr(strategy, name, None)
         if _is_installed_api(type(value), "Parameter", "Switch"):
-            members[name] = object.__new__(getattr(tradetui, type(value).__name__))
+            members[name] = object.__new__(getattr(api, type(value).__name__))
             vars(members[name]).update(vars(value))
 
-    def signals(self: Any, market: tradetui.Market) -> Any:
+    def signals(self: Any, market: api.Market) -> Any:
         answer = strategy.signals(self, market)  # type: ignore[attr-defined]
-        return tradetui.Targets(*answer) if type(answer).__name__ == "Targets" else answer
+        return api.Targets(*answer) if type(answer).__name__ == "Targets" else answer
 
     signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
-    return type(strategy.__name__, (strategy, tradetui.Strategy), members | {"signals": signals})
+    return type(strategy.__name__, (strategy, api.Strategy), members | {"signals": signals})

@@ -19,7 +19,7 @@ from core.market.load import market_files
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_sources
-from core.strategy.tradetui import Strategy
+from core.strategy.api import Strategy
 
 
 @dataclass(frozen=True, slots=True)

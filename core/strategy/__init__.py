@@ -4,6 +4,6 @@ import importlib
 import importlib.util
 import sys
 
-# The wheel moves `tradetui.py` out of this folder, and installs it in the package that strategies import.
-if importlib.util.find_spec(f"{__name__}.tradetui") is None:
-    sys.modules[f"{__name__}.tradetui"] = importlib.import_module("tradetui")
+# The wheel moves `api.py` out of this folder and into the package `tradetui`, which forwards its names.
+if importlib.util.find_spec(f"{__name__}.api") is None:
+    sys.modules[f"{__name__}.api"] = importlib.import_module("tradetui")

@@ -12,9 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import Reason
+from core.strategy.api import Forecast, Market, Strategy
 from core.strategy.inputs import LEAST, AgentInputs
 from core.strategy.patterns import PatternForecast
-from core.strategy.tradetui import Forecast, Market, Strategy
 from kernels.indicator_table import Column
 from kernels.step import market as kernels
 from net.former_names import forward

@@ -15,12 +15,12 @@ from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY
 from core.runtime.strategy_source import StrategySource
 from core.strategy.agents import AGENTS, BuiltInAgents
+from core.strategy.api import Market, Strategy
 from core.strategy.decide import OWN_DECISION, DecisionConfig
 from core.strategy.guarded import GuardedStrategy, Question, TimedPart
 from core.strategy.inputs import LEAST
 from core.strategy.load import AGENTS_MAX, WEIGHT, with_prefixes
 from core.strategy.sizing import position_sizing
-from core.strategy.tradetui import Market, Strategy
 from core.strategy.user.answers import Answer, Options, constant, unset
 from net.frozen import dataclass
 

@@ -1,15 +1,22 @@
-"""Price statistics that are computed once per step for the built-in agents, the memory and the risk stage."""
+"""Price statistics that are computed once per step for the strategies, the memory and the risk stage."""
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
+from functools import lru_cache
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.indicator_table import COLUMNS, indicator_table
+from kernels.indicator_table import COLUMNS, Column, indicator_table
 from kernels.step.market import LEAST as LEAST
 from kernels.step.market import read_prices
+
+_INDICATOR_BARS: Final = 1_000
+"""Number of bars that indicators are computed from; older bars change none by as much as a rounding error."""
+_ATR_BARS: Final = 14
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,3 +65,35 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
     returns, close, volatility, long_volatility = np.empty((t - 1, n)), np.empty(n), np.empty(n), np.empty(n)
     read_prices(np.asarray(history, np.float64), table, returns, close, volatility, long_volatility)
     return AgentInputs(close, returns, table, volatility, long_volatility)
+
+
+def latest_indicators(
+    high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
+) -> NDArray[np.float64]:
+    """Return the fields of `tradetui.Indicators`, read-only float64[columns, n], from prices float64[n, t]."""
+    high, low, closes = (np.asarray(each)[:, -_INDICATOR_BARS:] for each in (high, low, closes))
+    table = indicator_table(closes)
+    # The table's own ATR is the built-in agents', which ignores highs and lows.
+    table[:, Column.ATR] = _average_true_range(high, low, closes)
+    columns = np.ascontiguousarray(table.T)
+    columns.flags.writeable = False
+    return columns
+
+
+def _average_true_range(
+    high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
+) -> NDArray[np.float64]:
+    """Return the latest ATR, float64[n], of prices float64[n, t]. Source: Wilder 1978."""
+    if closes.shape[1] <= _ATR_BARS:
+        return np.full(len(closes), math.nan)
+    before = closes[:, :-1]
+    ranges = np.maximum(high[:, 1:], before) - np.minimum(low[:, 1:], before)
+    average: NDArray[np.float64] = (ranges * _wilder_weights(ranges.shape[1])).sum(axis=1)
+    return average
+
+
+@lru_cache(maxsize=8)
+def _wilder_weights(count: int) -> NDArray[np.float64]:
+    """Return the weight of each of `count` values in Wilder's average, which starts as the mean of the first ones."""
+    ages = np.minimum(np.arange(count - 1, -1, -1), count - _ATR_BARS)
+    return np.power(1.0 - 1.0 / _ATR_BARS, ages) / _ATR_BARS

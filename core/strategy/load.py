@@ -24,8 +24,8 @@ from core.runtime.plain_text import without_controls
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
-from core.strategy import tradetui
-from core.strategy.tradetui import Parameter, Strategy, Switch
+from core.strategy import api
+from core.strategy.api import Parameter, Strategy, Switch
 from core.strategy.trial import POLL_S, run_trial, serve_trial
 from core.strategy.user.history import HistoryError
 from core.strategy.user.imports import imports_beside, is_beside
@@ -44,7 +44,9 @@ class StrategyError(Exception):
 
 def load_strategy(source: StrategySource) -> type[Strategy]:
     """Import and return the class that `source` names. Raises StrategyError."""
-    sys.modules["tradetui"] = tradetui  # the strategy must inherit from this process's `Strategy` class
+    # The strategy must inherit from this process's `Strategy` class, not from an editable installation's copy.
+    sys.modules["tradetui"] = importlib.import_module("core.public.tradetui")
+    sys.modules.setdefault("tradetui._api", api)
     sys.modules["tradetui.probe"] = probe  # code that is shared with a profiled program may import its marks
     try:
         module = importlib.import_module(source.module) if source.file is None else _module_of(source.file)

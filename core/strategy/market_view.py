@@ -13,10 +13,10 @@ from core.market.events import MarketData
 from core.market.feed import Step
 from core.market.spec import MarketSpec
 from core.state.portfolio import Portfolio
+from core.strategy.api import Market
 from core.strategy.inputs import AgentInputs
 from core.strategy.patterns import PatternForecast
 from core.strategy.step.books import Books, books_at
-from core.strategy.tradetui import Market
 from core.strategy.user.history import BarHistory as BarHistory
 
 Levels: TypeAlias = tuple[ArrayLike, ArrayLike]

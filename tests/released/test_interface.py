@@ -77,7 +77,7 @@ def test_nothing_of_a_release_is_removed_or_changed(release: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [release for release in RELEASES if release not in ("0.1", "0.2")])
 @pytest.mark.parametrize(
-    ("module", "source"), [("tradetui", "core.strategy.tradetui"), ("tradetui.probe", "core.probe.probe")]
+    ("module", "source"), [("tradetui", "core.public.tradetui"), ("tradetui.probe", "core.probe.probe")]
 )
 def test_the_sources_of_the_public_package_keep_its_names(release: str, module: str, source: str) -> None:
     """The installed `tradetui` package is a copy of these files, which an edit does not update."""

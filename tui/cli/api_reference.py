@@ -10,14 +10,14 @@ from itertools import pairwise
 from pathlib import Path
 
 from core.probe import probe
-from core.strategy import tradetui
+from core.public import tradetui
 
 INTRODUCTION = """# The `tradetui` package
 
 This page lists what a strategy can import from `tradetui`; [Your own strategy](strategy.md) shows examples. In array
 shapes, `n` is the number of instruments, `t` the number of market steps and `k` the number of order book levels.
 
-`make docs` generates this page from `core/strategy/tradetui.py` and `core/probe/probe.py`."""
+`make docs` generates this page from `core/public/tradetui.py`, `core/strategy/api.py` and `core/probe/probe.py`."""
 
 PROBE_INTRODUCTION = """## `tradetui.probe`
 
@@ -27,18 +27,22 @@ it. A `Mark` is a context manager and a decorator. This module's `Switch` is tru
 
 def api_page() -> str:
     """Return the page as Markdown."""
-    module = ast.parse(inspect.getsource(inspect.getmodule(tradetui.Strategy) or tradetui))
-    defined = {node.name: node for node in module.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
     blocks = [INTRODUCTION, " · ".join(f"`{name}`" for name in tradetui.__all__)]
     for name in tradetui.__all__:
-        node = defined[name]
+        node = _definition(tradetui, name)
         blocks += [f"## `{name}`", *(_function(node, name) if isinstance(node, ast.FunctionDef) else _class(node))]
     blocks.append(PROBE_INTRODUCTION)
     for name in probe.__all__:
-        (function,) = ast.parse(inspect.getsource(getattr(probe, name))).body
+        function = _definition(probe, name)
         assert isinstance(function, ast.FunctionDef)
         blocks += [f"### `tradetui.probe.{name}`", *_function(function, name)]
     return "\n\n".join(block for block in blocks if block) + "\n"
+
+
+def _definition(module: object, name: str) -> ast.ClassDef | ast.FunctionDef:
+    (node,) = ast.parse(inspect.getsource(getattr(module, name))).body
+    assert isinstance(node, ast.ClassDef | ast.FunctionDef)
+    return node
 
 
 def _class(node: ast.ClassDef) -> Iterator[str]:

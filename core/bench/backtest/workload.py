@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.runtime.settings import Settings
-from core.strategy.tradetui import Market, Strategy, Targets
+from core.strategy.api import Market, Strategy, Targets
 
 FAST: Final = 20
 SLOW: Final = 60

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.symbols import resolve_symbol
-from core.strategy.tradetui import Targets
+from core.strategy.api import Targets
 
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData, PanelEvents
 from core.market.live.live_bars import LiveBars
-from core.strategy.tradetui import Bars
+from core.strategy.api import Bars
 from net.frozen import dataclass
 
 _ROWS_AHEAD: Final = 256
@@ -100,7 +100,7 @@ class BarHistory:
 
 @dataclass(frozen=True, slots=True)
 class PastBars:
-    """The history at one step; implements `core.strategy.tradetui.Past`."""
+    """The history at one step; implements `core.strategy.api.Past`."""
 
     close_block: _Block
     bar_block: _Block

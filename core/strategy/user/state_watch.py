@@ -7,7 +7,7 @@ import pickle
 import zlib
 from typing import Any, Final
 
-from core.strategy.tradetui import Strategy
+from core.strategy.api import Strategy
 
 _BYTES_MAX: Final = 64 * 1024
 """How much of each attribute is compared, so that a large model costs no more than a small one."""

@@ -12,7 +12,7 @@ import pytest
 from core.backtest.outcome import FillRule, Outcome
 from core.bench.backtest.peer import PeerResult, frames_of, run_peer
 from core.bench.backtest.workload import RebalancedCross
-from core.strategy.tradetui import Market, Targets
+from core.strategy.api import Market, Targets
 from tests.support.command_line import said
 from tests.support.market.backtests import orders_of, run, write_walk
 

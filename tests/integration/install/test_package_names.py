@@ -8,6 +8,7 @@ import tarfile
 import zipfile
 from pathlib import Path
 from subprocess import check_output
+from textwrap import indent
 
 import pytest
 
@@ -20,6 +21,7 @@ from tests.support.installing import (
     run,
     uv,
 )
+from tests.support.market.backtests import CROSS, write_walk
 from tests.support.paths import REPOSITORY
 
 pytestmark = pytest.mark.slow
@@ -64,6 +66,22 @@ def test_the_old_imports_work_where_the_names_are_free(python: Path, tmp_path: P
     assert run([python, "-c", program], **outside(tmp_path)) == "True\n"
 
 
+def test_the_public_classes_keep_the_path_that_pickles_name(python: Path, tmp_path: Path) -> None:
+    program = "import tradetui as t; print({getattr(t, name).__module__ for name in t.__all__ if name[0].isupper()})"
+    assert run([python, "-c", program], **outside(tmp_path)) == "{'tradetui._api'}\n"
+
+
+def test_a_strategy_file_can_backtest_itself_beside_a_projects_own_core(python: Path, tmp_path: Path) -> None:
+    _foreign_package(tmp_path / "core")
+    write_walk(tmp_path / "a.csv")
+    script = (
+        f"{CROSS}\nfrom tradetui import backtest\nif __name__ == '__main__':\n{indent(USES_MARKET, '    ')}\n"
+        "    print(backtest(__file__, 'a.csv').orders == backtest(Cross, 'a.csv').orders > 0)\n"
+    )
+    (tmp_path / "cross.py").write_text(script, encoding="utf-8")
+    assert run([python, "cross.py"], **outside(tmp_path)).endswith("True\n")
+
+
 def test_the_probe_is_installed_once_and_imports_without_numpy(python: Path, tmp_path: Path) -> None:
     program = (
         "import sys; from tradetui.probe import span; print('numpy' in sys.modules); "
@@ -97,7 +115,11 @@ def test_an_editable_installation_runs_the_checkout_beside_another_kernels(tmp_p
 
 
 def test_a_type_checker_sees_the_tradetui_package(python: Path, tmp_path: Path) -> None:
-    program = "from tradetui import Market\nreveal_type(Market([[1.0]]).step)"
+    program = (
+        "from tradetui import Market, Past, backtest\n"
+        "from tradetui import Makret  # type: ignore[attr-defined]\n"
+        "reveal_type(Market([[1.0]]).step + backtest('a.py').orders)"
+    )
     mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "-c", program]
     assert 'int"' in run(mypy, **outside(tmp_path))
 

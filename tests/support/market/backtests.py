@@ -11,7 +11,7 @@ import numpy as np
 from core.backtest.engine import Backtester
 from core.backtest.outcome import ORDER_COLUMNS, FillRule, Outcome
 from core.runtime.settings import load_settings
-from core.strategy.tradetui import Market, Strategy
+from core.strategy.api import Market, Strategy
 
 FIRST_DAY = np.datetime64("2020-01-01")
 ROWS = 200

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import tui
 from core.probe import probe
-from core.strategy import tradetui
+from core.public import tradetui
 from tui.cli.api_reference import api_page
 
 

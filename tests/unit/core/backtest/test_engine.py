@@ -11,8 +11,8 @@ import pytest
 from core.backtest.outcome import Outcome
 from core.backtest.presentation import conditions
 from core.runtime.settings import ConfigError
+from core.strategy.api import Market, Targets
 from core.strategy.load import StrategyError
-from core.strategy.tradetui import Market, Targets
 from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, write_bars, write_walk
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from core.strategy import tradetui
+from core.public import tradetui
+from core.strategy import api
 from tests.support.market.backtests import CROSS, day, write_walk
 
 pytestmark = pytest.mark.slow
@@ -17,13 +18,14 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def installed(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """A second copy of the API, as the wheel installs it."""
-    spec = importlib.util.spec_from_file_location("tradetui", tradetui.__file__)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    monkeypatch.setitem(sys.modules, "tradetui", module)
-    spec.loader.exec_module(module)
+    """A second copy of the API, as an editable installation has it."""
+    for name, source in (("tradetui._api", api), ("tradetui", tradetui)):
+        spec = importlib.util.spec_from_file_location(name, source.__file__)
+        assert spec is not None
+        assert spec.loader is not None
+        module = importlib.util.module_from_spec(spec)
+        monkeypatch.setitem(sys.modules, name, module)
+        spec.loader.exec_module(module)
     return module
 
 

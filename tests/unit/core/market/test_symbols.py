@@ -19,7 +19,7 @@ from core.protocols.fix_message import FixMessage, body_of
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
 from core.state.snapshot import starting_portfolio
-from core.strategy.tradetui import Market
+from core.strategy.api import Market
 from core.strategy.user.answers import checked_answer
 
 SYMBOLS = ("ETHUSDT", "BTCUSDT", "小猫USDT")

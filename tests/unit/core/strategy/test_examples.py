@@ -66,7 +66,7 @@ def test_there_are_examples() -> None:
 def test_a_new_strategy_trades_and_passes_its_test(tmp_path: Path) -> None:
     strategy, test = new_strategy("my_idea", tmp_path)
     assert (signals_of(strategy)[0] != 0).any()
-    alias = "import sys; from core.strategy import tradetui; sys.modules['tradetui'] = tradetui;"
+    alias = "import sys; from core.public import tradetui; sys.modules['tradetui'] = tradetui;"
     check = f"{alias} import {test.stem} as t; t.test_it_buys_what_rises_and_sells_what_falls()"
     subprocess.run([sys.executable, "-c", check], cwd=tmp_path, check=True)
     with pytest.raises(ConfigError, match="exists already"):

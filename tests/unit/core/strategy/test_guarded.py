@@ -19,13 +19,13 @@ from core.market.load import load_market
 from core.model.node_status import NodeStatus, OwnParameter, StrategyStatus, strategy_faults
 from core.model.records import Severity
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, OwnSwitch, Toggles, parse_toggles
+from core.public import tradetui
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_source
-from core.strategy import tradetui
+from core.strategy.api import Indicators, Market
 from core.strategy.guarded import GuardedStrategy, Question
 from core.strategy.load import StrategyError, check_strategies, load_strategy
 from core.strategy.market_view import BarHistory, market_before
-from core.strategy.tradetui import Indicators, Market
 from kernels.indicator_table import Column
 from tests.support.paths import REPOSITORY
 from tui.cli import monitor as monitor_command

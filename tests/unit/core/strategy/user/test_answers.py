@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from core.strategy.tradetui import Targets
+from core.strategy.api import Targets
 from core.strategy.user.answers import AnswerError, checked_answer
 from tests.support.state.own_strategy import run_strategy, write_strategy
 

@@ -14,8 +14,8 @@ from core.market.layout import Layout
 from core.market.live.bar_feed import BarFeed
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import HISTORY_ROWS
+from core.strategy.api import Market, Strategy
 from core.strategy.load import history_of
-from core.strategy.tradetui import Market, Strategy
 from core.strategy.user.history import BarHistory, HistoryError, strict_window
 from tests.support.market.live_exchange import Exchange, market_now
 from tests.support.state.own_strategy import daily_bars, markets_at, run_strategy, write_strategy

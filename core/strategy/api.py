@@ -1,14 +1,14 @@
-"""The API for your own strategies: `from tradetui import Market, Strategy, parameter, switch`.
+"""The types that a user's strategy is written against. Users import them from `tradetui` (`core/public/tradetui.py`).
 
-The package `tradetui` loads this file on first use. It imports no other part of tradetui when it is loaded, so a
-project that has its own `core/` package can use it, also in its tests.
+The wheel installs this file as `tradetui/_api.py`, and pickles name its classes by that path. The file imports no other
+part of tradetui when it is loaded, so a project that has its own `core/` package can use it, also in its tests.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import cache, lru_cache
@@ -20,38 +20,15 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 if TYPE_CHECKING:
-    from datetime import date
-    from pathlib import Path
-
     from core.strategy.inputs import AgentInputs
-
-__all__ = [
-    "BacktestResult",
-    "Bars",
-    "Book",
-    "Forecast",
-    "Indicators",
-    "Market",
-    "Parameter",
-    "Strategy",
-    "Switch",
-    "Targets",
-    "backtest",
-    "parameter",
-    "switch",
-]
 
 Number = TypeVar("Number", bound=float)
 
-_INDICATOR_BARS = 1_000
-"""Older bars change no indicator by as much as a rounding error."""
-_ATR_BARS = 14
 _FLOAT64 = np.dtype(np.float64)
 
 
 class Bars(NamedTuple):
-    """`Bars` holds prices and volume per step. Each field is float64[n, t], oldest first; the last column is the
-    latest.
+    """Prices and volume per step. Each field is float64[n, t], oldest first; the last column is the latest.
 
     If the data has only closing prices, a bar's open, high and low equal its close and the volume is 0.
     """
@@ -64,9 +41,7 @@ class Bars(NamedTuple):
 
 
 class Indicators(NamedTuple):
-    """`Indicators` holds technical indicators at the current step. Each field is float64[n], NaN while the history
-    is too short.
-    """
+    """Technical indicators at the current step. Each field is float64[n], NaN while the history is too short."""
 
     ema_fast: NDArray[np.float64]
     """Exponential moving average of the close, with a span of 12 steps."""
@@ -101,9 +76,7 @@ class Indicators(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """`Forecast` predicts the next return from the past price patterns that are most similar to the latest prices.
-    Each field is float64[n].
-    """
+    """The next return, predicted from the past price patterns most similar to the latest. Each field is float64[n]."""
 
     expected_return: NDArray[np.float64]
     """Expected return of the next step, as a fraction."""
@@ -114,16 +87,14 @@ class Forecast(NamedTuple):
 
 
 class Book(NamedTuple):
-    """`Book` holds the top levels of an order book. Each side is float64[k, 2]: price and quantity, best price
-    first.
-    """
+    """The top levels of an order book. Each side is float64[k, 2]: price and quantity, best price first."""
 
     bids: NDArray[np.float64]
     asks: NDArray[np.float64]
 
 
 class Past(Protocol):
-    """The bars up to and including one step. Each method returns the last `count` of them as read-only arrays."""
+    """The bars up to and including one step. Each method returns the last `count` bars as read-only arrays."""
 
     @property
     def available(self) -> int: ...
@@ -210,8 +181,8 @@ class Market:
         self.news: NDArray[np.float64] = _zeros(n) if news is None else _locked(news)
         """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
         self.states: tuple[str, ...] = tuple(states) or ("trading",) * n
-        """State of each instrument: `trading`, or on a live market `late`, `halted` or `delisted`. For one that is not
-        trading, the strategy's answer is ignored and its stops wait."""
+        """State of each instrument: `trading`, or on a live market `late`, `halted` or `delisted`. While an
+        instrument is not trading, the strategy's signal for it is ignored and its exits are not triggered."""
         self._make_book = book
         self._make_bars = bars
         self._bars: Bars | None = None
@@ -322,16 +293,11 @@ class Market:
     def indicators(self) -> Indicators:
         """RSI, MACD and other technical indicators at the current step, computed from `bars`."""
         if self._indicators is None:
-            high, low, closes = (np.asarray(each)[:, -_INDICATOR_BARS:] for each in (*self.bars[1:3], self.closes))
+            high, low = self.bars[1:3]
             with _borrowed_names():
-                from kernels.indicator_table import Column, indicator_table
+                from core.strategy.inputs import latest_indicators
 
-                table = indicator_table(closes)
-            # The table's own ATR is the built-in agents', which ignores highs and lows.
-            table[:, Column.ATR] = _average_true_range(high, low, closes)
-            columns = np.ascontiguousarray(table.T)
-            columns.flags.writeable = False
-            self._indicators = Indicators._make(columns)
+                self._indicators = Indicators._make(latest_indicators(high, low, self.closes))
         return self._indicators
 
     @property
@@ -360,27 +326,8 @@ class Market:
         return self.cash + float(self.positions @ self.closes[:, -1])
 
 
-def _average_true_range(
-    high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
-) -> NDArray[np.float64]:
-    """Return the latest ATR, float64[n], of prices float64[n, t]. Source: Wilder 1978."""
-    if closes.shape[1] <= _ATR_BARS:
-        return np.full(len(closes), math.nan)
-    before = closes[:, :-1]
-    ranges = np.maximum(high[:, 1:], before) - np.minimum(low[:, 1:], before)
-    average: NDArray[np.float64] = (ranges * _wilder_weights(ranges.shape[1])).sum(axis=1)
-    return average
-
-
-@lru_cache(maxsize=8)
-def _wilder_weights(count: int) -> NDArray[np.float64]:
-    """Return the weight of each of `count` values in Wilder's average, which starts as the mean of the first ones."""
-    ages = np.minimum(np.arange(count - 1, -1, -1), count - _ATR_BARS)
-    return np.power(1.0 - 1.0 / _ATR_BARS, ages) / _ATR_BARS
-
-
 def _borrowed_names() -> AbstractContextManager[None]:
-    """Return a context in which `core` and `kernels` are tradetui's, whatever else has those names."""
+    """Return a context in which `core` and `kernels` are tradetui's, even if other packages have those names."""
     context: AbstractContextManager[None] = _own_packages().borrowed_names()
     return context
 
@@ -529,7 +476,7 @@ class Strategy:
     agents: ClassVar[tuple[str, ...]] = ()
     """Names of sub-strategies. `signals` returns a column for each; the results of closed trades set their weights."""
     history: ClassVar[int] = 0
-    """Bars that `signals` needs, including the current one. Without it, it gets 252, or fewer from a short file."""
+    """Number of bars that `signals` needs, including the current one. 0 gives 252 bars, or fewer from a short file."""
 
     def start(self, market: Market) -> None:
         """Prepare the strategy, for example by fitting a model. Called once, with all prices before the first step.
@@ -572,57 +519,18 @@ class BacktestResult:
     sharpe: float
     """Annualised Sharpe ratio, with no risk-free rate."""
     summary: dict[str, Any]
-    """Everything that `--json` writes."""
+    """Everything that `tradetui backtest --json` writes."""
     times: NDArray[np.datetime64]
-    """Market time of each value of `equity`, in UTC; the last one repeats."""
+    """Market time of each value of `equity`, in UTC; the last bar's time appears twice."""
     equity: NDArray[np.float64]
     """Equity at each bar's close, followed by `final_equity`."""
     order_rows: list[dict[str, Any]]
     """The orders, with the columns of `--orders`: `pandas.DataFrame(result.order_rows)`."""
     text: str
-    """The summary that the command prints."""
+    """The summary that `tradetui backtest` prints."""
 
     def __getitem__(self, name: str) -> Any:
         return self.summary[name]
 
     def __repr__(self) -> str:
         return self.text
-
-
-def backtest(
-    strategy: type[Strategy] | str | Path,
-    data: Any = "us-stocks",
-    *,
-    start: str | date | None = None,
-    until: str | date | None = None,
-    fill: str = "next-open",
-    fee_bps: float | None = None,
-    spread_bps: float | None = None,
-    lot_sizes: str | float | Mapping[str, float] | None = None,
-    parameters: Mapping[str, float] | None = None,
-    grid: str | Mapping[str, Any] | None = None,
-    train_fraction: float | None = None,
-    processes: int | None = None,
-    json: str | Path | None = None,
-    orders: str | Path | None = None,
-    html: str | Path | None = None,
-    **settings: Any,
-) -> BacktestResult:
-    """Run [`tradetui backtest`](strategy.md#backtests) in this process: `backtest(MyStrategy, prices, fill="close")`.
-
-    `backtest` takes the strategy as a class or a file. `data` is a path, the name of a bundled data set, or a pandas
-    or Polars DataFrame in any layout that `--data` reads. `start` corresponds to the command's flag `--from`, and the
-    other arguments to the flags of the same name. Any setting can be given too, such as `starting_cash=10_000`.
-    `grid` may be a dict, such as `{"fast": range(5, 50, 5)}`.
-    Raises ValueError for invalid input, and if the strategy fails.
-    """
-    costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
-    given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
-    search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
-    with _borrowed_names():
-        # Imported at the call, because the backtest imports this module.
-        from core.backtest.notebook import run_backtest
-
-        files = {"json": json, "orders": orders, "html": html}
-        fields = run_backtest(strategy, data, given, files, start=start, until=until, fill=fill, **search)
-        return BacktestResult(**fields)

@@ -8,7 +8,7 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from core.strategy.tradetui import Indicators, Market
+from core.strategy.api import Indicators, Market
 from tests.support.state.own_strategy import daily_bars, markets_at
 
 
