@@ -307,6 +307,16 @@ def not_traded(symbol: str) -> ConnectorError:
     )
 
 
+def refuse_other_units(scale: MarketScale, instrument: int, tick: Decimal, lot: Decimal) -> None:
+    """Raise ConnectorError unless a venue's tick and lot sizes for an instrument are the session's."""
+    ours = scale.ticks[instrument].step, scale.order_step(instrument)
+    if (tick, lot) != ours:
+        raise ConnectorError(
+            f"the venue's {scale.instruments[instrument]} has tick size {tick} and lot size {lot}, but this session "
+            f"uses {ours[0]} and {ours[1]}; start a new session for this venue"
+        )
+
+
 def is_inconclusive(text: str) -> bool:
     """Return whether a venue's error text mentions a timeout, an internal failure or a duplicate order."""
     return _INCONCLUSIVE.search(text) is not None

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from core.gateway.adapters.factory import make_connector
+from core.gateway.adapters.factory import make_connector, own_venue_urls
 from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
 from core.gateway.generations.failover import Failover
 from core.gateway.generations.journals import JOURNAL_LOST, JournalCheck
@@ -52,7 +52,6 @@ from core.state.snapshot import genesis_state
 from net.consensus.replica.warrant import Warrants
 from net.messages import Application, Channel, Message
 from net.transport.endpoint import Endpoint
-from net.transport.loopback import host_port, loopback
 from net.transport.roster.chain import RosterChange
 from net.transport.roster.follower import RosterFollower
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
@@ -309,15 +308,9 @@ def _paper_rules(session: Session) -> PaperRules:
 def _quote_source(session: Session, settings: Settings) -> MarketSource:
     """Return the source of quotes and time: the session's own venue, or the exchange that receives the orders."""
     market = live_market(session)
-
-    def own_venue() -> str:
-        files = session.venue_rest_port_file, session.venue_port_file
-        requests, streams = (host_port(loopback(), file.read_text(encoding="utf-8")) for file in files)
-        return f"http://{requests},ws://{streams}"
-
     if settings.venue_address:
         return source_for(market, Pause(session.pause_file))
-    return source_of("binance", own_venue, market.traded)
+    return source_of("binance", lambda: ",".join(own_venue_urls(session)), market.traded)
 
 
 def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | None = None) -> GatewaySettings:

@@ -39,7 +39,7 @@ def make_connector(session: Session, settings: Settings, scale: MarketScale, cho
         from core.gateway.adapters.ccxt.connector import CcxtConnector
         from core.gateway.adapters.ccxt.exchange import CcxtVenue
 
-        venue = CcxtVenue(local=lambda: _local_urls(session))
+        venue = CcxtVenue(local=lambda: own_venue_urls(session))
         if address is not None:
             venue = CcxtVenue(address.exchange, address.sandbox)
         return CcxtConnector(venue, credentials, scale, chosen)
@@ -86,7 +86,7 @@ def _counterparty(settings: Settings) -> Counterparty:
     )
 
 
-def _local_urls(session: Session) -> tuple[str, str]:
+def own_venue_urls(session: Session) -> tuple[str, str]:
     """Return the REST and WebSocket URLs of the session's own venue. Raises OSError if it has not started yet."""
     rest = session.venue_rest_port_file.read_text(encoding="utf-8")
     stream = session.venue_port_file.read_text(encoding="utf-8")

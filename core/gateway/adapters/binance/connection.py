@@ -123,8 +123,7 @@ class BinanceWire:
     def retire(self) -> None:
         """Close this connection once its pending requests have finished, because another one has replaced it."""
         self._is_retired = True
-        if not self._pending:
-            self.close("another connection has taken over")
+        self._close_if_done()
 
     def close(self, reason: str) -> None:
         """Close the connection without calling the owner's `lost`."""

@@ -37,6 +37,7 @@ from core.gateway.connector import (
     fail,
     not_traded,
     receive_window_over,
+    refuse_other_units,
     window_until_ms,
 )
 from core.gateway.settings import GatewaySettings
@@ -46,7 +47,7 @@ from core.market.symbol_rules import UNLISTED, SymbolRules
 from core.model.book_ladder import Level
 from core.model.orders import OrderRequest
 from core.model.records import OrderState
-from core.model.scale import DecimalScale, MarketScale
+from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 from core.protocols.websocket import PATH, WebSocketConnection
 from net.bounded import shorten
@@ -181,24 +182,14 @@ class BinanceConnector:
             )
         known = self.rules or [SymbolRules(name, UNLISTED, name.removesuffix(quotes[0]), quotes[0]) for name in names]
         rules = [listed.get(each.symbol) or replace(each, status=UNLISTED) for each in known]
-        if self.replays:
+        if self.replays:  # orders for an outside exchange follow that exchange's units
             for instrument, each in enumerate(rules):
-                self._refuse_other_units(instrument, each)
+                refuse_other_units(self._scale, instrument, each.price.step, each.quantity.step)
         else:
             self.rules = tuple(rules)
             self._rules = tuple(each.in_orders_of(self._scale.order_step(at)) for at, each in enumerate(rules))
         pairs, before = [(each.base, each.quote) for each in rules], self._messages
         self._messages = BinanceMessages(self._scale, pairs, self._rules, before.prices, before.rates)
-
-    def _refuse_other_units(self, instrument: int, rules: SymbolRules) -> None:
-        """Check that the session's own venue has the session's units. Orders for an exchange follow the exchange's."""
-        tick, lot, name = rules.price.step, rules.quantity.step, rules.symbol
-        ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
-        if (DecimalScale(tick).step, DecimalScale(lot).step) != ours:
-            raise ConnectorError(
-                f"the venue's {name} has tick size {tick} and lot size {lot}, but this session uses {ours[0]} and "
-                f"{ours[1]}; start a new session for this venue"
-            )
 
     async def _watch_prices(self) -> None:
         """Fetch, once per minute, the prices that order rules and the value of commissions depend on."""

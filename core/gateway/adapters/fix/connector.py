@@ -32,7 +32,9 @@ from core.gateway.connector import (
     Refusal,
     VenueUpdate,
     fail,
+    not_traded,
     reading,
+    refuse_other_units,
 )
 from core.gateway.settings import GatewaySettings
 from core.gateway.trade_numbers import first_number_after, is_by_time
@@ -167,17 +169,9 @@ class FixConnector:
         traded = {value for tag, value in body_of(listed) if tag == 55}
         for instrument, name in enumerate(self._scale.instruments):
             if name not in traded:
-                raise ConnectorError(
-                    f"venue does not trade {name}; check that venue_address names the venue that this session was "
-                    "created for"
-                )
-            ours = self._scale.ticks[instrument].step, self._scale.order_step(instrument)
-            tick, lot = steps.get(name, ours)
-            if (tick, lot) != ours:
-                raise ConnectorError(
-                    f"the venue's {name} has tick size {tick} and lot size {lot}, but this session uses {ours[0]} "
-                    f"and {ours[1]}; start a new session for this venue"
-                )
+                raise not_traded(name)
+            if name in steps:
+                refuse_other_units(self._scale, instrument, *steps[name])
 
     async def close(self) -> None:
         self._handler = None
@@ -197,7 +191,7 @@ class FixConnector:
         request = order.request
         if not self._is_open(answered):
             return
-        timer = self._timer(self._order_timed_out, request.client_order_id)
+        timer = self._timer(self._orders, request.client_order_id)
         at_once = request.time_in_force in (TimeInForce.IOC, TimeInForce.FOK)
         self._orders[request.client_order_id] = Placed(answered, timer, at_once, self._store.next_out)
         self._send("D", self._party.with_fields(self._messages.new_order(request, timestamp(self._now_s()))))
@@ -206,7 +200,7 @@ class FixConnector:
         if not self._is_open(answered):
             return
         cancel_id = f"c-{self._take_id()}"
-        timer = self._timer(self._cancel_timed_out, cancel_id)
+        timer = self._timer(self._cancels, cancel_id)
         self._cancels[cancel_id] = Placed(answered, timer, False, self._store.next_out)
         pairs = self._messages.cancel(request, cancel_id, timestamp(self._now_s()))
         self._send("F", self._party.with_fields(pairs, OF_ANY))
@@ -338,8 +332,9 @@ class FixConnector:
         self._next_id += 1
         return self._next_id
 
-    def _timer(self, expired: Callable[[str], None], name: str) -> asyncio.TimerHandle:
-        return asyncio.get_running_loop().call_later(self._settings.answer_timeout_ms / 1e3, expired, name)
+    def _timer(self, pending: dict[str, Placed], name: str) -> asyncio.TimerHandle:
+        timeout_s = self._settings.answer_timeout_ms / 1e3
+        return asyncio.get_running_loop().call_later(timeout_s, self._timed_out, pending, name)
 
     def _send(self, kind: str, pairs: Pairs) -> None:
         if self._connection is not None:
@@ -364,13 +359,8 @@ class FixConnector:
             self._questions.pop(request_id, None)
             self._questions.pop(order, None)
 
-    def _order_timed_out(self, name: str) -> None:
-        self._orders.pop(name).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
-        if self._handler is not None:
-            self._handler.drained()
-
-    def _cancel_timed_out(self, cancel_id: str) -> None:
-        self._cancels.pop(cancel_id).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
+    def _timed_out(self, pending: dict[str, Placed], name: str) -> None:
+        pending.pop(name).answered(NoAnswer(f"no answer within {self._settings.answer_timeout_ms:g} ms"))
         if self._handler is not None:
             self._handler.drained()
 
