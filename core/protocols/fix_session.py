@@ -129,6 +129,10 @@ class FixSession:
         self._tested = False
         self._logout_s: float | None = None
         self._check = check
+        self.peer_logout_text = ""
+        """The text of the peer's last Logout."""
+        self.has_received_too_low = False
+        """Whether this side has ended a connection because the peer's sequence number was too low."""
         self._leaving = ""
         """The reason for our Logout if the peer's error caused it; otherwise empty."""
         self._gap_until = 0
@@ -363,7 +367,7 @@ class FixSession:
             # Respond out of order; otherwise two sides that both have a gap would wait for each other.
             effects += self._resend(message, now)
         if kind == LOGOUT:
-            return [self._admin(LOGOUT, [], now), *self._end(_logged_out(message))]
+            return [self._admin(LOGOUT, [], now), *self._end_by_peer(message)]
         is_small = len(message.pairs) <= EARLY_FIELDS_MAX and sum(len(v) for _, v in message.pairs) <= EARLY_BYTES_MAX
         if is_small and len(self._early) < EARLY_MAX:
             self._early[sequence] = message
@@ -375,6 +379,7 @@ class FixSession:
     def _on_low(self, message: FixMessage, sequence: int, now: float) -> list[Effect]:
         if message.is_possible_duplicate:
             return []
+        self.has_received_too_low = True
         text = f"MsgSeqNum too low, expecting {self._store.next_in} but received {sequence}"
         return [self._admin(LOGOUT, [(58, text)], now), *self._end(text)]
 
@@ -398,7 +403,7 @@ class FixSession:
         elif kind == LOGOUT:
             if self._logout_s is None:
                 effects.append(self._admin(LOGOUT, [], now))
-            effects += self._end(_logged_out(message))
+            effects += self._end_by_peer(message)
         self._store.received(following)
         return effects
 
@@ -471,9 +476,9 @@ class FixSession:
         self._resending = None
         return [Disconnect(reason)]
 
-
-def _logged_out(logout: FixMessage) -> str:
-    return "the other side logged out" + (f": {logout.get(58)}" if logout.get(58) else "")
+    def _end_by_peer(self, logout: FixMessage) -> list[Effect]:
+        self.peer_logout_text = text = logout.get(58) or ""
+        return self._end("the other side logged out" + (f": {text}" if text else ""))
 
 
 COMP_ID: Final = "TRADETUI"

@@ -472,22 +472,20 @@ class FixConnector:
             return
         self._connection = None
         if self._opened is not None and not self._opened.done():
-            self._opened.set_exception(
-                ConnectorError(f"venue closed the link: {reason}{self._after_failed_logon(reason)}")
-            )
+            self._opened.set_exception(ConnectorError(f"venue closed the link: {reason}{self._after_failed_logon()}"))
             self._handler = None
         self._fail_pending(f"link lost: {reason}")
         handler, self._handler = self._handler, None
         if handler is not None:
             handler.lost(reason)
 
-    def _after_failed_logon(self, reason: str) -> str:
+    def _after_failed_logon(self) -> str:
         """Decide whether the next Logon resets the sequence numbers, and return a hint for the user.
 
         A reset drops the reports that the venue kept for us. Nothing is lost, as every open order is looked up.
         """
-        is_too_low = "too low" in reason.lower()
-        is_refused = is_too_low and "logged out" in reason
+        is_refused = "too low" in self._session.peer_logout_text.lower()  # FIX has no code for this
+        is_too_low = is_refused or self._session.has_received_too_low
         if self._party.resets:
             return ""
         # Many counterparties hang up without a reason, so every second attempt resets doubtful numbers.
