@@ -29,7 +29,7 @@ from . import memory, outcomes, timing
 from .candidate import CandidateError, keep_numba_from_writing, load_in_copy, parameter_notes
 from .checkpoint import Checkpoint
 from .isolation import WRITES_FILE, Isolation
-from .outcomes import Outcome
+from .outcomes import CallOutcome
 from .values import without_addresses
 
 OVERHEAD_LIMIT_S = 60.0
@@ -135,7 +135,7 @@ class _Comparison:
             self._time_first_calls(report)
         return report
 
-    def _checked_old_outcome(self) -> Outcome:
+    def _checked_old_outcome(self) -> CallOutcome:
         try:
             if inspect.iscoroutinefunction(self.call.old):
                 raise _Stop(not_compared="a coroutine function can be switched, but not compared")
@@ -150,7 +150,7 @@ class _Comparison:
             raise
         return outcome
 
-    def _outcome(self, form: str) -> Outcome:
+    def _outcome(self, form: str) -> CallOutcome:
         with self._worker(form, _Worker.compare) as worker:
             return worker.outcome()
 
@@ -291,11 +291,11 @@ class _Supervised:
         for each in self._isolation.traps:
             self._poll.register(each, select.POLLIN)
 
-    def outcome(self) -> Outcome:
+    def outcome(self) -> CallOutcome:
         self._is_in_first_call = True
         self.receive(self._comparison.turn.limit_s)
         self._is_in_first_call = False
-        return Outcome(*self.receive(OVERHEAD_LIMIT_S))
+        return CallOutcome(*self.receive(OVERHEAD_LIMIT_S))
 
     def repeated(self) -> Any:
         """Return the repeated calls' times and results, and whether the new function keeps state; None on failure."""

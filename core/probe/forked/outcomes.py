@@ -18,7 +18,7 @@ ROUNDING = "1e-9"
 """The tolerance to suggest if it explains a difference."""
 
 
-class Outcome(NamedTuple):
+class CallOutcome(NamedTuple):
     exception: str
     """The type and message of the exception that the call raised; empty if it returned."""
     result: Description
@@ -29,9 +29,11 @@ class Outcome(NamedTuple):
     notes: tuple[str, ...] = ()
 
 
-def outcome_of(old: Callable[..., Any], arguments: Iterable[tuple[str, Any]], result: Any, exception: str) -> Outcome:
+def outcome_of(
+    old: Callable[..., Any], arguments: Iterable[tuple[str, Any]], result: Any, exception: str
+) -> CallOutcome:
     """Describe the state after a call of either function."""
-    outcome = Outcome(exception, describe_result(result), {}, {})
+    outcome = CallOutcome(exception, describe_result(result), {}, {})
     for name, value in arguments:
         outcome.arguments[f"argument {name}"] = describe(value, ARGUMENT_NODES_MAX)
     queues = (*library_class("queue", "Queue", "SimpleQueue"), *library_class("asyncio", "Queue"))
@@ -47,7 +49,7 @@ def describe_result(result: Any) -> Description:
     return describe(result, RESULT_NODES_MAX, is_result=True)
 
 
-def compare(old: Outcome, new: Outcome, tolerance: float) -> list[Finding]:
+def compare(old: CallOutcome, new: CallOutcome, tolerance: float) -> list[Finding]:
     """Compare the exceptions, results and arguments of two outcomes, and return the findings."""
     if old.exception != new.exception:
         words = [
@@ -59,13 +61,13 @@ def compare(old: Outcome, new: Outcome, tolerance: float) -> list[Finding]:
     return found + _compare_named(old.arguments, new.arguments, tolerance)
 
 
-def compare_globals(old: Outcome, new: Outcome, tolerance: float) -> list[Finding]:
+def compare_globals(old: CallOutcome, new: CallOutcome, tolerance: float) -> list[Finding]:
     """Return the differences in the globals."""
     found = _compare_named(old.global_variables, new.global_variables, tolerance)
     return [each for each in found if each.kind == "difference"]
 
 
-def drift(outcomes: tuple[Outcome, Outcome], results: list[Description], tolerance: float) -> set[str]:
+def drift(outcomes: tuple[CallOutcome, CallOutcome], results: list[Description], tolerance: float) -> set[str]:
     """Return the paths at which the results of repeated calls differ from those of the first calls."""
     pairs = zip(outcomes, results)
     return set().union(*(paths(islice(findings(a.result, b, "result", tolerance), FINDINGS_MAX)) for a, b in pairs))
@@ -81,7 +83,7 @@ def is_lazy(found: list[Finding]) -> bool:
     return any(each.kind == OPAQUE and _root(each) == "result" for each in found)
 
 
-def is_rounding(old: Outcome, new: Outcome, difference: str, unstable: set[str]) -> bool:
+def is_rounding(old: CallOutcome, new: CallOutcome, difference: str, unstable: set[str]) -> bool:
     """Return whether the outcomes are equal within `ROUNDING`. `difference` is the first difference originally
     found."""
     found = compare(old, new, float(ROUNDING))

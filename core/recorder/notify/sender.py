@@ -39,7 +39,7 @@ from core.recorder.notify.watch import REFUSED as REFUSED
 from core.recorder.notify.watch import STANDS_LOOKS as STANDS_LOOKS
 from core.recorder.notify.watch import AlertWatch as AlertWatch
 from core.recorder.notify.webhooks import TIMEOUT_S as TIMEOUT_S
-from core.recorder.notify.webhooks import Outcome, alert_request, heartbeat_request, send
+from core.recorder.notify.webhooks import DeliveryResult, alert_request, heartbeat_request, send
 from core.runtime.disk_trouble import explained
 from core.runtime.module_command import environment_of
 from core.runtime.plain_text import one_line
@@ -336,16 +336,16 @@ def alert_body(session: str, kind: str, entry: Entry) -> dict[str, object]:
     }
 
 
-async def deliver(target: str, body: dict[str, object], alert_format: str = "auto") -> Outcome:
+async def deliver(target: str, body: dict[str, object], alert_format: str = "auto") -> DeliveryResult:
     """Make one attempt to send an alert to the command or URL `target`."""
     if not is_web_address(target):
-        return Outcome(await run(target, body), is_refusal=True)
+        return DeliveryResult(await run(target, body), is_refusal=True)
     try:
         outcome = await send(alert_request(target, body, alert_format), target)
     except ValueError as error:
-        return Outcome(str(error))
+        return DeliveryResult(str(error))
     failure = outcome.failure and f"the webhook request failed: {outcome.failure}"
-    return Outcome(failure, outcome.retry_after_s, outcome.is_refusal)
+    return DeliveryResult(failure, outcome.retry_after_s, outcome.is_refusal)
 
 
 def is_web_address(target: str) -> bool:

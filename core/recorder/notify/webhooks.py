@@ -34,7 +34,7 @@ _HOSTS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class DeliveryResult:
     """The result of one attempt to deliver."""
 
     failure: str = ""
@@ -100,24 +100,24 @@ def heartbeat_request(url: str) -> urllib.request.Request:
     return request
 
 
-async def send(request: urllib.request.Request, url: str) -> Outcome:
+async def send(request: urllib.request.Request, url: str) -> DeliveryResult:
     """Send a request that was built for `url`, through the proxy that the environment names for it."""
     request.add_header("User-Agent", _USER_AGENT)
 
-    def exchange() -> Outcome:
+    def exchange() -> DeliveryResult:
         try:
             with open_request(request, TIMEOUT_S):
-                return Outcome()
+                return DeliveryResult()
         except HTTPError as error:
             with error:
                 is_refusal = error.code < 500 and error.code not in (408, 429)
-                return Outcome(mask_text(str(error), url), _retry_after_s(error), is_refusal)
+                return DeliveryResult(mask_text(str(error), url), _retry_after_s(error), is_refusal)
 
     try:
         async with asyncio.timeout(2 * TIMEOUT_S):  # urllib's timeout applies to each read.
             return await asyncio.to_thread(exchange)
     except (OSError, HTTPException, ValueError) as error:
-        return Outcome(mask_text(str(error), url) or type(error).__name__)
+        return DeliveryResult(mask_text(str(error), url) or type(error).__name__)
 
 
 def _retry_after_s(response: HTTPError) -> float:

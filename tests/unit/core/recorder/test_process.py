@@ -18,7 +18,7 @@ from core.recorder.notify.files import ForgivingSession, queue_file
 from core.recorder.notify.ledger import AlertLedger
 from core.recorder.notify.peers import ALIVE_LOOKS, FIRST_NOTE_LOOKS, RecorderPeers
 from core.recorder.notify.sender import SessionAlerter
-from core.recorder.notify.webhooks import Outcome
+from core.recorder.notify.webhooks import DeliveryResult
 from core.recorder.process import RecordingKeeper, _Watching, recording_file, report_failure
 from core.recorder.recording import SessionRecording
 from core.runtime.hosts.service import NoteBoard
@@ -77,9 +77,9 @@ class Swarm:
     async def deliver(self, target, body, alert_format):
         await asyncio.sleep(0)
         if self.hosts[number := int(target[-1])].is_offline:
-            return Outcome("no route")
+            return DeliveryResult("no route")
         self.received.append(body | {"by": number})
-        return Outcome()
+        return DeliveryResult()
 
     def start(self, *numbers):
         self.hosts |= {number: Host(self, number) for number in numbers}
