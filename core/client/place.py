@@ -18,6 +18,7 @@ from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
 from core.runtime.disk_trouble import full_disk
 from core.runtime.endpoints import peer_name
+from core.runtime.home import home_directory
 from core.runtime.session import Session, SessionError, gateway_name, is_alive, is_gateway
 from core.runtime.settings import Settings
 from net.bounded import shorten
@@ -28,6 +29,8 @@ Address = tuple[str, int]
 
 SUPERVISOR_START_S = 10.0
 """How long an earlier run's status file is ignored, while the new supervisor is starting."""
+_ATTACHED_EXPERIMENTS = "attached/experiments.jsonl"
+"""The file, below the home directory, for experiments on swarms whose session directory is not on this machine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,12 +232,15 @@ class RemotePlace:
         raise SessionError("a node's process can only be killed or paused from a monitor on its own machine")
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
-        file = _attached_experiments()
+        file = home_directory() / _ATTACHED_EXPERIMENTS
         file.parent.mkdir(parents=True, exist_ok=True)
         append_experiment(file, values | {"swarm": self.name, "gateway_key": self._gateway_key})
 
     def kept_experiments(self) -> list[dict[str, Any]]:
-        return [each for each in read_experiments(_attached_experiments())[0] if self._is_of_this_swarm(each)]
+        # Earlier releases wrote to the user's state directory even if TRADETUI_HOME was set.
+        homes = dict.fromkeys((platformdirs.user_state_path("tradetui").resolve(), home_directory()))
+        stored = (each for home in homes for each in read_experiments(home / _ATTACHED_EXPERIMENTS)[0])
+        return list(filter(self._is_of_this_swarm, stored))
 
     def _is_of_this_swarm(self, experiment: dict[str, Any]) -> bool:
         key = experiment.get("gateway_key")  # missing in older experiments
@@ -248,11 +254,6 @@ def spread_members(roster: Roster) -> list[RosterEntry]:
     """Return the nodes and gateways, without the spare ones that a manually distributed session lists on loopback."""
     members = [each for each in roster if each.role not in MONITOR_ROLES and each.address]
     return [each for each in members if each.address and not is_loopback(each.address[0])] or members
-
-
-def _attached_experiments() -> Path:
-    """Return the file for experiments on swarms whose session directory is not on this machine."""
-    return platformdirs.user_state_path("tradetui") / "attached" / "experiments.jsonl"
 
 
 def _addresses_of(host: str) -> set[str]:

@@ -123,7 +123,8 @@ def test_who_leaves_a_swarm_elsewhere_is_told_how_it_was_last_seen() -> None:
 
 
 def test_two_swarms_at_one_address_share_no_experiments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setattr("platformdirs.user_state_path", lambda name: tmp_path / "state")
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     me = Identity.load_or_create(tmp_path / "me.key", 210)
 
     def place(session: str, port: int = 7000) -> RemotePlace:
@@ -140,6 +141,12 @@ def test_two_swarms_at_one_address_share_no_experiments(tmp_path: Path, monkeypa
     assert [each["key"] for each in place("one").kept_experiments()] == ["b"]
     assert [each["key"] for each in place("one", 7001).kept_experiments()] == ["b"], "the same swarm elsewhere"
     assert place("two").kept_experiments() == []
+
+    # The file is below TRADETUI_HOME. One that an earlier release wrote to the state directory is still read.
+    assert not (tmp_path / "state").exists()
+    (tmp_path / "home").rename(tmp_path / "state")
+    place("one").keep_experiment({"key": "s"})
+    assert [each["key"] for each in place("one").kept_experiments()] == ["b", "s"]
 
 
 @pytest.mark.slow
