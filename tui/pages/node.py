@@ -10,13 +10,12 @@ from dataclasses import replace
 
 from core.model.node_status import NodeStatus, PeerLink, mode_name
 from core.model.records import EventRow, ProcessUse
-from core.runtime.session import gateway_name, is_gateway
 from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
 from tui.view import View
 from tui.widgets.orders.trading import event_rows
 from tui.widgets.panel import Part, Row, fold
-from tui.widgets.swarm import host_of, last_index, log_bar
+from tui.widgets.swarm import host_of, last_index, log_bar, member_name
 
 EVENTS_SHOWN = 40
 
@@ -108,12 +107,11 @@ def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
 def _links(links: Iterable[PeerLink]) -> Iterable[Row]:
     yield (Part("link to    round trip ms   dropped", "muted"),)
     for link in links:
-        name = gateway_name(link.peer) if is_gateway(link.peer) else f"node {link.peer}"
         trip = Part(f"{milliseconds(link.round_trip_ms):>13}") if link.connected else Part(f"{'down':>13}", "error")
         said = " resumed by 0-RTT" if link.resumed else ""
         refused = f" refused: {plain(link.refused)}" if link.refused else ""
         yield (
-            Part(f"{name:<11}"),
+            Part(f"{member_name(link.peer):<11}"),
             trip,
             Part(f"{link.shed:>10,}", "warning" if link.shed else "muted"),
             Part(said, "muted"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from itertools import accumulate
 
 from textual.geometry import Size
 
@@ -12,6 +13,7 @@ from core.client.alerts import accused
 from core.model.node_status import NodeStatus, mode_name
 from core.model.records import SwarmSnapshot
 from core.model.toggles import Consensus
+from core.runtime.session import gateway_name, is_gateway
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
 from tui.figures import age, milliseconds, plain, rate
@@ -25,6 +27,7 @@ BAR_ENTRIES = 200
 """Number of latest log entries that a full log bar represents."""
 DROPPING_NS = 5_000_000_000
 """How long the count of dropped messages is shown as a warning after it last rose."""
+_CORNER = "from→to"
 _TURNED_AWAY = {
     "answered with Retry": ("routine address checks", "muted"),
     "strangers shed": ("unknown clients turned away", "warning"),
@@ -205,9 +208,10 @@ class LinksPanel(TablePanel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         nodes = view.snapshot.nodes
         peers = sorted({link.peer for node in nodes for link in node.links} | {node.node for node in nodes})
-        shown = peers[: max(0, (width - 8) // 7)]
+        ends = accumulate(len(_peer_heading(peer)) for peer in peers)
+        shown = [peer for peer, end in zip(peers, ends, strict=True) if len(_CORNER) + end <= width]
         columns: list[DrawnColumn[NodeStatus]] = [
-            DrawnColumn("from", lambda node: f"node {node.node}", "from→to", _sender_cell),
+            DrawnColumn("from", lambda node: f"node {node.node}", _CORNER, _sender_cell),
             *(_peer_column(peer, peer in shown) for peer in peers),
         ]
         out = table_rows(self.table, columns, nodes, height - 1)
@@ -234,9 +238,17 @@ def _sender_cell(node: NodeStatus) -> Row:
     return (Part(f"node {node.node} ", "plain" if node.reachable else "error"),)
 
 
+def member_name(member: int) -> str:
+    """Return the name of a node or gateway in a table: `node 2`, `gateway` or `gateway-1`."""
+    return gateway_name(member) if is_gateway(member) else f"node {member}"
+
+
+def _peer_heading(peer: int) -> str:
+    return f" {member_name(peer)}"
+
+
 def _peer_column(peer: int, is_shown: bool) -> DrawnColumn[NodeStatus]:
-    name = f"node {peer}" if peer < 100 else "gateway"
-    heading = f" {name:>6}"
+    heading = _peer_heading(peer)
 
     def round_trip_ms(node: NodeStatus) -> float | None:
         return next((link.round_trip_ms for link in node.links if link.peer == peer and link.connected), None)
@@ -253,7 +265,7 @@ def _peer_column(peer: int, is_shown: bool) -> DrawnColumn[NodeStatus]:
             text, style = milliseconds(link.round_trip_ms) + "z" * link.resumed, "plain"
         return (Part(text.rjust(len(heading)), style),)
 
-    return DrawnColumn(name, round_trip_ms, heading if is_shown else "", cell)
+    return DrawnColumn(member_name(peer), round_trip_ms, heading if is_shown else "", cell)
 
 
 class FaultsPanel(TablePanel):

@@ -46,3 +46,13 @@ def test_message_rates_of_a_replay_follow_the_recorded_states():
         snapshot = replace(SNAPSHOT, nodes=(node,), taken_ns=taken_ns, recorded_ns=recorded_ns)
         rates |= {round(rate) for rate in builder.build(snapshot, taken_ns).message_rates.values()}
     assert rates == {100}
+
+
+def test_each_gateway_has_its_own_column_of_links():
+    first, *others = SNAPSHOT.nodes
+    links = tuple(replace(first.links[0], peer=peer) for peer in (100, 101))
+    shown = ViewBuilder().build(replace(SNAPSHOT, nodes=(replace(first, links=links), *others)), SNAPSHOT.taken_ns)
+    panel = LinksPanel()
+    assert text(panel.rows(shown, 53, 10)[:1]).endswith("node 3 gateway gateway-1")
+    assert text(panel.rows(shown, 52, 10)[:1]).endswith("node 3 gateway")
+    assert [column.name for column in panel.table.columns][-2:] == ["gateway", "gateway-1"]
