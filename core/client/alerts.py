@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
+from statistics import median_high
 
 from core.analysis.drift import Look
 from core.market.live.exchange_clock import skew_text
@@ -296,7 +297,9 @@ def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
         for accusation in node.accusations:
             if accusation.proven:
                 found.setdefault(accusation.culprit, []).append(node.node)
-    honest_one = byzantine_faults(len(snapshot.nodes)) + 1
+    # A snapshot may list learners and removed nodes, or lack voters. The median ignores a minority that lies.
+    sizes = [len(node.replica.voters) for node in snapshot.nodes if node.replica is not None and node.replica.voters]
+    honest_one = byzantine_faults(median_high(sizes or [len(snapshot.nodes)])) + 1
     return {culprit: accusers for culprit, accusers in found.items() if len(accusers) >= honest_one}
 
 

@@ -1,4 +1,4 @@
-"""Alerts about orders in doubt and about cycles that are denied entirely."""
+"""Alerts about orders in doubt, cycles that are denied entirely, and accused nodes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from core.client.alerts import alerts
+from core.client.alerts import accused, alerts
+from core.model.node_status import Accusation
 from core.model.records import Severity
 from tests.support.tui.fixtures import FakeSession
 
@@ -29,3 +30,30 @@ def test_denied_cycles_notify_a_person_once_for_all_nodes() -> None:
     taken, text = FakeSession(cycles=3).snapshot(), "every order of the last 9 cycles was denied: clock skew"
     taken = replace(taken, nodes=tuple(replace(node, denied_cycles=text) for node in taken.nodes))
     assert [(each.text, each.kind) for each in alerts(taken, taken.taken_ns)] == [(text, "denied cycles")]
+
+
+@pytest.mark.parametrize(
+    ("reported_voters", "accusers", "is_proven"),
+    [
+        pytest.param([4] * 7, 2, True, id="learners do not count"),
+        pytest.param([7] * 3, 2, False, id="voters that are not listed count"),
+        pytest.param([7] * 3, 3, True, id="f + 1 of seven"),
+        pytest.param([1, 4, 4, 4], 1, False, id="a liar cannot lower the threshold"),
+        pytest.param([4, 4, 4, 10], 2, True, id="a liar cannot raise the threshold"),
+    ],
+)
+def test_an_accusation_needs_f_plus_one_by_the_number_of_voters(
+    reported_voters: list[int], accusers: int, is_proven: bool
+) -> None:
+    taken = FakeSession(cycles=3).snapshot()
+    model = taken.nodes[0]
+    nodes = tuple(
+        replace(
+            model,
+            node=node,
+            replica=replace(model.replica, voters=tuple(range(count))),
+            accusations=(Accusation(3, "two votes", True, 1),) if node < accusers else (),
+        )
+        for node, count in enumerate(reported_voters)
+    )
+    assert (3 in accused(replace(taken, nodes=nodes))) is is_proven
