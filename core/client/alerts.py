@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
+from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
@@ -21,7 +22,7 @@ from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import Severity, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
-from core.runtime.disk_trouble import full_disk_in
+from core.runtime.disk_trouble import FullDisk
 from core.runtime.plain_text import age, plain
 from core.state.signed_changes import TradingState
 from net.consensus.membership import byzantine_faults, byzantine_quorum, majority
@@ -30,15 +31,44 @@ STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
 FAILED, HALTED = "failed", "halted"
-NO_PRICES, ALL_HALTED, NODE_PRICES = "no prices", "all instruments halted", "prices of node"
-REQUESTS_REFUSED = "requests refused"
-"""Prefix of an alert kind that ends with the HTTP status, so that a ban after a 429 is a new alert."""
-AWAY = "away"
-"""Prefix of an alert kind that ends with the unreachable nodes."""
+ALL_HALTED = "all instruments halted"
 _BANNED = 418
 _SILENCE_MS = 2_000
 """A price stream counts as silent if it has sent nothing for one step plus this long."""
 _NAMED_MAX = 10
+
+
+class Topic(StrEnum):
+    """What an alert is about. The value begins the alert's `kind`, which webhooks receive, so it must not change."""
+
+    NO_PRICES = "no prices"
+    NODE_PRICES = "prices of node"
+    """The kind ends with the node's number."""
+    REQUESTS_REFUSED = "requests refused"
+    """The kind ends with the HTTP status, so that a ban after a 429 is a new alert."""
+    AWAY = "away"
+    """The kind ends with the unreachable nodes."""
+    NOT_TRADING = "not trading"
+
+    @classmethod
+    def of(cls, kind: str) -> Topic | None:
+        return next((topic for topic in cls if kind.startswith(topic)), None)
+
+
+NO_PRICES = Topic.NO_PRICES.value
+
+
+class SenderProblem(StrEnum):
+    """A recorder's event that may quote the alert command or its address. The value begins the event's text; stored
+    events and recorders of earlier releases use it, so it must not change."""
+
+    DELIVERY = "on_alert"
+    HEARTBEAT = "heartbeat_url"
+    SETTINGS = "alerts go on as before"
+
+    @classmethod
+    def of(cls, text: str) -> SenderProblem | None:
+        return next((problem for problem in cls if text.startswith(problem)), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +94,9 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
 
 
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
-    """Return the alerts, worst first. `drift` is the latest drift check; `mended` means failed strategies work again.
+    """Return the alerts, worst first. A swarm that has run no cycle yet reports only a failure or a full disk.
 
-    A swarm that has run no cycle yet is starting, and raises an alert only for a failure or a full disk.
+    `drift` is the latest drift check. `mended` is True if the user's strategies have recovered from their failures.
     """
     if snapshot.program is not None:
         return tuple(_of_program(snapshot, snapshot.program, now_ns))
@@ -74,8 +104,8 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     if has_failed(snapshot):
         # Reported by the supervisor, or by the monitor if the supervisor is gone. No process will be restarted.
         found.append(Alert(Severity.ERROR, plain(snapshot.phase), FAILED))
-    elif disk := full_disk_in(snapshot.phase):
-        found.append(Alert(Severity.ERROR, plain(disk), "full disk"))
+    elif disk := FullDisk.in_phase(snapshot.phase):
+        found.append(Alert(Severity.ERROR, plain(disk.message), "full disk"))
     if not snapshot.cycles_total:
         return tuple(found)
     if snapshot.run_state is RunState.STOPPED:
@@ -259,7 +289,7 @@ def _refusals(snapshot: SwarmSnapshot) -> list[Alert]:
         f"the exchange {what}{code}: requests pause for {pause_s:,.0f} s; open streams continue, but missing bars and "
         "the symbols' status cannot be fetched"
     )
-    return [Alert(Severity.ERROR if status == _BANNED else Severity.WARNING, text, REQUESTS_REFUSED + code)]
+    return [Alert(Severity.ERROR if status == _BANNED else Severity.WARNING, text, Topic.REQUESTS_REFUSED + code)]
 
 
 def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
@@ -274,7 +304,7 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
         market = node.market if node.reachable else None
         if market is not None and market.problem:
             text = f"node {node.node}: {plain(market.problem)}"
-            found.append(Alert(Severity.WARNING, text, f"{NODE_PRICES} {node.node}"))
+            found.append(Alert(Severity.WARNING, text, f"{Topic.NODE_PRICES} {node.node}"))
         elif market is not None and market.steps_behind > 1:
             found.append(Alert(Severity.WARNING, f"node {node.node}: its prices are {market.steps_behind} steps late"))
     market, latest = market_of(snapshot), snapshot.cycles[-1] if snapshot.cycles else None
@@ -372,8 +402,8 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         left = sum(node in reachable for node in voting)
         if left < needed:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
-            found.append(Alert(Severity.ERROR, text, f"{AWAY}: {away}"))
+            found.append(Alert(Severity.ERROR, text, f"{Topic.AWAY}: {away}"))
         else:
             text = f"{subject} unreachable: {left} of {total} keep trading ({needed} needed to agree)"
-            found.append(Alert(Severity.WARNING, text, f"{AWAY}: {away}"))
+            found.append(Alert(Severity.WARNING, text, f"{Topic.AWAY}: {away}"))
     return found

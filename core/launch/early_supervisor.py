@@ -70,7 +70,7 @@ def may_be_running() -> bool:
         for file in sessions_root().glob("*/swarm.json"):
             with contextlib.suppress(OSError, ValueError, LookupError, TypeError, OverflowError):
                 state = json.loads(file.read_bytes())
-                if state["phase"] != RunState.STOPPED:
+                if RunState.of(str(state["phase"])) is not RunState.STOPPED:
                     os.kill(state["supervisor_pid"], 0)
                     return True
     return False

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from core.analysis.captions import CaptionKind
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
-from core.client.alerts import NO_PRICES, REQUESTS_REFUSED, clock_warning, instruments_out, market_of, worst_skew
+from core.client.alerts import Topic, clock_warning, instruments_out, market_of, worst_skew
 from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
@@ -24,8 +25,7 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import parse_toggles
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
-from core.runtime.disk_trouble import full_disk_in
-from core.runtime.kernel_compiling import CAPTION
+from core.runtime.disk_trouble import FullDisk
 from core.runtime.output_file import write_json
 from core.runtime.plain_text import plain
 from core.runtime.session import SessionError, machine
@@ -68,7 +68,8 @@ class MarketTrouble:
             return []
         self._due_s = now_s + 1.0
         found = self._watch.look(snapshot, (), snapshot.taken_ns)
-        return [each.text for each in found if each.kind.startswith((NO_PRICES, REQUESTS_REFUSED, "not trading"))]
+        topics = (Topic.NO_PRICES, Topic.REQUESTS_REFUSED, Topic.NOT_TRADING)
+        return [each.text for each in found if Topic.of(each.kind) in topics]
 
 
 async def run_cycles(
@@ -146,16 +147,18 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=remarks(console), transient=True) as progress:
         task = progress.add_task("starting", total=cycles)
-        goal, asked_s, disk, was_skewed = CycleGoal(cycles), 0.0, "", False
+        goal, asked_s, was_skewed = CycleGoal(cycles), 0.0, False
+        disk: FullDisk | None = None
         reported: set[str] = set()
         trouble = MarketTrouble()
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
                 last = [event.text for event in snapshot.events[-3:]]
                 raise SessionError("\n".join([f"the swarm stopped: {why_it_stopped(swarm.session)}", *last]))
-            if (full := full_disk_in(client.phase)) != disk:
-                disk = full
-                progress.console.print(full or "disk space is available again", style="yellow", markup=False)
+            if disk != (disk := FullDisk.in_phase(client.phase)):
+                progress.console.print(
+                    disk.message if disk else "disk space is available again", style="yellow", markup=False
+                )
             if was_skewed != (was_skewed := bool(warning := clock_warning(snapshot))):
                 progress.console.print(warning or "the clock agrees with the exchange's again", style="yellow")
             for text in trouble.lines(snapshot, time.monotonic()):
@@ -180,8 +183,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
 def _doing(client: SwarmClient, snapshot: SwarmSnapshot) -> str:
     if not snapshot.cycles:
         return client.phase or "starting"
-    numpy = [caption for caption in snapshot.captions if caption.startswith(CAPTION)]
-    return ", ".join(["trading", *numpy])
+    return ", ".join(["trading", *CaptionKind.NUMPY_KERNELS.among(snapshot.captions)])
 
 
 async def _settle(client: SwarmClient) -> None:

@@ -14,6 +14,7 @@ import shutil
 import tempfile
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
+from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
@@ -52,7 +53,6 @@ TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "or
 
 WRITER_MEMORY_MB = 128
 COPIES_MAX = 3
-_DAMAGED: Final = "it is damaged or incomplete; if it is a copy, copy it again"
 
 WAL, HALF = ".wal", ".half"
 """Suffixes of DuckDB's write-ahead log, and of the temporary copy of the recording's newer half."""
@@ -62,6 +62,22 @@ _HALF_FILES: Final = (HALF, HALF + WAL, f"{HALF}{WAL}.checkpoint", f"{HALF}{WAL}
 
 class RecordingError(RuntimeError):
     """The file is not a recording, or cannot be opened. The message says why."""
+
+
+class _OpenFailure(Enum):
+    """Why DuckDB cannot open a file. The value is the explanation for the user."""
+
+    NEWER_FORMAT = "it was written by a newer DuckDB; run pip install --upgrade duckdb"
+    LOCKED = "a running session is still writing it; run `tradetui stop` first"
+    DAMAGED = "it is damaged or incomplete; if it is a copy, copy it again"
+
+    @classmethod
+    def of(cls, error: Exception) -> _OpenFailure | None:
+        """Classify an error by its text, because DuckDB has no error codes and one class for all I/O errors."""
+        marks = {"Corrupt": cls.DAMAGED}
+        if isinstance(error, duckdb.IOException | OSError):
+            marks = {"version number": cls.NEWER_FORMAT, "set lock": cls.LOCKED, "Could not read": cls.DAMAGED} | marks
+        return next((failure for mark, failure in marks.items() if mark in " ".join(str(error).split())), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,18 +121,11 @@ class SessionRecording:
             except BaseException:
                 self._db.close()  # Otherwise DuckDB would reuse this instance when the recorder tries again.
                 raise
-        except (duckdb.IOException, OSError) as error:
-            text = " ".join(str(error).split())
-            if "version number" in text:
-                text = "it was written by a newer DuckDB; run pip install --upgrade duckdb"
-            elif "set lock" in text:
-                text = "a running session is still writing it; run `tradetui stop` first"
-            elif "Could not read" in text or "Corrupt" in text:
-                text = _DAMAGED
-            raise RecordingError(f"{path} cannot be opened: {text}") from None
-        except (duckdb.Error, ValueError) as error:
-            if "Corrupt" in str(error):
-                raise RecordingError(f"{path} cannot be opened: {_DAMAGED}") from None
+        except (duckdb.Error, OSError, ValueError) as error:
+            if (failure := _OpenFailure.of(error)) is not None:
+                raise RecordingError(f"{path} cannot be opened: {failure.value}") from None
+            if isinstance(error, duckdb.IOException | OSError):
+                raise RecordingError(f"{path} cannot be opened: {' '.join(str(error).split())}") from None
             raise RecordingError(f"{path} is not a recording: {error}") from None
 
     def _connect(self, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
@@ -475,7 +484,7 @@ def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckd
     try:
         return sql.connect(path, read_only=True, writes=writes)
     except duckdb.IOException as error:
-        if "set lock" not in str(error):
+        if _OpenFailure.of(error) is not _OpenFailure.LOCKED:
             raise
         for _ in range(COPIES_MAX):
             # An open file outlives its folder, so nothing is left to clean up.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 _PLACE: Final = "choose another path, or change its permissions"
 _WAYS_OUT: Final = {
@@ -32,6 +32,7 @@ def explained(error: OSError) -> str:
 _ROOM_MIN_BYTES: Final = 1 << 20
 """Free space below which a starting process cannot create its files."""
 _FULL_DISK: Final = "the disk that holds "
+"""Begins the note about a full disk in a swarm's `phase`. Recordings store the note, so this must not change."""
 _NO_ROOM: Final = tuple(os.strerror(number) for number in (errno.ENOSPC, errno.EDQUOT))
 
 
@@ -50,10 +51,20 @@ def full_disk(folder: Path) -> str:
     return f"{_FULL_DISK}{folder} is full: free some space; stopped processes then restart" if is_full(folder) else ""
 
 
+class FullDisk(NamedTuple):
+    """The note about a full disk that a monitor appends to a swarm's `phase` (`core.model.phase`)."""
+
+    message: str
+
+    @classmethod
+    def in_phase(cls, phase: str) -> FullDisk | None:
+        _, found, rest = phase.partition(_FULL_DISK)
+        return cls(found + rest) if found else None
+
+
 def full_disk_in(phase: str) -> str:
-    """Extract the message of `full_disk` from a swarm's `phase` text; empty if it contains none."""
-    _, found, rest = phase.partition(_FULL_DISK)
-    return found + rest
+    """Return the message of `FullDisk.in_phase`, or an empty string."""
+    return note.message if (note := FullDisk.in_phase(phase)) else ""
 
 
 def names_full_disk(cause: str) -> bool:

@@ -6,6 +6,7 @@ import functools
 from dataclasses import replace
 from typing import Final
 
+from core.client.alerts import SenderProblem
 from core.model.records import EventRow, SwarmSnapshot
 from core.runtime.masking import mask_text
 
@@ -29,9 +30,6 @@ PAGE_SETTINGS: Final = frozenset(
 )
 """The settings that a page may see and edit. A new setting is withheld until it is listed here. List none that can
 hold a secret, names code, a file or an address, opens a port, silences alerts or deletes records."""
-
-_ALERT_FAILURES: Final = ("on_alert", "heartbeat_url", "alerts go on as before")
-"""Prefixes of the recorder's events that can quote the alert command or its address."""
 
 
 class PageFilter:
@@ -57,7 +55,7 @@ class PageFilter:
 
 
 def _filtered(event: EventRow) -> EventRow:
-    if event.text.startswith(_ALERT_FAILURES):
+    if SenderProblem.of(event.text) is not None:
         return replace(event, text="there is a problem with alerts; open a monitor in a terminal for details")
     return replace(event, text=_masked(event.text))
 

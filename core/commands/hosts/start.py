@@ -71,11 +71,10 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     settings, processes = prepare(session, arguments)
     asyncio.run(stop_session(session))
     _refuse_second_copies(session)
-    phase = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
-    has_failed = RunState.of(phase) is RunState.FAILED
-    outcome = phase if has_failed else f"started {', '.join(processes)}"
+    failure = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))
+    outcome = failure or f"started {', '.join(processes)}"
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
-    if has_failed:
+    if failure:
         return 1
     for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
         if text:
@@ -113,16 +112,19 @@ def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
 
 
 def _wait_until_up(swarm: StartedSwarm) -> str:
-    """Return the supervisor's phase once each process is running or stopped. Raises SessionError if it exits first."""
+    """Wait until each process runs or is stopped, and return what failed, or an empty string.
+
+    Raises SessionError if the supervisor exits first.
+    """
     from core.launch.start import why_it_stopped
     from core.runtime.session import SessionError
 
     while swarm.supervisor.poll() is None:
         state = swarm.session.running()
         if state is not None and state.ready and all(each.state in ("running", "stopped") for each in state.processes):
-            lost = [each.name for each in state.processes if each.state == "stopped"]
-            if lost and state.run_state is not RunState.FAILED:
-                return f"failed: {', '.join(lost)} could not start; see {swarm.session.directory / 'log'}"
-            return state.phase
+            if state.run_state is RunState.FAILED:
+                return state.phase
+            lost = ", ".join(each.name for each in state.processes if each.state == "stopped")
+            return lost and f"failed: {lost} could not start; see {swarm.session.directory / 'log'}"
         time.sleep(POLL_S)
     raise SessionError(f"the session did not start: {why_it_stopped(swarm.session).removeprefix('failed: ')}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from core.client.alerts import ALL_HALTED, NO_PRICES, NODE_PRICES, REQUESTS_REFUSED, Alert, instrument_kind
+from core.client.alerts import ALL_HALTED, NO_PRICES, Alert, Topic, instrument_kind
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import MarketStatus
 from core.model.records import Severity
@@ -49,7 +49,7 @@ class InstrumentWatch:
                 else:  # not kept active: if the others resume and halt again, that is a new episode
                     found.pop(kind, None)
         if NO_PRICES in found:
-            found = {kind: each for kind, each in found.items() if not kind.startswith(NODE_PRICES)}
+            found = {kind: each for kind, each in found.items() if Topic.of(kind) is not Topic.NODE_PRICES}
         if not ended:
             return found, []
         names = plain(", ".join(ended))
@@ -58,7 +58,7 @@ class InstrumentWatch:
     def _hold_late(self, market: MarketStatus | None, found: dict[str, Alert], raised: Collection[str]) -> None:
         self._held = {kind: (alert, looks - 1) for kind, (alert, looks) in self._held.items() if looks > 1}
         for kind in found.keys() & raised:
-            if kind.startswith(REQUESTS_REFUSED):
+            if Topic.of(kind) is Topic.REQUESTS_REFUSED:
                 self._held[kind] = found[kind], REFUSAL_LOOKS
         ten_steps_s = 0 if market is None else market.step_ms // 100
         if NO_PRICES in found and NO_PRICES in raised:

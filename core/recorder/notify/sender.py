@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from core.client.alerts import Alert
+from core.client.alerts import Alert, SenderProblem
 from core.model.records import OrderRow, Severity, SwarmSnapshot
 from core.recorder.notify.files import ForgivingSession, current_settings, load_queue, queue_file, save_queue
 from core.recorder.notify.ledger import (
@@ -156,9 +156,8 @@ class Alerter:
             while self._held:
                 self.ledger.add(self._held.popleft(), time.time())
         while self.ledger.dropped:
-            self._fail(
-                f"on_alert: {KINDS_MAX} alerts are waiting, so this one was dropped: {self.ledger.dropped.pop()}"
-            )
+            text = f"{KINDS_MAX} alerts are waiting, so this one was dropped: {self.ledger.dropped.pop()}"
+            self._fail(f"{SenderProblem.DELIVERY}: {text}")
         self._wake.set()
         self._look.set()
 
@@ -203,7 +202,7 @@ class Alerter:
             self._failures += 1
             self._refusals[kind] += outcome.is_refusal
             if outcome.failure != self.failure:
-                self._fail(f"on_alert: {outcome.failure}")
+                self._fail(f"{SenderProblem.DELIVERY}: {outcome.failure}")
         else:
             self._failures = 0
             self._refusals.clear()  # Otherwise a stream of lesser alerts could keep a refused one waiting.
@@ -287,7 +286,7 @@ class SessionAlerter:
     async def _call_heartbeat(self, url: str) -> None:
         failure = (await send(heartbeat_request(url), url)).failure
         if failure and failure != self._beat_failure:
-            self._fail(f"heartbeat_url: the request failed: {failure}")
+            self._fail(f"{SenderProblem.HEARTBEAT}: the request failed: {failure}")
         self._beat_failure = failure
 
     def _follow_settings(self, alerter: Alerter) -> None:
@@ -301,7 +300,7 @@ class SessionAlerter:
             settings = current_settings(self._session)
         except ConfigError as error:
             self._bad_settings = str(error)
-            self._fail(f"alerts go on as before: {error}")
+            self._fail(f"{SenderProblem.SETTINGS}: {error}")
             if alerter.sends:
                 return
             try:

@@ -14,12 +14,12 @@ from typing import Final
 from core.analysis.drift import DriftTracker
 from core.client.alerts import (
     ALL_HALTED,
-    AWAY,
     FAILED,
     HALTED,
     NO_PRICES,
     UNHEARD_S,
     Alert,
+    Topic,
     alerts,
     instrument_kind,
     market_of,
@@ -204,7 +204,8 @@ class AlertWatch:
         is_moving = self._has_advanced or step_s >= IDLE_LOOKS
         has_no_signals = leader is not None and why_no_signals(leader)
         self.is_trading = is_moving and not (cause or is_paused or has_no_signals or "denied cycles" in found)
-        return [*raised, Alert(Severity.ERROR, f"no order can leave: {cause}", "not trading")] if cause else raised
+        stalled = Alert(Severity.ERROR, f"no order can leave: {cause}", Topic.NOT_TRADING.value)
+        return [*raised, stalled] if cause else raised
 
     def _look_at_steps(self, snapshot: SwarmSnapshot, *, is_halted: bool, has_advanced: bool) -> list[Alert]:
         market = market_of(snapshot)
@@ -276,7 +277,7 @@ def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str,
     ]
     if len(working) != quorum(len(voting), snapshot.toggles.consensus):
         return {}
-    away = next((each for kind, each in found.items() if kind.startswith(AWAY)), None)
+    away = next((each for kind, each in found.items() if Topic.of(kind) is Topic.AWAY), None)
     if away is not None and len(working) == sum(node.reachable and node.node in voting for node in snapshot.nodes):
         return {away.kind: replace(away, severity=Severity.ERROR, text=f"{away.text}; {_NO_SPARE}")}
     text = f"{_NO_SPARE}: only nodes {', '.join(map(str, working))} keep up, and all of them are needed to agree"
