@@ -211,20 +211,15 @@ class MonitorApp(
             snapshot = self._page_filter(snapshot)
         if self._experiments.running is not None:
             self._experiments.running.saw(snapshot.captions)
-        live = self._builder.build(
+        live = self._builder.update(
             snapshot,
             now_ns,
-            frozenset(self._asked),
             self._experiments.states(),
-            self._trace.trace,
-            self._trace.reason,
-            self._profile,
-            (self._book.instrument, self._book.ladder, self._book.reason, self._book.quotes),
-            (self._chart.chart, self._chart.reason, self._steps_a_column),
             with_percentiles=isinstance(screen, ProfileScreen),
             heat_of=self._heat_of,
             at_once=at_once or self.is_swarm,  # a program's table takes ten times as long
         )
+        live = self._with_responses(live)
         if self.guide.is_running:
             self._builder.note_own_change()
             live = replace(live, tour=self.guide.line)

@@ -213,7 +213,7 @@ class SpanFigures:
         self._measured_ns = 0
 
     def update(self, snapshot: SwarmSnapshot, last_cycle: int, at_once: bool, is_experiment: bool) -> None:
-        """Recompute the figures if they are due; see `ViewBuilder.build`."""
+        """Recompute the figures if they are due; see `ViewBuilder.update`."""
         key, program = (last_cycle, snapshot.toggles, snapshot.loop.spans), snapshot.program
         if program is None:
             is_due = not self._was_due

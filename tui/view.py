@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple
 
 from core.analysis.advice import overload_share
 from core.analysis.before_after import Change, EffectTracker
@@ -42,6 +42,8 @@ from tui.trackers import (
 )
 
 SLOWEST_KEPT: Final = 20
+_BOOK_AND_CHART: Final = ("instrument", "ladder", "ladder_note", "quotes", "chart", "chart_note", "steps_a_column")
+"""The fields of `View` that the tuples `book` and `chart` of `ViewBuilder.build` hold, in order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,34 +192,40 @@ class ViewBuilder:
         heat_of: str = ROOT,
         at_once: bool = True,
     ) -> View:
-        """Return the view of `snapshot` at `now_ns` (Unix time). `experiments` are those of the session, oldest first.
+        """Return the view of `update`, with the monitor's own state filled in. Kept for programs that call it."""
+        view = self.update(
+            snapshot, now_ns, experiments, with_percentiles=with_percentiles, heat_of=heat_of, at_once=at_once
+        )
+        polled: dict[str, Any] = dict(zip(_BOOK_AND_CHART, (*book, *chart), strict=True))
+        return replace(view, asked=asked, trace=trace, trace_note=trace_note, profile=profile, **polled)
 
-        Unless `at_once`, a swarm's span table is recomputed at every other call, and a program's every 0.5 s.
+    def update(
+        self,
+        snapshot: SwarmSnapshot,
+        now_ns: int,
+        experiments: tuple[ExperimentState, ...] = (),
+        *,
+        with_percentiles: bool = False,
+        heat_of: str = ROOT,
+        at_once: bool = True,
+    ) -> View:
+        """Advance the trackers to `snapshot`, and return its view at `now_ns` (Unix time).
+
+        `experiments` are those of the session, oldest first. The percentiles, and the heat map of the span `heat_of`,
+        are updated only `with_percentiles`. Unless `at_once`, a swarm's span table is recomputed at every other call,
+        and a program's every 0.5 s.
         """
-        if snapshot.session != self._session:
-            self._restart(snapshot.session)
-        fresh = newer_than(snapshot.cycles, self._last_cycle)
-        if fresh:
-            self._last_cycle = fresh[-1].cycle
-            self._overload_share = overload_share(snapshot.cycles)
+        fresh = self._take_new_cycles(snapshot)
         program, spans, distributions = snapshot.program, self._spans, self._distributions
         is_own = bool(experiments) and experiments[-1].running
         spans.update(snapshot, self._last_cycle, at_once, is_own or self._is_experiment_elsewhere)
         self._rates.update(snapshot)
-        if is_own:
-            self._own_until = self._last_cycle
-        drift = None
         if program is None:
             distributions.update(snapshot, fresh, with_percentiles, heat_of)
-            drift = self._drift.update(snapshot.cycles)
-            if fresh:
-                others = newer_than(snapshot.cycles, self._own_until)
-                self._is_experiment_elsewhere = not is_own and is_switched_in_turn(others)
-        else:
-            # A program needs none of the above: its table has exact percentiles, its work varies by itself, and on a
-            # slow loop a person's key presses would look like an experiment.
-            for toggles, records in by_toggles(fresh).items():
-                self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
+            self._detect_experiment(snapshot, fresh, is_own)
+        else:  # its table has exact percentiles, and on a slow loop a person's keys would look like an experiment
+            self._keep_slowest(fresh)
+        drift = self._drift.update(snapshot.cycles) if program is None else None  # a program's work varies by itself
         recent, span_s = self._recent.of(snapshot.cycles, snapshot.taken_ns)
         faults = tuple(CaptionKind.FAULT.among(snapshot.captions))
         is_experiment = is_own or self._is_experiment_elsewhere
@@ -235,7 +243,6 @@ class ViewBuilder:
             seconds=self._history.update(fresh, snapshot.taken_ns) if self._last_cycle else (),
             change=self._change(snapshot, faults, is_experiment),
             alerts=alerts(snapshot, now_ns, drift, self._rates.strategies_mended),
-            asked=asked,
             experiment=experiments[-1] if experiments else None,
             is_experiment_elsewhere=self._is_experiment_elsewhere,
             results=tuple(each for each in experiments if not each.running),
@@ -243,16 +250,6 @@ class ViewBuilder:
             equity=self._rates.equity,
             node_seconds=self._rates.seconds,
             strategies_silent=self._rates.strategies_silent,
-            trace=trace,
-            trace_note=trace_note,
-            profile=profile,
-            instrument=book[0],
-            ladder=book[1],
-            ladder_note=book[2],
-            quotes=book[3],
-            chart=chart[0],
-            chart_note=chart[1],
-            steps_a_column=chart[2],
             heat=distributions.heat if with_percentiles else None,
             histogram_cycles=distributions.cycles,
             percentiles=distributions.percentiles,
@@ -263,6 +260,27 @@ class ViewBuilder:
             overload_share=self._overload_share,
             marks=self._marks.update(snapshot, fresh, faults, is_experiment),
         )
+
+    def _take_new_cycles(self, snapshot: SwarmSnapshot) -> Sequence[CycleRecord]:
+        """Return the cycles that the previous snapshot lacked. Another session restarts all trackers."""
+        if snapshot.session != self._session:
+            self._restart(snapshot.session)
+        if fresh := newer_than(snapshot.cycles, self._last_cycle):
+            self._last_cycle = fresh[-1].cycle
+            self._overload_share = overload_share(snapshot.cycles)
+        return fresh
+
+    def _detect_experiment(self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], is_own: bool) -> None:
+        """Decide whether another client runs an experiment. `is_own` means that this monitor runs one."""
+        if is_own:
+            self._own_until = self._last_cycle
+        if fresh:
+            others = newer_than(snapshot.cycles, self._own_until)
+            self._is_experiment_elsewhere = not is_own and is_switched_in_turn(others)
+
+    def _keep_slowest(self, fresh: Sequence[CycleRecord]) -> None:
+        for toggles, records in by_toggles(fresh).items():
+            self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
 
     def note_own_change(self) -> None:
         """Record that this monitor changes the toggles, so that slow cycles do not make it look like an experiment."""

@@ -12,6 +12,7 @@ from core.model.records import OrderRow, PositionRow
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
 from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
+from tui.view import View
 from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
@@ -24,6 +25,23 @@ STEPS_A_COLUMN_MAX = 16
 
 class Asking(MonitorBase):
     """Polls the swarm for data that is not pushed. Each kind of data has at most one request in flight."""
+
+    def _with_responses(self, view: View) -> View:
+        """Return `view` with the latest responses to this monitor's requests, and the keys that still await one."""
+        return replace(
+            view,
+            asked=frozenset(self._asked),
+            profile=self._profile,
+            trace=self._trace.trace,
+            trace_note=self._trace.reason,
+            instrument=self._book.instrument,
+            ladder=self._book.ladder,
+            ladder_note=self._book.reason,
+            quotes=self._book.quotes,
+            chart=self._chart.chart,
+            chart_note=self._chart.reason,
+            steps_a_column=self._steps_a_column,
+        )
 
     def _poll(self, now_ns: int, is_starved: bool) -> None:
         """Request the data of the current screen, if it is due."""
