@@ -29,6 +29,7 @@ from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
 from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name, stop_session
 from core.runtime.settings import Settings
+from core.runtime.waiting import wait_until
 from core.state.limits import Limits
 from core.state.signed_changes import (
     CONSENSUS_OF,
@@ -171,10 +172,8 @@ class SwarmClient(SwarmLink):
 
     async def _hear_dates(self) -> None:
         """Wait briefly for the connected members to report their latest applied timestamps (`core.client.dates`)."""
-        deadline = time.monotonic() + DATES_TIMEOUT_S
         news = self._news
-        while not (news.dates.are_known() and news.has_heard(news.connected)) and time.monotonic() < deadline:
-            await asyncio.sleep(0.02)
+        await wait_until(lambda: news.dates.are_known() and news.has_heard(news.connected), DATES_TIMEOUT_S)
 
     async def _ask_leader_until_taken(self, kind: Control, values: dict[str, Any]) -> Any:
         """Send a request to the leader, retrying while that is safe. Return its response, or a text if none came."""
@@ -415,14 +414,11 @@ async def linked(session: Session, *, read_only: bool = False, **link: Any) -> A
 async def attached(session: Session, timeout_s: float, *, read_only: bool = False) -> AsyncIterator[SwarmClient]:
     """Connect like `linked`, and wait for a leader. Raises SessionError also if none reports within `timeout_s`."""
     async with linked(session, read_only=read_only) as client:
-        deadline = time.monotonic() + timeout_s
-        while client.snapshot().leader is None:
-            if time.monotonic() > deadline:
-                raise SessionError(
-                    f"no leader of session {session.directory.name} responded within {timeout_s:g} s; "
-                    "`tradetui status` shows the state of each member"
-                )
-            await asyncio.sleep(0.02)
+        if not await wait_until(lambda: client.snapshot().leader is not None, timeout_s):
+            raise SessionError(
+                f"no leader of session {session.directory.name} responded within {timeout_s:g} s; "
+                "`tradetui status` shows the state of each member"
+            )
         yield client
 
 
@@ -478,9 +474,7 @@ REFUSED_AGAIN_S = 1.0
 
 async def running_epoch(client: SwarmClient) -> Epoch:
     """Return the leader's current epoch. Raises SessionError if no leader responds."""
-    deadline = time.monotonic() + REPLY_TIMEOUT_S
-    while client.snapshot().leader is None and time.monotonic() < deadline:
-        await asyncio.sleep(0.05)
+    await wait_until(lambda: client.snapshot().leader is not None, REPLY_TIMEOUT_S, 0.05)
     reply = await client.ask_leader(Control.EPOCH, {})
     if not isinstance(reply, dict) or "number" not in reply:
         raise SessionError(reply if isinstance(reply, str) else str(reply.get("text")))

@@ -35,6 +35,7 @@ from core.runtime.hosts.service import MemberService, stop_this_process
 from core.runtime.push_schedule import LARGEST_INTERVAL_S, PUSH_INTERVAL_S
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
+from core.runtime.waiting import wait_until
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
 from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
@@ -176,11 +177,8 @@ class SwarmLink:
 
     async def must_reach(self) -> None:
         """Wait for the first link to a remote swarm. Raises UnreachableError if there is none within `REACH_S`."""
-        deadline = time.monotonic() + REACH_S
-        while self.is_remote and not self._news.connected:
-            if time.monotonic() > deadline:
-                raise UnreachableError(self._why_unreachable())
-            await asyncio.sleep(0.005)
+        if self.is_remote and not await wait_until(lambda: self._news.connected, REACH_S, 0.005):
+            raise UnreachableError(self._why_unreachable())
 
     def _why_unreachable(self) -> str:
         if self.roster.get(self.identity.id) is None:
@@ -197,9 +195,8 @@ class SwarmLink:
     async def reach(self, peer: int) -> bool:
         """Dial a member and return whether its link is up, waiting until `REACH_S` after `connect` at most."""
         self._dial({peer: None})
-        deadline = max(self._connecting_s + REACH_S, time.monotonic() + 1.0)
-        while peer in self._dialled and not self.is_linked(peer) and time.monotonic() < deadline:
-            await asyncio.sleep(0.01)
+        timeout_s = max(self._connecting_s + REACH_S - time.monotonic(), 1.0)
+        await wait_until(lambda: peer not in self._dialled or self.is_linked(peer), timeout_s, 0.01)
         return self.is_linked(peer)
 
     def is_linked(self, peer: int) -> bool:
@@ -221,14 +218,11 @@ class SwarmLink:
     async def _stop_last(self) -> None:
         """End this process after all nodes and gateways. If some keep running, so does the recorder with its alerts."""
         self._is_stopping, self._news.phase = True, RunState.STOPPING.value
-        deadline = time.monotonic() + STOPPING_S
-        while self._news.connected and time.monotonic() < deadline:
-            await asyncio.sleep(0.05)
-        if self._news.connected:
+        if await wait_until(lambda: not self._news.connected, STOPPING_S, 0.05):
+            stop_this_process()
+        else:
             self._is_stopping = False
             self.add_event(Severity.WARNING, "the recorder keeps running, because not all members were stopped")
-        else:
-            stop_this_process()
 
     async def ask(self, peer: int, kind: Control, values: dict[str, Any], timeout_s: float) -> dict[str, Any]:
         """Return a member's response. Raises SessionError if there is none, or the member refuses the request."""

@@ -6,7 +6,6 @@ decision. pyinstrument slows both alike, so compare these costs with each other,
 
 from __future__ import annotations
 
-import asyncio
 import csv
 import json
 import re
@@ -24,6 +23,7 @@ from core.model.toggles import Toggles, in_words
 from core.runtime.plain_text import as_cell
 from core.runtime.session import machine
 from core.runtime.settings import Settings
+from core.runtime.waiting import wait_until
 from core.tracing.stacks import self_times_us
 
 SETTLED_CYCLES = 10
@@ -114,14 +114,11 @@ async def take_pair(
 
 async def _side(swarm: ProfiledSwarm, toggles: Toggles, seconds: float) -> LeaderProfile:
     answer = await swarm.set_toggles(toggles)
-    deadline = time.monotonic() + SETTLE_TIMEOUT_S
-    while not _settled(swarm.cycles, toggles):
-        if time.monotonic() > deadline:
-            raise TimeoutError(
-                f"the swarm did not complete {SETTLED_CYCLES} cycles with toggles {toggles.label()} within"
-                f" {SETTLE_TIMEOUT_S:g} s; the swarm's response to the switch: {answer}"
-            )
-        await asyncio.sleep(0.05)
+    if not await wait_until(lambda: _settled(swarm.cycles, toggles), SETTLE_TIMEOUT_S, 0.05):
+        raise TimeoutError(
+            f"the swarm did not complete {SETTLED_CYCLES} cycles with toggles {toggles.label()} within"
+            f" {SETTLE_TIMEOUT_S:g} s; the swarm's response to the switch: {answer}"
+        )
     reply = await swarm.profile(seconds)
     return LeaderProfile(toggles, reply["files"], int(reply["decisions"]))
 

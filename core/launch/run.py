@@ -156,9 +156,8 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 last = [event.text for event in snapshot.events[-3:]]
                 raise SessionError("\n".join([f"the swarm stopped: {why_it_stopped(swarm.session)}", *last]))
             if disk != (disk := FullDisk.in_phase(client.phase)):
-                progress.console.print(
-                    disk.message if disk else "disk space is available again", style="yellow", markup=False
-                )
+                text = "disk space is available again" if disk is None else disk.message
+                progress.console.print(text, style="yellow", markup=False)
             if was_skewed != (was_skewed := bool(warning := clock_warning(snapshot))):
                 progress.console.print(warning or "the clock agrees with the exchange's again", style="yellow")
             for text in trouble.lines(snapshot, time.monotonic()):

@@ -14,6 +14,7 @@ import os
 import signal
 import sys
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO
@@ -31,6 +32,7 @@ from core.runtime.process_care import processor_s
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session.use import in_use
 from core.runtime.settings import Settings
+from core.runtime.waiting import is_set_within
 from net.storage.rotation import rotate_logs
 
 STOP_GRACE_S = 5.0
@@ -221,8 +223,8 @@ class Supervisor:
                     if self._log_file(child) in rotated:
                         child.log_from = 0
 
-    async def _until_stopped(self, work: object) -> None:
-        task = asyncio.ensure_future(work)  # type: ignore[call-overload]
+    async def _until_stopped(self, work: Awaitable[None]) -> None:
+        task = asyncio.ensure_future(work)
         stop = asyncio.create_task(self._stopping.wait())
         await asyncio.wait({task, stop}, return_when=asyncio.FIRST_COMPLETED)
         stop.cancel()
@@ -241,9 +243,7 @@ class Supervisor:
                 if child.idle_s(self._forking.pid if self._forking else 0) > STUCK_S:
                     log = self._log_file(child)
                     raise StartError(f"{child.name} is stuck: not ready, and idle for {STUCK_S:g} s; see {log}")
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PROGRESS_INTERVAL_S):
-                    await late[0].ready.wait()
+            await is_set_within(late[0].ready, PROGRESS_INTERVAL_S)
 
     def _is_spared(self, child: Child, group: list[Child]) -> bool:
         """Return whether the start continues without `child`, because the other members can trade or send alerts."""
@@ -392,14 +392,9 @@ class Supervisor:
     async def _until_back(self, child: Child, timeout_s: float) -> None:
         """Wait for a starting process, unless the swarm is being stopped during its own start."""
         reports_failure = child.name == "recorder" and bool(self._failure)
-        if (
-            (self._ready or reports_failure)
-            and child.name in self._watchers
-            and child.state in ("restarting", "starting")
-        ):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    await child.ready.wait()
+        is_starting = child.name in self._watchers and child.state in ("restarting", "starting")
+        if is_starting and (self._ready or reports_failure):
+            await is_set_within(child.ready, timeout_s)
 
     async def _stop_stage(self, children: list[Child], more_s: float = 0.0) -> None:
         """Ask some children to stop, and kill those that are still there after the grace and `more_s`."""
@@ -470,13 +465,13 @@ async def _main(session: Session, owned: bool, forking: Forking | None) -> None:
     await supervisor.run()
 
 
-def stop_when_closed(loop: asyncio.AbstractEventLoop, stop: object) -> None:
+def stop_when_closed(loop: asyncio.AbstractEventLoop, stop: Callable[[], object]) -> None:
     """Call `stop` once standard input is closed: its other end was held by the process that started us."""
 
     def readable() -> None:
         if not os.read(sys.stdin.fileno(), 4096):
             loop.remove_reader(sys.stdin.fileno())
-            stop()  # type: ignore[operator]
+            stop()
 
     loop.add_reader(sys.stdin.fileno(), readable)
 

@@ -36,6 +36,7 @@ from core.runtime.hosts.service import NOTES_MAX
 from core.runtime.hosts.systemd import journal
 from core.runtime.process_care import essential, give_way
 from core.runtime.session import Session, SessionError
+from core.runtime.waiting import is_set_within, wait_until
 
 PUSH_INTERVAL_S = 1.0
 """Interval at which the recorder receives updates and records the swarm's state."""
@@ -316,16 +317,13 @@ async def run_recorder_process(
         prices = asyncio.create_task(_keep_prices(session, complain)) if settings.market else None
         if prices is not None:
             stack.push_async_callback(_cancel, prices)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HEARD_ALL_S):
-                while not client.has_heard_all and not stopping.is_set():
-                    await asyncio.sleep(HEARD_ALL_POLL_S)
+        await wait_until(lambda: client.has_heard_all or stopping.is_set(), HEARD_ALL_S, HEARD_ALL_POLL_S)
         HEALTH.why_not_ready = watching.why_not_ready
         ready()
         sampler = CoordinationSampler(client.recent_trace)
         is_last = False
         while not is_last:
-            is_last = await _is_set_within(stopping, PUSH_INTERVAL_S)
+            is_last = await is_set_within(stopping, PUSH_INTERVAL_S)
             (changed, lost), snapshot = changes.take(), client.snapshot()
             if lost:
                 complain(_LOST_ORDERS.format(lost))
@@ -344,10 +342,9 @@ async def report_failure(session: Session, reason: str, stopping: asyncio.Event)
         alerter, host = alerts.alerter, socket.gethostname()
         text = f"the recorder on {host} has stopped and sends no further alerts: {reason}"
         alerter.tell([Alert(Severity.ERROR, text, f"recorder on {host}")])
-        deadline = time.monotonic() + FAILURE_REPORT_S
-        while alerter.sends and alerter.ledger.waiting() and time.monotonic() < deadline:
-            if await _is_set_within(stopping, HEARD_ALL_POLL_S):
-                break
+        await wait_until(
+            lambda: stopping.is_set() or not (alerter.sends and alerter.ledger.waiting()), FAILURE_REPORT_S
+        )
         await alerts.close()
 
 
@@ -382,10 +379,3 @@ async def _keep_prices(session: Session, complain: Callable[[str], None]) -> str
 async def _cancel(task: asyncio.Task[str]) -> None:
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-
-
-async def _is_set_within(event: asyncio.Event, timeout_s: float) -> bool:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            await event.wait()
-    return event.is_set()

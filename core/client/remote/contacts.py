@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -13,6 +12,7 @@ from core.client.link import REACH_S, SwarmLink
 from core.model.messages import Control
 from core.runtime.plain_text import without_controls
 from core.runtime.session import SessionError
+from core.runtime.waiting import wait_until
 from net.bounded import shorten
 from net.identity import RosterEntry
 from net.transport.loopback import host_port
@@ -64,9 +64,7 @@ class Contact:
 
 async def contact_members(link: SwarmLink) -> list[Contact]:
     """Return every node, gateway and recorder of a connected link's swarm, in this order."""
-    deadline = time.monotonic() + REACH_S
-    while not link.epochs() and time.monotonic() < deadline:
-        await asyncio.sleep(0.02)
+    await wait_until(link.epochs, REACH_S)
     known: dict[int, Contact] = {}
     while new := [entry for entry in link.members() if entry.id not in known]:  # a later report may name more
         known |= {each.entry.id: each for each in await asyncio.gather(*(_dial(link, entry) for entry in new))}

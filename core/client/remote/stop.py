@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Final
 
@@ -12,6 +11,7 @@ from core.client.remote.contacts import Contact, contact_members
 from core.model.messages import Control
 from core.runtime.hosts.service import stop_order
 from core.runtime.session import SessionError
+from core.runtime.waiting import wait_until
 
 STOP_S: Final = 60.0
 """How long a member may take to end; a gateway waits for its orders in flight."""
@@ -46,9 +46,5 @@ async def _stop(contact: Contact) -> str:
     except SessionError as error:
         # A supervisor stops all members on its host when one of them gets the request.
         return "" if link.has_left(entry.id) else str(error)
-    deadline = time.monotonic() + STOP_S
-    while contact.via is None and link.is_linked(entry.id):
-        if time.monotonic() > deadline:
-            return f"it accepted the order, but still runs after {STOP_S:g} s"
-        await asyncio.sleep(0.02)
-    return ""
+    has_ended = await wait_until(lambda: contact.via is not None or not link.is_linked(entry.id), STOP_S)
+    return "" if has_ended else f"it accepted the order, but still runs after {STOP_S:g} s"

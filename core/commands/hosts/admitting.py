@@ -15,12 +15,12 @@ from core.client.link import UnreachableError
 from core.client.place import spread_members
 from core.commands.hosts.founding import before_founding, known_members, still_missing
 from core.commands.hosts.joining import STANDBY_NEEDS_VENUE
-from core.commands.waiting import wait_until
 from core.runtime.hosts.admission import member_text
 from core.runtime.hosts.own_keys import role_of
 from core.runtime.hosts.request import JoinRequest, member_address
 from core.runtime.plain_text import plain
 from core.runtime.session import GATEWAY_ID, NODES_MAX, OPERATOR_ID, Session, SessionError, gateway_name
+from core.runtime.waiting import wait_until
 from net.consensus.epoch import RULES_OF_ROSTERS
 from net.consensus.membership import Member, Membership, MembershipError, RosterKeys, byzantine_faults
 from net.consensus.replica.incarnation import first_incarnation

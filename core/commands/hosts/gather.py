@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 from rich.text import Text
 
-from core.commands.waiting import wait_until
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
+from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
     from core.client.remote.download import Download

@@ -14,10 +14,10 @@ from rich.text import Text
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
-from core.commands.waiting import wait_until
 from core.runtime.masking import mask_values
 from core.runtime.output_file import output_file, write_json
 from core.runtime.plain_text import plain
+from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
     from core.runtime.session import Session

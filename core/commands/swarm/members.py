@@ -14,10 +14,10 @@ from rich.console import Console
 from rich.table import Table
 
 from core.client.client import SwarmClient, attached, change_members, running_epoch
-from core.commands.waiting import wait_until
 from core.model.records import Fault
 from core.model.rules import NEWEST_RULES
 from core.runtime.session import NODES_MAX, Session, SessionError
+from core.runtime.waiting import wait_until
 from net.consensus.effects import ReplicaStatus
 from net.consensus.membership import Member, Membership, MembershipError
 

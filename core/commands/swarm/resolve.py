@@ -13,9 +13,9 @@ from rich.table import Table
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
-from core.commands.waiting import wait_until
 from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
+from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
     from core.client.client import SwarmClient

@@ -6,8 +6,8 @@ from rich.console import Console
 
 from core.client.client import SwarmClient, TradingAnswer, linked
 from core.commands.hosts.first_halt import default_reason
-from core.commands.waiting import wait_until
 from core.runtime.session import Session, SessionError
+from core.runtime.waiting import wait_until
 from core.state.signed_changes import TradingState
 
 CONNECT_TIMEOUT_S = 10.0

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Final
 
 from core.runtime.hosts.own_keys import joining_key_file, own_identities
 from core.runtime.session import Session, SessionError
+from core.runtime.waiting import is_set_within
 from net.identity import MONITOR_ROLES, RosterEntry
 from net.transport.loopback import host_port
 from net.transport.roster.chain import RosterChain, RosterChange
@@ -38,9 +38,7 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
                 )
         if (waiting := awaited(session, role)) != said:
             say(said := waiting)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(QUIET_S):
-                await stopping.wait()
+        await is_set_within(stopping, QUIET_S)
     return None
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import signal
-import time
 from pathlib import Path
 
 from core.runtime.home import sessions_root
 from core.runtime.session.directory import Session, SessionError
+from core.runtime.waiting import wait_until
 
 KEPT_SESSIONS = 10
 """The default of the setting `kept_sessions`; kept for programs that import it."""
@@ -75,11 +74,6 @@ async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
         return False
     with contextlib.suppress(ProcessLookupError):
         os.kill(state.supervisor_pid, signal.SIGTERM)
-    deadline = time.monotonic() + timeout_s
-    while session.running() is not None:
-        if time.monotonic() > deadline:
-            raise SessionError(
-                f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s"
-            )
-        await asyncio.sleep(0.02)
+    if not await wait_until(lambda: session.running() is None, timeout_s):
+        raise SessionError(f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s")
     return True
