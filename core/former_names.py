@@ -7,6 +7,7 @@ from typing import Final
 MOVED: Final = {
     "core.accusations": "core.node.accusations",
     "core.agreement": "core.node.agreement",
+    "core.analysis.experiment_elsewhere": "core.analysis.experiment_run",
     "core.applied": "core.state.entries",
     "core.attach": "core.client.client",
     "core.bench.sweep": "core.launch.sweep",
@@ -106,6 +107,8 @@ MOVED: Final = {
     "core.judgement": "core.strategy.judgement",
     "core.kernel_compiling": "core.runtime.kernel_compiling",
     "core.latency_heat": "core.analysis.percentiles",
+    "core.launch.cycle_goal": "core.launch.run",
+    "core.launch.taken_ports": "core.launch.start",
     "core.leader": "core.node.leader",
     "core.limits": "core.state.limits",
     "core.limits_change": "core.state.signed_changes",

@@ -10,8 +10,8 @@ from core.analysis.advice import overload_share
 from core.analysis.before_after import Change, EffectTracker
 from core.analysis.captions import CaptionKind
 from core.analysis.drift import SlowdownTracker
-from core.analysis.experiment_elsewhere import is_switched_in_turn
 from core.analysis.experiment_log import ExperimentState
+from core.analysis.experiment_run import is_switched_in_turn
 from core.analysis.percentiles import Percentiles, SpanHeat
 from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from core.analysis.interleaved import InterleavedExperiment
+from core.analysis.interleaved import BLOCK_CYCLES, InterleavedExperiment
 from core.analysis.statistics import newer_than
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
@@ -21,6 +21,10 @@ PUT_BACK_S = 10.0
 PUT_BACK_AGAIN_S = 2.0
 
 PUT_BACK_POLL_S = 0.05
+RUNS_MIN = 5
+"""Consecutive toggle changes at an experiment's pace that rule out a person pressing keys."""
+RUN_CYCLES_MAX = 40
+"""Longest run under one setting in an experiment: two blocks may be adjacent, and a switch takes some cycles."""
 
 
 class ToggledSwarm(Protocol):
@@ -133,3 +137,25 @@ async def run_experiment(
         if not experiment.finished:
             experiment.give_up("stopped by hand")
         await put_back(swarm, experiment.toggles_after, tell)
+
+
+def is_switched_in_turn(cycles: Sequence[CycleRecord]) -> bool:
+    """Return whether the toggles of the latest `cycles` (oldest first) alternate as in an experiment.
+
+    This is how a monitor notices another client's experiment, because nodes do not track experiments.
+    """
+    runs, length = 0, 0
+    toggles = cycles[-1].toggles if cycles else None
+    for record in reversed(cycles):
+        if record.toggles == toggles:
+            length += 1
+            if length > RUN_CYCLES_MAX:
+                return False
+            continue
+        if runs and length < BLOCK_CYCLES:  # the latest run is under way
+            return False
+        runs += 1
+        if runs > RUNS_MIN:
+            return True
+        toggles, length = record.toggles, 1
+    return False

@@ -8,25 +8,27 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 import signal
 import sys
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from typing import Final
 
 import uvloop
 
 from core.gateway.adapters.live_venue import needs_leave, refuse_without_leave
 from core.launch.host import own_address
-from core.launch.stopping import stoppable
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.model.records import Severity
 from core.runtime.hosts.admission import admitted, stop_when_displaced
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import stored_listen_address
+from core.runtime.hosts.service import STOP_SIGNAL
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
-from core.runtime.process_care import end_at_once, tune_garbage_collection
+from core.runtime.process_care import EXIT_STOPPED, end_at_once, tune_garbage_collection
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
@@ -35,6 +37,7 @@ from net.identity import IdentityError
 Ready = Callable[[], None]
 
 PERMIT_CHECK_S = 2.0
+VENUE_POLL_S: Final = 0.5
 
 
 def run_process(
@@ -72,7 +75,7 @@ async def _run(
     watchdog = asyncio.create_task(feed_watchdog())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
-        async with stoppable(name, session, stopping, owned=owned), HEALTH.served(health):
+        async with _stoppable(name, session, stopping, owned=owned), HEALTH.served(health):
             member = await _member_name(name, session, stopping)
             if member is not None:
                 body = _body(name if name == "recorder" else member, listen, owned, recording_mb_max)
@@ -90,6 +93,45 @@ async def _run(
         permit.cancel()
     if permit.done():
         permit.result()
+
+
+@contextlib.asynccontextmanager
+async def _stoppable(name: str, session: Session, stopping: asyncio.Event, *, owned: bool) -> AsyncIterator[None]:
+    """Set `stopping` when an operator stops the swarm from another host, and exit with `EXIT_STOPPED` after the block.
+
+    A supervisor would restart the process, so a supervised process passes the order on to it. The embedded venue has
+    no link to operators: its gateway leaves a file for it.
+    """
+    ordered = asyncio.Event()
+    order_file = session.directory / "venue" / "stop"
+
+    def obey() -> None:
+        if owned and (supervisor := session.running()) is not None:
+            os.kill(supervisor.supervisor_pid, signal.SIGTERM)
+        else:
+            ordered.set()
+            stopping.set()
+
+    async def wait_for_file() -> None:
+        while not order_file.exists():
+            await asyncio.sleep(VENUE_POLL_S)
+        obey()
+
+    asyncio.get_running_loop().add_signal_handler(STOP_SIGNAL, obey)
+    waiting = None
+    if name == "venue" and not owned:
+        order_file.unlink(missing_ok=True)
+        waiting = asyncio.create_task(wait_for_file())
+    try:
+        yield
+    finally:
+        if waiting is not None:
+            waiting.cancel()
+    if ordered.is_set():
+        if name.startswith("gateway"):
+            with contextlib.suppress(OSError):  # there is no embedded venue here
+                order_file.touch()
+        raise SystemExit(EXIT_STOPPED)
 
 
 async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> str | None:

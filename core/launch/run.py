@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,10 +17,9 @@ from core.analysis.captions import CaptionKind
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, worst_skew
-from core.launch.cycle_goal import CycleGoal
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.spec import Instruments
-from core.model.node_status import strategy_faults, strategy_warnings
+from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import parse_toggles
@@ -42,6 +42,10 @@ ASK_AGAIN_S = 1.0
 """Interval for repeating a raised cycle goal, because a restarted node or a new leader has not received it."""
 SETTLE_S = 10.0
 """Orders confirmed in the background are waited for this long after the last cycle."""
+QUIET_S = 2.0
+"""Every reachable node reports more often than this, so a record that has not arrived by then does not exist."""
+AWAY_S = 10.0
+"""How long to wait for an unreachable node, which may have led and may return with its records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +55,37 @@ class RunOutcome:
     snapshot: SwarmSnapshot
     cycles: tuple[CycleRecord, ...]
     startup_s: float
+
+
+class CycleGoal:
+    """Decides from each snapshot how many cycles the swarm must trade in total.
+
+    A cycle can leave no record, because its leader lost the lead or the gateway, or died before it could report. The
+    swarm counts it all the same and stops after the requested number, so it is asked for one more.
+    """
+
+    def __init__(self, records: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self.records = records
+        self.cycles = records
+        self._clock = clock
+        self._had = -1
+        self._rests_since = self._all_here_since = 0.0
+
+    def is_met(self, snapshot: SwarmSnapshot) -> bool:
+        return len(snapshot.cycles) >= self.records
+
+    def look(self, snapshot: SwarmSnapshot) -> int:
+        """Return the number of cycles to trade. It grows when records are permanently missing."""
+        now, had = self._clock(), len(snapshot.cycles)
+        rests = any(node.node == snapshot.leader and node.activity == done(self.cycles) for node in snapshot.nodes)
+        if had != self._had or not rests:
+            self._had = had
+            self._rests_since = self._all_here_since = now
+        elif not all(node.reachable for node in snapshot.nodes):
+            self._all_here_since = now
+        if had < self.records and (now - self._all_here_since > QUIET_S or now - self._rests_since > AWAY_S):
+            self.cycles += self.records - had
+        return self.cycles
 
 
 class MarketTrouble:

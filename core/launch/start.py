@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
@@ -17,7 +18,6 @@ from core.gateway.adapters.live_venue import give_leave
 from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.supervisor import last_line
-from core.launch.taken_ports import refuse_taken_ports
 from core.market.spec import Instruments
 from core.model.market_time import is_date, market_time, step_time_ns
 from core.model.phase import RunState
@@ -27,13 +27,16 @@ from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
 from core.runtime.retention import prune_sessions
-from core.runtime.session import Session, SupervisorStatus, create_session
+from core.runtime.session import Session, SessionError, SupervisorStatus, create_session
 from core.runtime.settings import ConfigError, Settings
+from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 if TYPE_CHECKING:
     from core.gateway.adapters.preflight import ExchangeView
     from core.market.events import MarketData
     from core.market.live.opening import OpenedMarket
+LET_GO_S: Final = 5.0
+"""How long to wait for the processes of a just killed supervisor to exit and free their ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +115,48 @@ def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subproces
             start_new_session=True,
             env=os.environ | ONE_THREAD,
         )
+
+
+def refuse_taken_ports(session: Session, settings: Settings) -> None:
+    """Raise SessionError, with the port and a remedy, if a port is in use and a process would keep crashing."""
+    if session.is_spread():  # Most ports are on other hosts; a process here names its own if it is in use.
+        return
+    nodes, roster = session.wanted_nodes(), session.roster()
+    entries = [entry for entry in map(roster.get, (*nodes, *session.gateways())) if entry is not None]
+    addresses = [(entry.name, *entry.address) for entry in entries if entry.address is not None]
+    deadline_s = time.monotonic() + LET_GO_S
+    for name, host, port in addresses:
+        if host not in (IPV4, IPV6):
+            continue
+        if not has_address(host):
+            raise SessionError(
+                f"{name} listens on {host}, an address that this machine does not have; bring up the loopback"
+                " interface, or start a new session"
+            )
+        if not _is_free(socket.SOCK_DGRAM, host, port, deadline_s):
+            raise SessionError(
+                f"another program uses UDP port {port}, which {name} needs; stop that program, or start a new session"
+            )
+    for port in [settings.http_port + node for node in nodes] if settings.http_port else []:
+        if not _is_free(socket.SOCK_STREAM, loopback(), port, deadline_s):
+            raise SessionError(
+                f"http_port = {settings.http_port}: another program uses port {port}; choose another http_port"
+            )
+
+
+def _is_free(kind: socket.SocketKind, host: str, port: int, deadline_s: float) -> bool:
+    while True:
+        with socket.socket(family_of(host), kind) as sock:
+            if kind is socket.SOCK_STREAM:  # The node does the same, so a lingering connection is no obstacle.
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                sock.bind((host, port))
+            except OSError:
+                if time.monotonic() > deadline_s:
+                    return False
+            else:
+                return True
+        time.sleep(0.1)
 
 
 def why_it_stopped(session: Session) -> str:

@@ -18,7 +18,7 @@ from tui.help_texts import REFUSALS
 from tui.monitor_base import MonitorBase
 from tui.view import View
 from tui.widgets.filter_line import FilterLine
-from tui.widgets.orders.trade_changes import changes_rows
+from tui.widgets.orders.life_cycle import changes_rows
 from tui.widgets.panel import Part, Row, fold
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel

@@ -148,8 +148,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _join(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.checks import check_address
-    from core.commands.hosts.joining import accept, ask_to_join, host_settings, own_names
+    from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
     from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
     from core.runtime.hosts.own_keys import store_listen_address
     from core.runtime.session import Session, sessions_root

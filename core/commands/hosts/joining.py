@@ -1,26 +1,33 @@
-"""`tradetui join`: turns an invitation into this host's session directory, and creates the host's own key."""
+"""`tradetui join`: turns an invitation into this host's session directory, and creates the host's own key.
+
+Address and files are checked first, because after the swarm is founded a mistake costs it a member.
+"""
 
 from __future__ import annotations
 
+import errno
 import json
 import os
+import shlex
 import shutil
+import socket
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from core.commands.hosts.checks import check_own_files
 from core.commands.hosts.founding import known_members
+from core.protocols.credentials import CredentialsError, load_credentials
 from core.runtime.hosts.invitation import INPUT_SETTINGS, Invitation, Seal, digest_of, fingerprint, private_settings
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
-from core.runtime.hosts.request import JoinRequest, encode_request
+from core.runtime.hosts.request import JoinRequest, encode_request, member_address
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.runtime.trust import session_actions
-from net.identity import Identity, Roster
+from net.identity import Identity, Roster, parse_address
 from net.storage.files import sync_file, sync_folder
+from net.transport.loopback import family_of, host_port, is_loopback
 
 _TUNING: Final = ("http_port", "quic", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
 _NEEDED_BY: Final = {
@@ -49,6 +56,59 @@ def host_settings(invitation: Invitation, config: Path | None, given: Mapping[st
         if name not in allowed and invitation.settings.get(name) != value:
             raise ConfigError(f"{name} cannot be chosen for one host; these settings can: {', '.join(allowed)}")
     return chosen
+
+
+def check_address(role: str, address: str, listen: str, *, is_running: bool) -> None:
+    """Raise SessionError or IdentityError unless a member of `role` can be reached on this host at `address`.
+
+    `listen` is the local address, if it differs. If `is_running`, a port in use is accepted, because the session's own
+    processes may hold it.
+    """
+    if role not in ("node", "gateway"):
+        if address or listen:
+            raise SessionError("--address and --listen are only for --role node or gateway; others do not listen")
+        return
+    if not address:
+        raise SessionError(f"a {role} needs --address HOST:PORT, the UDP address at which the other hosts reach it")
+    host, port = member_address(address)
+    anywhere = f"--listen {host_port('::' if ':' in host else '0.0.0.0', port)}"
+    if listen:
+        host, port = parse_address(listen)
+    given = f"--listen {listen}" if listen else f"--address {address}"
+    try:
+        local = socket.getaddrinfo(host, port, family_of(host), socket.SOCK_DGRAM)[0][4]
+    except (OSError, UnicodeError):
+        raise SessionError(f"{given}: this host finds no IPv4 address for that name; give an IP address") from None
+    if is_loopback(str(local[0])) and not is_loopback(host):  # Debian lists a host's own name as 127.0.1.1.
+        raise SessionError(
+            f"{given}: on this host the name means {local[0]}, which other hosts cannot reach; give the IP address "
+            f"instead, or add {anywhere}"
+        )
+    try:
+        with socket.socket(family_of(host), socket.SOCK_DGRAM) as probe:
+            probe.bind(local)
+    except OSError as error:
+        if error.errno == errno.EADDRNOTAVAIL:
+            raise SessionError(
+                f"{given}: {local[0]} is not an address of this host; correct it, or behind NAT use {anywhere}"
+            ) from None
+        if error.errno != errno.EADDRINUSE or not is_running:
+            raise SessionError(f"{given}: cannot listen there ({error.strerror}); choose another port") from None
+
+
+def _check_own_files(role: str, settings: Settings) -> None:
+    """Raise SessionError if a gateway could not read its venue's keys, or a recorder could not run its command."""
+    if role == "gateway" and settings.venue_address and settings.venue_keys:
+        if not Path(settings.venue_keys).is_file():
+            raise SessionError(f"--venue-keys: there is no file {settings.venue_keys} on this host; put it there first")
+        try:
+            load_credentials(Path(settings.venue_keys))
+        except CredentialsError as error:
+            raise SessionError(str(error)) from None
+    if role == "recorder" and settings.on_alert and not settings.on_alert.startswith(("http:", "https:")):
+        program = shlex.split(settings.on_alert)[0]
+        if shutil.which(program) is None:
+            raise SessionError(f"--on-alert: {program} is missing or not executable on this host; install it first")
 
 
 def accept(
@@ -148,7 +208,7 @@ def _sync(file: Path) -> None:
 
 def _checked(settings: Settings, invitation: Invitation, role: str, say: Callable[[str], None]) -> Settings:
     """Return `settings` if this host has the secrets and files that `role` needs. Raises SessionError."""
-    check_own_files(role, settings)
+    _check_own_files(role, settings)
     for name, masked in invitation.withheld.items():
         value = getattr(settings, name)
         if role in _NEEDED_BY[name] and (value == masked or mask_url(value) != masked):

@@ -84,7 +84,7 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
 
 def _refuse_second_copies(session: Session) -> None:
     """Raise SessionError if the session's processes run without a supervisor."""
-    from core.launch.taken_ports import LET_GO_S
+    from core.launch.start import LET_GO_S
     from core.runtime.session import SessionError
     from core.runtime.session.use import is_in_use
 

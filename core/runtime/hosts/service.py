@@ -27,7 +27,7 @@ from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
 STOP_SIGNAL: Final = signal.SIGUSR2
-"""The signal that stops a process permanently, without a restart (`core.launch.stopping`)."""
+"""The signal that stops a process permanently, without a restart (`core.launch.process`)."""
 BYTES_PER_S: Final = 2_000_000
 """Rate limit for the compressed records that a member sends to all clients together, to protect trading."""
 SNAPSHOTS_MAX: Final = 4

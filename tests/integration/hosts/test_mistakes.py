@@ -217,7 +217,7 @@ def test_start_does_not_run_a_second_copy_of_a_service(
     on: Run, operator: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = asyncio.run(found_swarm(operator, FOUNDERS))["node-0"]
-    monkeypatch.setattr("core.launch.taken_ports.LET_GO_S", 0.0)
+    monkeypatch.setattr("core.launch.start.LET_GO_S", 0.0)
     monkeypatch.delattr("core.launch.start.subprocess")
     with in_use(host.directory):
         code, _, err = on("host", "start", str(host.directory), "--trust")

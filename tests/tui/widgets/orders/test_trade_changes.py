@@ -10,8 +10,8 @@ from core.model.records import OrderState, ResultsRow
 from core.model.trade_changes import ChangeCount
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
+from tui.widgets.orders.life_cycle import changes_rows
 from tui.widgets.orders.profit import results_rows
-from tui.widgets.orders.trade_changes import changes_rows
 from tui.widgets.orders.trading import PanePanel, order_rows
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()

@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import pytest
 
-from core.launch.cycle_goal import AWAY_S, QUIET_S, CycleGoal
+from core.launch.run import AWAY_S, QUIET_S, CycleGoal
 from core.model.messages import OrderKind
 from core.model.node_status import done
 from core.model.records import CycleRecord, SwarmSnapshot, VenueState

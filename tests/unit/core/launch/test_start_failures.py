@@ -98,7 +98,7 @@ def test_no_swarm_goes_on_whose_start_the_full_disk_ended(tmp_path: Path, monkey
 def test_a_port_that_another_program_has_is_named_before_anything_starts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: socket.SocketKind
 ) -> None:
-    monkeypatch.setattr("core.launch.taken_ports.LET_GO_S", 0.0)
+    monkeypatch.setattr("core.launch.start.LET_GO_S", 0.0)
     with socket.socket(socket.AF_INET, kind) as held:
         held.bind(("127.0.0.1", 0))
         port = held.getsockname()[1]
