@@ -9,7 +9,6 @@ from typing import ClassVar
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
@@ -18,6 +17,7 @@ from core.analysis.direction import goes_back
 from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed
+from tui.widgets.panel import titled_box
 from tui.widgets.program.words import label
 from tui.widgets.toggles import NAME_OF_KEY, value_name
 
@@ -56,9 +56,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         self._describe = describe
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = "Interleaved experiment"
-            box.border_subtitle = "keys choose · enter starts · escape closes"
+        with titled_box("Interleaved experiment", "keys choose · enter starts · escape closes"):
             yield Static(self._page())
 
     def _page(self) -> Text:
@@ -67,9 +65,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         page = Text()
         names = NAME_OF_KEY | {each.key: each.name for each in self._switches}
         for key, name in names.items():
-            after = pressed(self._toggles, key)
-            now, then = (value_name(each, key, self._switches) for each in (self._toggles, after))
-            self._line(page, key, f"{name:<16} {now} → {then}")
+            self._line(page, key, f"{name:<16} {self._change(key)}")
         for key, words in PRESETS.items():
             self._line(page, key, words)
         page.append("\n")
@@ -89,11 +85,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
     def _program_page(self, describe: Callable[[tuple[str, ...]], str]) -> Text:
         page = Text()
         for each in self._switches:
-            now, then = (
-                value_name(toggles, each.key, self._switches)
-                for toggles in (self._toggles, pressed(self._toggles, each.key))
-            )
-            self._line(page, each.key, f"{label(each.name, NAME_CELLS)}  {now} → {then}")
+            self._line(page, each.key, f"{label(each.name, NAME_CELLS)}  {self._change(each.key)}")
         if not self._chosen:
             return page.append("\nchoose one switch, or several for a factorial design")
         page.append(f"\n{describe(self._chosen)}")
@@ -101,6 +93,10 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         if isfinite(limit.ratio):
             page.append(f"\nwhat-if: at most {limit.ratio:.2f}×, {limit.assumption}")
         return page
+
+    def _change(self, key: str) -> str:
+        settings = (self._toggles, pressed(self._toggles, key))
+        return " → ".join(value_name(each, key, self._switches) for each in settings)
 
     def _line(self, page: Text, key: str, words: str) -> None:
         marked = key in self._chosen

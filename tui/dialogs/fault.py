@@ -8,11 +8,11 @@ from typing import ClassVar, NamedTuple
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from core.model.records import SLOW_MS, Fault, GatewayRow
+from tui.widgets.panel import titled_box
 
 KILL = "kill"
 FAULTS: dict[str, tuple[str, str]] = {
@@ -70,9 +70,7 @@ class FaultDialog(ModalScreen[Ordered | None]):
         self._node: int | None = None
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = "Inject a fault"
-            box.border_subtitle = "digit: node · letter: fault · escape closes"
+        with titled_box("Inject a fault", "digit: node · letter: fault · escape closes"):
             yield Static(self._page())
 
     def _page(self) -> Text:

@@ -7,7 +7,7 @@ from typing import ClassVar, Final
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical, VerticalScroll
+from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
@@ -17,7 +17,7 @@ from tui.figures import plain
 from tui.pages.details import DetailsPanel
 from tui.view import View
 from tui.widgets.overview.headline import legend, stacked_bar
-from tui.widgets.panel import Part, Row, fold, row_cells
+from tui.widgets.panel import Part, Row, fold, row_cells, titled_box
 
 QUESTION: Final = (
     "For about a minute, the tour switches this swarm's optimisations, also to Raft, and then kills its leader. The "
@@ -34,9 +34,7 @@ class TourQuestion(ModalScreen[bool]):
     ]
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = "Run the tour on this session?"
-            box.border_subtitle = "y starts it · escape cancels"
+        with titled_box("Run the tour on this session?", "y starts it · escape cancels"):
             yield Static(QUESTION)
 
 
@@ -54,9 +52,7 @@ class StaircaseScreen(ModalScreen[None]):
         self._panel = DetailsPanel(self._page, view)
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = tour_card.TITLE
-            box.border_subtitle = "s saves it as SVG and Markdown · escape closes"
+        with titled_box(tour_card.TITLE, "s saves it as SVG and Markdown · escape closes"):
             yield VerticalScroll(self._panel)
 
     def _page(self, view: View, width: int) -> list[Row]:

@@ -14,7 +14,6 @@ from rich.text import Text
 from textual import on
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.geometry import Size
 from textual.screen import ModalScreen
 from textual.scroll_view import ScrollView
@@ -27,6 +26,7 @@ from net.former_names import former_arguments
 from tui import help_program
 from tui.help_texts import DETAILS, EVERYWHERE, GLOSSARY, KEY_GROUPS, REFUSALS, SCREENS, Key
 from tui.widgets.chrome import StatusLine
+from tui.widgets.panel import titled_box
 
 Section = tuple[str, Sequence[tuple[str, str]]]
 Groups = Mapping[str, Sequence[Key]]
@@ -222,9 +222,7 @@ class HelpScreen(ModalScreen[None]):
 
     def compose(self) -> ComposeResult:
         yield StatusLine()
-        with Vertical() as box:
-            box.border_title = "Help"
-            box.border_subtitle = "/ search · ↑ ↓ scroll · escape closes"
+        with titled_box("Help", "/ search · ↑ ↓ scroll · escape closes"):
             yield Input(placeholder="search keys, panels, spans and words")
             yield LazyPage(help_page(self._mode, self._groups, self._described))
 

@@ -8,7 +8,6 @@ from typing import ClassVar, Final
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
@@ -16,6 +15,7 @@ from core.model.toggles import DtwKernel, pressed
 from net.bounded import shorten
 from tui.figures import plain
 from tui.monitor_base import MonitorBase
+from tui.widgets.panel import titled_box
 
 WARNINGS_CHARACTERS_MAX: Final = 600
 """Keeps the keys visible in a window of 24 rows."""
@@ -57,9 +57,7 @@ class NewCodeDialog(ModalScreen[bool]):
         for warning in self._warnings:
             page.append(f"{shorten(warning, WARNINGS_CHARACTERS_MAX // len(self._warnings))}\n\n", "bold")
         page.append("The program would act on the new results, and could send other orders.")
-        with Vertical() as box:
-            box.border_title = "Let the new function decide for real?"
-            box.border_subtitle = "y uses it anyway · escape keeps the old one"
+        with titled_box("Let the new function decide for real?", "y uses it anyway · escape keeps the old one"):
             yield Static(page)
 
 
@@ -77,7 +75,5 @@ class PlainPythonDialog(NewCodeDialog):
 
     def compose(self) -> ComposeResult:
         text = "One cycle can then take tens of seconds. Trading stalls meanwhile, and toggle keys wait for its end."
-        with Vertical() as box:
-            box.border_title = "Slow down trading?"
-            box.border_subtitle = f"{self._skip}y uses Python · escape cancels"
+        with titled_box("Slow down trading?", f"{self._skip}y uses Python · escape cancels"):
             yield Static(Text.assemble(("The next DTW kernel is plain Python.\n\n", "bold"), text))

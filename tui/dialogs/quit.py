@@ -6,7 +6,6 @@ from typing import ClassVar, Literal
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
@@ -15,6 +14,7 @@ from core.model.phase import RunState
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import SwarmSnapshot
 from core.state.signed_changes import TradingState
+from tui.widgets.panel import titled_box
 
 Answer = Literal["keep", "stop", "cancel"]
 
@@ -40,8 +40,7 @@ class QuitDialog(ModalScreen[Answer]):
         self._trading = TradingState.ACTIVE if swarm is None else swarm.trading
 
     def _about_program(self, program: ProgramStatus) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = "Leave"
+        with titled_box("Leave"):
             if self._has_stopped:
                 yield Static(f"The program has {program.outcome}.")
             else:
@@ -59,8 +58,7 @@ class QuitDialog(ModalScreen[Answer]):
         is_trading = self._trading == TradingState.ACTIVE
         keep = ("k  keep trading" if is_trading else "k  keep it running") if self._owns_swarm else "l  leave"
         goes_on = "trading continues without a monitor" if is_trading else f"trading stays {self._trading}"
-        with Vertical() as box:
-            box.border_title = "Quit" if self._owns_swarm else "Leave"
+        with titled_box("Quit" if self._owns_swarm else "Leave"):
             if self._has_stopped:
                 yield Static("The swarm was stopped and is not trading.")
                 goes_on = "`tradetui attach` starts it again"

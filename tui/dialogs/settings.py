@@ -10,7 +10,6 @@ from rich.text import Text
 from textual import on
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
-from textual.containers import Vertical
 from textual.content import Content
 from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
@@ -21,6 +20,7 @@ from core.runtime.settings import ConfigError, Settings, shown_value
 from core.runtime.settings.editing import overridden, settings_of, with_text, write_changes
 from tui.keys import parse_keys
 from tui.web.privacy import PAGE_SETTINGS
+from tui.widgets.panel import titled_box
 
 NAME_CELLS = 30
 ALERTS = ("on_alert", "alert_rate_max_minute", "alert_format", "heartbeat_url")
@@ -88,9 +88,8 @@ class SettingsScreen(ModalScreen[str]):
         return str(error)
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = Content(f"Settings in {self._path}")
-            box.border_subtitle = "/ search · enter edits · ^s writes the file · escape closes"
+        keys = "/ search · enter edits · ^s writes the file · escape closes"
+        with titled_box(Content(f"Settings in {self._path}"), keys):
             yield _SettingsList(*self._options())
             yield Static(id="meaning")
             yield Input(id="value", placeholder="enter on a setting edits it")

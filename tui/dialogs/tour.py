@@ -7,11 +7,11 @@ from pathlib import Path
 from rich.text import Text
 from textual import events
 from textual.app import ComposeResult
-from textual.containers import Vertical
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
 from tui import help_program
+from tui.widgets.panel import titled_box
 
 PAGE = (
     ("Top", "the slowest stage, and the key to try next"),
@@ -42,9 +42,7 @@ class TourScreen(ModalScreen[None]):
         self._is_swarm = is_swarm
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = "tradetui, in one screen"
-            box.border_subtitle = "any key closes this, ? opens the help"
+        with titled_box("tradetui, in one screen", "any key closes this, ? opens the help"):
             yield Static(_page(self._is_swarm))
 
     def on_key(self, event: events.Key) -> None:

@@ -26,7 +26,7 @@ from tui.pages.program import cycle_rows, stage_rows, try_rows
 from tui.pages.span import span_rows, toggle_to_measure
 from tui.view import View
 from tui.widgets.orders.trading import told_once
-from tui.widgets.panel import Panel, Part, Row, fold
+from tui.widgets.panel import Panel, Part, Row, fold, titled_box
 
 Page = Callable[[View, int], list[Row]]
 """Renders a page's rows from a view and a width in cells."""
@@ -93,13 +93,10 @@ class DetailsScreen(ModalScreen[None]):
         self._follow = follow
 
     def compose(self) -> ComposeResult:
-        with Vertical() as box:
-            box.border_title = Content(self._title)
-            box.border_subtitle = KEYS_HERE
-            with VerticalScroll():
-                panel = DetailsPanel(self._page, self._monitor.shown())
-                panel.own_keys = self._monitor.own_keys
-                yield panel
+        with titled_box(Content(self._title), KEYS_HERE), VerticalScroll():
+            panel = DetailsPanel(self._page, self._monitor.shown())
+            panel.own_keys = self._monitor.own_keys
+            yield panel
 
     def on_mount(self) -> None:
         self.query_one(VerticalScroll).focus()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual.geometry import Size
 
 from core.client.alerts import accused, quorum, voters
-from core.model.node_status import NodeStatus, PeerLink
+from core.model.node_status import Duty, NodeStatus, PeerLink
 from core.model.records import SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from net.messages import Mode
@@ -16,6 +16,8 @@ from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 HEARD_LATELY_S = 3.0
+_ROUTINE = (Duty.LEADING, "following")
+"""The values of `NodeStatus.activity` that add nothing to a node's role."""
 
 
 class ConsensusPanel(TablePanel):
@@ -150,7 +152,7 @@ def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
     if not node.reachable:
         before = f"was {role}, last at {index}" if replica is not None else plain(node.activity)
         return (*head, Part(word, style), Part(_heard_by(node.node, snapshot)), Part(f"  {before}", "muted"))
-    last = Part(f"{trip:>9}") if word in ("leading", "following") else Part(f" {plain(word)}", style)
+    last = Part(f"{trip:>9}") if word in _ROUTINE else Part(f" {plain(word)}", style)
     return (*head, Part(f"{role:<9.9}", weight), Part(f"{index:>10}{lag:>8.6}"), last)
 
 

@@ -19,6 +19,7 @@ from rich.segment import Segment
 from rich.style import Style
 from textual import events
 from textual.color import Color
+from textual.containers import Vertical
 from textual.content import Content
 from textual.geometry import Region, Size
 from textual.strip import Strip
@@ -111,6 +112,13 @@ def first_fitting(width: int, *rows: Row) -> Row:
 def key_part(key: str, action: str) -> Part:
     """Return a key cap. It shows the user's own key for `action` if there is one, and a click runs the action."""
     return Part(f" {key} ", "key", action)
+
+
+def titled_box(title: str | Content, keys: str = "") -> Vertical:
+    """Return a dialog's frame, with `title` in its upper border and the hint `keys` in its lower border."""
+    box = Vertical()
+    box.border_title, box.border_subtitle = title, keys or None
+    return box
 
 
 class _Frame(NamedTuple):

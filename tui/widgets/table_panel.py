@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from textual import events
@@ -38,29 +39,26 @@ class TablePanel(Panel):
         Binding("escape", "leave", "clear filter and selection", show=False),
     ]
 
+    @dataclass(eq=False)
     class Opened(Message):
         """The user asked for the details of a row."""
 
-        def __init__(self, row: RowKey, item: object = None) -> None:
-            super().__init__()
-            self.row = row
-            self.item = item
+        row: RowKey
+        item: object = None
 
+    @dataclass(eq=False)
     class Chosen(Message):
         """The user selected a row."""
 
-        def __init__(self, item: object) -> None:
-            super().__init__()
-            self.item = item
+        item: object
 
+    @dataclass(eq=False)
     class Saved(Message):
         """The user asked to save the table as a file."""
 
-        def __init__(self, name: str, columns: Sequence[str], rows: list[list[Value]]) -> None:
-            super().__init__()
-            self.name = name
-            self.columns = columns
-            self.rows = rows
+        name: str
+        columns: Sequence[str]
+        rows: list[list[Value]]
 
     def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:
         super().__init__(id=id, classes=classes)
