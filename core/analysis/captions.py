@@ -22,7 +22,6 @@ class CaptionKind(Enum):
         return next(kind for kind in cls if caption.startswith(kind.value))
 
     def among(self, captions: Iterable[str]) -> list[str]:
-        """Return the captions of this kind."""
         return [caption for caption in captions if self.of(caption) is self]
 
 

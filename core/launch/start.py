@@ -27,7 +27,7 @@ from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
 from core.runtime.retention import prune_sessions
-from core.runtime.session import Session, SessionError, SupervisorStatus, create_session
+from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
 from core.runtime.settings import ConfigError, Settings
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
@@ -48,8 +48,6 @@ class StartedSwarm:
 
     async def stop(self) -> None:
         """Stop the swarm and wait for its supervisor to exit. Raises SessionError like `stop_session`."""
-        from core.runtime.session import stop_session
-
         if not await stop_session(self.session):
             self.supervisor.terminate()  # A supervisor that has only just started has not written its status.
         await asyncio.to_thread(self.supervisor.wait)

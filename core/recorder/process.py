@@ -65,7 +65,6 @@ _LOST_ORDERS = "{:,} orders changed faster than they could be recorded and are m
 
 
 def recording_file(session: Session) -> Path:
-    """Return the path of a session's recording."""
     return session.directory / "recording.duckdb"
 
 

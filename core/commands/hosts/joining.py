@@ -26,7 +26,7 @@ from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.runtime.trust import session_actions
 from net.identity import Identity, Roster, parse_address
-from net.storage.files import sync_file, sync_folder
+from net.storage.files import replace_shared_file, sync_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback
 
 _TUNING: Final = ("http_port", "quic", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
@@ -171,9 +171,7 @@ def _update(
 def _store_file(session: Session, invitation: Invitation, name: str) -> None:
     file = session.directory / name
     file.parent.mkdir(parents=True, exist_ok=True)
-    temporary = file.with_name(f".{file.name}")  # A full disk must not leave half a file under the real name.
-    temporary.write_bytes(invitation.files[name])
-    temporary.replace(file)
+    replace_shared_file(file, invitation.files[name])
 
 
 def _create(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import time
 from typing import TYPE_CHECKING
 
@@ -51,8 +52,6 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
-    import asyncio
-
     from core.commands.trust import confirm_trust
     from core.launch.start import start_swarm
     from core.runtime.hosts.admission import awaited

@@ -95,11 +95,9 @@ async def _run(
     json_file: Path | None,
     console: Console,
 ) -> bool:
-    plan = (
-        Plan()
-        if replicates_max is None
-        else Plan(replicates_min=min(REPLICATES_MIN, replicates_max), replicates_max=replicates_max)
-    )
+    plan = Plan()
+    if replicates_max is not None:
+        plan = Plan(replicates_min=min(REPLICATES_MIN, replicates_max), replicates_max=replicates_max)
     started = None
     own = session is None
     if session is None:
@@ -122,17 +120,13 @@ async def _run(
     finally:
         try:
             if json_file is not None and states:
-                _write(json_file, settings, states)
+                results = [to_dict(state) for state in states]
+                write_json(json_file, {"machine": machine(), "settings": settings.model_dump(), "experiments": results})
         finally:
             await client.close()
             if started is not None:
                 await started.stop()
     return any(state.failure for state in states)
-
-
-def _write(json_file: Path, settings: Settings, states: list[ExperimentState]) -> None:
-    document = {"machine": machine(), "settings": settings.model_dump(), "experiments": [to_dict(s) for s in states]}
-    write_json(json_file, document)
 
 
 async def _first_cycles(client: SwarmClient) -> None:
