@@ -21,6 +21,7 @@ from urllib.parse import unquote, urlsplit
 from rich.console import Console
 
 from core.runtime.consoles import remarks
+from core.runtime.errors import SessionError
 from core.runtime.masking import mask_text
 from core.runtime.web_request import open_request, post_request
 from net.bounded import shorten
@@ -58,7 +59,6 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
     """
     from core.analysis.statistics import newer_than
     from core.client.client import SwarmClient
-    from core.runtime.session import SessionError
     from core.tracing.otlp import CounterStarts, CycleDurations, OtlpError, metrics_request, trace_request
     from core.tracing.otlp_backlog import TraceBacklog
 

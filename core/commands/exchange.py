@@ -14,6 +14,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands, add_number
 from core.runtime.consoles import remarks
+from core.runtime.home import sessions_root
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import without_controls
 from core.runtime.settings import ConfigError
@@ -164,8 +165,6 @@ def _control(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _keys_file(ed25519: bool) -> Path:
-    from core.runtime.session import sessions_root
-
     return sessions_root().parent / f"exchange-key{'-ed25519' if ed25519 else ''}.json"
 
 

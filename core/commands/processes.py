@@ -9,6 +9,7 @@ from rich.console import Console
 from core.commands.arguments import Commands, add_live_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.runtime.consoles import print_error
+from core.runtime.errors import SessionError
 from core.runtime.masking import mask_text
 
 
@@ -65,7 +66,7 @@ def _run_foreground(arguments: argparse.Namespace) -> int:
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.companion import recorder_beside
     from core.launch.process import run_process
-    from core.runtime.session import GATEWAY_ID, SessionError, gateway_name
+    from core.runtime.session import GATEWAY_ID, gateway_name
 
     name, session = arguments.command, running_session(arguments.session)
     if name == "node" and arguments.id is not None:

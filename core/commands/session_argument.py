@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console
 
 from core.runtime.consoles import PlainConsole, remarks
+from core.runtime.errors import SessionError
+from core.runtime.home import sessions_root
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -50,15 +52,13 @@ class _Word(argparse.Action):
 
 def session_directory(text: str) -> Path:
     """Resolve `text` to a session directory: as a path if that exists, otherwise as the name of a stored session."""
-    from core.runtime.session import sessions_root
-
     path, named = Path(text), sessions_root() / text
     return named if not path.exists() and (named / "session.toml").exists() else path
 
 
 def named_session(directory: Path) -> Session:
     """Return the session in `directory`. Raises SessionError, suggesting the closest name, if there is none."""
-    from core.runtime.session import SessionError, find_session, sessions_root
+    from core.runtime.session import find_session
 
     if directory.exists():
         return find_session(directory)
@@ -110,7 +110,7 @@ def newest_session(directory: Path | None, console: Console, *, ended: bool = Fa
     The choice is the running session (unless `ended`), or else the newest. Sessions of `tradetui profile` count only if
     `programs` is set. Raises SessionError if there is no session.
     """
-    from core.runtime.session import Session, SessionError, default_sessions, running_sessions, sessions_root
+    from core.runtime.session import Session, default_sessions, running_sessions
 
     if directory is not None:
         session = named_session(directory)

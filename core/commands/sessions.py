@@ -11,6 +11,8 @@ from rich.table import Column, Table
 from core.commands.arguments import Commands
 from core.commands.session_argument import named_session, session_directory
 from core.runtime.consoles import print_error, remarks
+from core.runtime.errors import SessionError
+from core.runtime.home import sessions_root
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import age, plain
 from core.runtime.settings import ConfigError
@@ -45,7 +47,6 @@ def add_sessions_command(commands: Commands) -> None:
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.retention import stored_sessions
-    from core.runtime.session import sessions_root
 
     numbers = (Column(name, justify="right") for name in ("age", "size, MB"))
     table = Table(Column("session", overflow="fold"), *numbers, "state", "venue", box=None)
@@ -73,7 +74,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 def _program(stored: StoredSession) -> str:
     """Return the command line of a profiled program; empty for a swarm."""
     from core.profiling.session import ProgramFile
-    from core.runtime.session import Session, SessionError
+    from core.runtime.session import Session
 
     try:
         return ProgramFile.read(Session(stored.directory)).command
@@ -89,7 +90,7 @@ def _age(age_s: float) -> str:
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.retention import remove_session
-    from core.runtime.session import Session, SessionError
+    from core.runtime.session import Session
 
     code = 0
     for stored in _chosen(arguments.names, arguments.older_than_days):
@@ -116,7 +117,6 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
     """Return the sessions to remove. All names are resolved first, so that a typing error removes nothing."""
     from core.runtime.retention import stored_sessions
-    from core.runtime.session import SessionError, sessions_root
 
     if bool(names) == (older_than_days is not None):
         raise ConfigError("give either the names of sessions or --older-than-days N; `tradetui sessions` lists them")

@@ -8,6 +8,7 @@ import os
 from pathlib import Path
 from typing import Any
 
+from core.runtime.errors import SessionError
 from core.runtime.masking import mask_values
 
 
@@ -30,8 +31,6 @@ def add_json_flag(parser: argparse.ArgumentParser) -> None:
 
 def write_json(path: Path, document: dict[str, Any]) -> None:
     """Write `document` with its URLs masked. Raises SessionError if the file cannot be written, as on a full disk."""
-    from core.runtime.session import SessionError
-
     try:
         path.write_text(json.dumps(mask_values(document), indent=1) + "\n", encoding="utf-8")
     except OSError as error:

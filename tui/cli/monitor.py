@@ -19,6 +19,7 @@ from core.commands.session_argument import profiled_program, running_session, se
 from core.commands.settings_flags import SETTINGS_FLAGS, add_settings_flags, settings_of
 from core.model.phase import RunState
 from core.runtime.consoles import PlainConsole, print_error, remarks
+from core.runtime.errors import SessionError
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_files import files_beside
 from core.runtime.strategy_source import strategy_sources
@@ -330,7 +331,6 @@ async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClie
     """Connect to the swarm, read-only if this host has no operator's key. Raises SessionError if that fails."""
     from core.client.client import SwarmClient
     from core.client.seats import MissingKeyError
-    from core.runtime.session import SessionError
 
     client = SwarmClient(place, owns_swarm=opening.owns_swarm, read_only=opening.read_only)
     try:

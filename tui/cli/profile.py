@@ -12,6 +12,8 @@ from rich.console import Console
 
 from core.commands.profile import final_code, print_findings
 from core.runtime.consoles import print_error
+from core.runtime.errors import SessionError
+from core.runtime.home import sessions_root
 from core.runtime.settings import Settings
 
 if TYPE_CHECKING:
@@ -49,7 +51,6 @@ def profile_with_monitor(
 def attach_to_program(session: Session, read_only: bool, console: Console) -> int:
     """Open the monitor on a program that is being profiled. Raises SessionError if its session has ended."""
     from core.profiling.session import why_not_running
-    from core.runtime.session import SessionError
     from tui.keys import own_keys
 
     if session.running() is None:
@@ -134,8 +135,6 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
 
 def _argument(session: Session) -> str:
     """Return the shortest argument that names the session."""
-    from core.runtime.session import sessions_root
-
     return shlex.quote(
         session.directory.name if session.directory.parent == sessions_root() else str(session.directory)
     )

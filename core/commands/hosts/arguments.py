@@ -19,6 +19,7 @@ from core.commands.arguments import Commands, add_new_session_flag, add_number
 from core.commands.session_argument import add_session_argument, running_session
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.consoles import PlainConsole
+from core.runtime.home import sessions_root
 from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
@@ -55,7 +56,6 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
     from core.gateway.adapters.live_venue import why_kept_here
     from core.launch.start import check_data, take_from_exchange
-    from core.runtime.session import sessions_root
     from core.strategy.load import check_strategies
 
     name = arguments.name
@@ -151,7 +151,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.joining import accept, ask_to_join, check_address, host_settings, own_names
     from core.runtime.hosts.invitation import INVITATION_BYTES_MAX, decode_invitation, fingerprint
     from core.runtime.hosts.own_keys import store_listen_address
-    from core.runtime.session import Session, sessions_root
+    from core.runtime.session import Session
     from core.runtime.session.use import is_in_use
 
     role, address = arguments.role, arguments.address

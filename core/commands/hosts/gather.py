@@ -22,6 +22,7 @@ from rich.console import Console
 from rich.text import Text
 
 from core.runtime.consoles import remarks
+from core.runtime.errors import SessionError
 from core.runtime.plain_text import plain
 from core.runtime.waiting import wait_until
 
@@ -65,8 +66,6 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 
     Raises SessionError if no member can be contacted and this host has no records of its own.
     """
-    from core.runtime.session import SessionError
-
     with contextlib.ExitStack() as stack:
         found = Gathered(session)
         try:
@@ -87,7 +86,7 @@ def gathered(session: Session, parts: Collection[Part], console: Console, *, loc
 @contextlib.contextmanager
 def _from_members(session: Session, parts: Collection[Part], console: Console) -> Iterator[Gathered]:
     from core.client.seats import take_seat
-    from core.runtime.session import Session, SessionError
+    from core.runtime.session import Session
     from core.runtime.session.use import in_use
     from core.runtime.trust import untrusted_actions
 

@@ -13,6 +13,7 @@ from core.commands.arguments import Commands, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.phase import RunState
+from core.runtime.errors import SessionError
 
 if TYPE_CHECKING:
     from core.launch.start import StartedSwarm
@@ -36,7 +37,6 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
     """Check that the session may run unattended, and return its settings and this host's processes."""
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch.host import host_processes
-    from core.runtime.session import SessionError
 
     settings = session.settings(to_run=True)
     processes = host_processes(session, settings)
@@ -84,7 +84,6 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
 def _refuse_second_copies(session: Session) -> None:
     """Raise SessionError if the session's processes run without a supervisor."""
     from core.launch.start import LET_GO_S
-    from core.runtime.session import SessionError
     from core.runtime.session.use import is_in_use
 
     deadline_s = time.monotonic() + LET_GO_S
@@ -116,7 +115,6 @@ def _wait_until_up(swarm: StartedSwarm) -> str:
     Raises SessionError if the supervisor exits first.
     """
     from core.launch.start import why_it_stopped
-    from core.runtime.session import SessionError
 
     while swarm.supervisor.poll() is None:
         state = swarm.session.running()

@@ -13,6 +13,7 @@ from rich.table import Table
 
 from core.commands.arguments import Commands
 from core.runtime.consoles import print_error, remarks
+from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
 
 if TYPE_CHECKING:
@@ -71,7 +72,6 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
 
 def _dask(address: str) -> Any:
     from core.launch.sweep_run import execute
-    from core.runtime.session import SessionError
     from core.strategy.mining_workers import DaskCluster, WorkersError
 
     try:
@@ -81,8 +81,6 @@ def _dask(address: str) -> Any:
 
 
 def _show(spec: SweepSpec, file: SweepFile, arguments: argparse.Namespace, console: Console) -> None:
-    from core.runtime.session import SessionError
-
     try:
         found = file.write_effects()
     except ValueError as error:

@@ -14,6 +14,7 @@ from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import session_directory
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
 from core.runtime.consoles import remarks
+from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import duration, is_plain_ms
 from core.runtime.settings import ConfigError
@@ -77,7 +78,6 @@ def add_compare_command(commands: Commands) -> None:
 
 def _compare(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.comparison import common_stages, compare, load_series, save_series, side_by_side
-    from core.runtime.session import SessionError
 
     if arguments.by == "profit":
         return _compare_profit(arguments, console)
@@ -183,8 +183,6 @@ def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) ->
     if wanted is not None:
         common = [toggles for toggles in common if toggles == wanted]
     if not common:
-        from core.runtime.session import SessionError
-
         ran = "; ".join(", ".join(map(_setting, side.values())) or "too few cycles" for side in sides)
         raise SessionError(
             "no combination of toggles ran for enough cycles in both sessions to compare them; the combinations in "

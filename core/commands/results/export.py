@@ -11,6 +11,7 @@ from rich.console import Console
 from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
+from core.runtime.errors import SessionError
 
 if TYPE_CHECKING:
     from core.runtime.session import Session
@@ -83,7 +84,6 @@ def _export_orders(session: Session, directory: Path) -> Path:
 
     from core.market.errors import MarketDataError
     from core.report.orders.export import export_settled_orders
-    from core.runtime.session import SessionError
     from core.runtime.session.market import market_spec
 
     try:

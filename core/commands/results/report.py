@@ -17,6 +17,7 @@ from core.commands.results.compare import toggles_of
 from core.commands.session_argument import FINISHED, add_session_argument, newest_session
 from core.model.toggles import ANY_FIELD_OF_KEY, key_of
 from core.runtime.consoles import remarks
+from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.settings import ConfigError
 
@@ -64,7 +65,6 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.profit import equity_curve
     from core.report.report import make_report, to_dict
     from core.runtime.hosts.records import Part
-    from core.runtime.session import SessionError
 
     session = newest_session(arguments.session, console, ended=True, programs=True)
     if session.is_program:

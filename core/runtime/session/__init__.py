@@ -1,5 +1,6 @@
 """The session directory, which holds a swarm's settings, keys, roster, process files and the supervisor's status."""
 
+from core.runtime.errors import SessionError as SessionError
 from core.runtime.home import sessions_root as sessions_root
 from core.runtime.machine import PACKAGES as PACKAGES
 from core.runtime.machine import machine as machine
@@ -10,7 +11,6 @@ from core.runtime.session.directory import EVENTS_END as EVENTS_END
 from core.runtime.session.directory import JSON_BYTES_MAX as JSON_BYTES_MAX
 from core.runtime.session.directory import ProcessState as ProcessState
 from core.runtime.session.directory import Session as Session
-from core.runtime.session.directory import SessionError as SessionError
 from core.runtime.session.directory import SupervisorStatus as SupervisorStatus
 from core.runtime.session.directory import is_alive as is_alive
 from core.runtime.session.finding import KEPT_SESSIONS as KEPT_SESSIONS

@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING
 
 from core.market.spec import Instruments
 from core.market.symbols import resolve_symbol
+from core.runtime.errors import SessionError
 from core.runtime.home import unnamed_session_directory
 from core.runtime.machine import machine
-from core.runtime.session.directory import Session, SessionError
+from core.runtime.session.directory import Session
 from core.runtime.session.members import (
     GATEWAY_ID,
     NODES_MAX,

@@ -18,6 +18,7 @@ import psutil
 from core.market.spec import Instruments
 from core.model.phase import RunState
 from core.model.records import EventRow, Fault, Severity
+from core.runtime.errors import SessionError
 from core.runtime.home import home_directory, set_trust_marker, trust_marker
 from core.runtime.masking import mask_text
 from core.runtime.session.use import is_in_use
@@ -42,10 +43,6 @@ JSON_BYTES_MAX = 8 * MIB
 
 
 Stored = TypeVar("Stored")
-
-
-class SessionError(RuntimeError):
-    """The session cannot be found, read or started. The message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)

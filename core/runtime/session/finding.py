@@ -7,8 +7,9 @@ import os
 import signal
 from pathlib import Path
 
+from core.runtime.errors import SessionError
 from core.runtime.home import sessions_root
-from core.runtime.session.directory import Session, SessionError
+from core.runtime.session.directory import Session
 from core.runtime.waiting import wait_until
 
 KEPT_SESSIONS = 10
