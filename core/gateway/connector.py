@@ -1,4 +1,7 @@
-"""The protocol-independent interface between the gateway and a venue, in integer ticks, lots and quanta."""
+"""The protocol-independent interface between the gateway and a venue.
+
+Amounts are integers: prices in ticks, quantities in lots, and cash in quanta, the session's smallest unit of money.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ from net.transport.loopback import host_port, is_loopback
 from net.transport.proxy import connect_through, proxy_for
 
 SKEW_MS_MAX: Final = 500
-"""Largest accepted clock skew to the venue; beyond it orders would fail at random (Binance allows 1,000 ms ahead)."""
+"""Largest accepted clock skew to the venue. With more, orders would fail at random (Binance allows 1,000 ms ahead)."""
 PROCESSING_MS_MAX: Final = 10_000
 """How long an exchange may work on a request that it received in time; Binance documents this bound."""
 HISTORY_LAG_MS_MAX: Final = 5_000
@@ -41,13 +44,16 @@ _INCONCLUSIVE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """The exact effect of a trade on the account. An exchange counts in finer units than lots and quanta, and deducts
-    its commission from the asset received or from a third asset."""
+    """The exact effect of a trade on the account.
+
+    It can differ from quantity times price: an exchange uses finer units than the session's lots and cash quanta, and
+    deducts its commission from the asset received or from a third asset.
+    """
 
     lots: Decimal
     """Signed change of the holding, net of any commission paid in the base asset."""
     quanta: Decimal
-    """Signed change of the cash."""
+    """Signed change of the cash, in quanta (the session's smallest unit of money)."""
     fee_asset: str
     fee: Decimal
     """The commission in units of `fee_asset`."""
@@ -80,16 +86,16 @@ class VenueUpdate:
     """ACCEPTED, PARTIALLY_FILLED, FILLED, CANCELLED, EXPIRED or REJECTED."""
     cumulative_quantity: int
     trades: tuple[VenueTrade, ...]
-    """The trades in this message. If they do not add up to `cumulative_quantity`, the rest must be requested."""
+    """The trades in this message. The order's other trades, up to `cumulative_quantity`, may need a query."""
     reason: str
     ts_ns: int
     value_quanta: int | None = None
-    """Total value of the order's fills, if the venue reports no individual trades. An increase counts as one fill."""
+    """Total value of the order's fills, if the venue reports no single trades. Each increase is booked as a fill."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The venue refused a request in a documented way that proves it had no effect. Anything less is `NoAnswer`."""
+    """A rejection that proves that the request had no effect. An error that proves nothing is a `NoAnswer`."""
 
     code: int
     message: str
@@ -101,9 +107,9 @@ class NoAnswer:
 
     reason: str
     link_lost: bool = False
-    """True if the connection is gone, so that further requests on it are useless. `LinkHandler.lost` reports that."""
+    """True if the connection is gone. The connector also reports the loss through `LinkHandler.lost`."""
     unsent: bool = False
-    """True if no byte of the order left this process, so that it is not in doubt."""
+    """True if no byte of the order left this process, so the venue certainly does not have the order."""
 
 
 TOO_LATE: Final = NoAnswer(DEADLINE_PASSED, unsent=True)
@@ -114,8 +120,6 @@ Answer = VenueUpdate | Refusal | NoAnswer
 
 @dataclass(frozen=True, slots=True)
 class AccountTrade:
-    """A trade of the account with the venue's id of its order."""
-
     venue_order_id: int
     instrument: int
     side: int
@@ -129,7 +133,8 @@ class Balances:
     cash_quanta: int
     base_lots: tuple[int, ...]
     rests: tuple[Decimal, ...] = field(default=(), compare=False)
-    """The fractional remainders: of a quantum of cash, then of a lot of each instrument. Empty if there are none."""
+    """What rounding down to whole units left over: first the cash's fraction of a quantum, then each instrument's
+    fraction of a lot. Empty if the venue has no fractions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,17 +173,17 @@ class LinkHandler(Protocol):
         """Handle an order update that is not the response to a request."""
 
     def drained(self) -> None:
-        """Note that all messages of one socket read were delivered, which is a good moment to commit."""
+        """Called after all messages of one socket read have been delivered: a good moment to write the journal."""
 
     def lost(self, reason: str) -> None:
-        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
+        """Handle the loss of the connection. Every pending request has already failed with `NoAnswer`."""
 
 
 class Connector(Protocol):
     """A connection to one account at a venue."""
 
     captions: tuple[str, ...]
-    """Captions that the venue requires to be shown with its results."""
+    """Notices that the venue requires to be shown with trading results."""
     replays: bool
     """Whether the venue replays recorded prices, on a clock that the gateway advances."""
 
@@ -202,11 +207,9 @@ class Connector(Protocol):
         """Request the cancellation of an order. `answered` is called as for `place`."""
 
     def recall_unsent(self, reason: str) -> None:
-        """Withdraw orders that were placed but not yet written, for the kill switch. No order leaves after this
-        returns.
+        """Withdraw the orders that `place` has accepted but not yet written to the socket. The kill switch calls this.
 
-        Withdrawn orders receive NoAnswer; orders already sent are unaffected. If `place` writes at once, this does
-        nothing.
+        No order is sent after this returns. Withdrawn orders fail with `NoAnswer`; orders already sent are unaffected.
         """
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
@@ -230,7 +233,7 @@ class Connector(Protocol):
 
 @runtime_checkable
 class BookSource(Protocol):
-    """A connector that can also show the venue's order book. Order entry by FIX cannot."""
+    """A connector that can also fetch the venue's order book. The FIX connector cannot."""
 
     async def depth(self, instrument: int, levels: int) -> tuple[Sequence[Level], Sequence[Level]]:
         """Return the top `levels` bids and asks, best first. Raises ConnectorError."""
@@ -250,7 +253,7 @@ class VenueClock(Protocol):
 
 @runtime_checkable
 class RulesSource(Protocol):
-    """A connector, or a paper venue's exchange, that can read the order rules again (`core.gateway.rules.watch`)."""
+    """A source from which an exchange's order rules can be read again while trading (`core.gateway.rules.watch`)."""
 
     @property
     def rules(self) -> Sequence[SymbolRules]:
@@ -261,7 +264,7 @@ class RulesSource(Protocol):
         """Factor by which to lengthen the interval between readings, for sources that are expensive to read."""
 
     async def read_rules(self) -> None:
-        """Read the rules again. Raises ConnectorError; the earlier ones then still apply."""
+        """Fetch the order rules again. Raises ConnectorError; the previous rules then stay in force."""
 
     def allow_unlisted(self) -> None:
         """Treat a symbol that the venue does not know as delisted, not as a sign of the wrong venue."""
@@ -272,7 +275,7 @@ class NumbersMessages(Protocol):
     """A connector that stores sequence numbers for its session with the venue."""
 
     def distrust_numbers(self) -> None:
-        """Mark the sequence numbers as possibly outdated: another gateway was active, or a backup was restored."""
+        """Mark the sequence numbers as possibly outdated, as after a failover or the restore of a backup."""
 
 
 @runtime_checkable
@@ -292,10 +295,10 @@ class AccountHistory(Protocol):
 
 
 def window_until_ms(deadline_ms: int, timestamp_ms: int, window_ms: int) -> int:
-    """Return a receive window of at most `window_ms` that ends by the deadline, or 0 if it has passed.
+    """Return a request's receive window: at most `window_ms`, ending by the deadline; 0 if the deadline has passed.
 
-    The venue refuses a request once its own clock exceeds timestamp + window. No pause and no wrong clock on this side
-    can therefore make the request valid after the deadline.
+    The venue rejects a request once its own clock exceeds timestamp + window. The request is therefore never valid
+    after the deadline, even if this process stalls or its clock is wrong. A `deadline_ms` of 0 means no deadline.
     """
     return max(0, min(window_ms, deadline_ms - timestamp_ms)) if deadline_ms else window_ms
 
@@ -323,11 +326,11 @@ def is_inconclusive(text: str) -> bool:
 
 
 def fee_quanta(scale: MarketScale, cost: Decimal, asset: str | None, pair: tuple[str, str], price: Decimal) -> int:
-    """Convert a fee to quanta of the quote currency, rounding half to even. `pair` is (base asset, quote asset).
+    """Convert a fee to the session's cash units (quanta), rounding half to even. `pair` is (base asset, quote asset).
 
     A fee in the base asset is converted at the trade's price, and a fee without an asset is in the quote currency. A
-    fee in a third asset counts as 0, because the compared balances do not show it either. Rounding differences appear
-    in the balances and are reconciled there.
+    fee in a third asset counts as 0, because reconciliation does not compare that asset's balance. Rounding differences
+    appear in the balances and are reconciled there.
     """
     base, quote = pair
     if asset == base:
@@ -336,8 +339,7 @@ def fee_quanta(scale: MarketScale, cost: Decimal, asset: str | None, pair: tuple
 
 
 class Dialer:
-    """Opens the connection for connectors that have their own socket. It looks up the address each time, because a
-    venue may restart on another one."""
+    """Opens a connector's socket. It looks up the address each time, because a venue may restart on another port."""
 
     def __init__(
         self, endpoint: Callable[[], tuple[str, int]], timeout_ms: float, tls: bool, scheme: str = "tcp"
@@ -381,7 +383,7 @@ class Dialer:
             raise
 
     async def _connect(self, protocol: asyncio.Protocol, host: str, port: int) -> None:
-        # A venue on loopback needs no --live, so it must be this machine's loopback and not a proxy's.
+        # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
         proxy = None if is_loopback(host) else proxy_for(f"{self._scheme}://{host_port(host, port)}")
         if proxy is not None:
             await connect_through(proxy, protocol, (host, port), ssl.create_default_context() if self._tls else None)
@@ -393,8 +395,8 @@ class Dialer:
 async def receive_window_over(venue_ms: Callable[[], Awaitable[int]], signed_until_ms: int, window_ms: int) -> None:
     """Wait until the venue can no longer accept a request signed before `signed_until_ms` and valid for `window_ms`.
 
-    `venue_ms` reads the venue's clock. The request was sent before this call, so the wait also ends once the window has
-    passed on the local clock: the venue's clock may have been set back by hours.
+    `venue_ms` reads the venue's clock. That clock may have been set back by hours, so the wait also ends once the
+    window has passed on the local clock, counted from this call.
     """
     over_s = time.monotonic() + (window_ms + 2 * SKEW_MS_MAX) / 1e3
     while (left_ms := signed_until_ms + window_ms - await venue_ms()) >= 0:

@@ -1,8 +1,8 @@
 """Looks up orders in doubt in the background, while other instruments trade.
 
-A doubt ends when the venue reports the order. It also ends when the venue's own clock is `SETTLE_MS` past the order's
-deadline and a lookup made after that finds nothing, but only where the venue enforces the deadline. Otherwise an
-operator has to end it (`core.gateway.resolution`).
+An order is in doubt if it may have been sent, but the venue has not acknowledged it. The doubt ends when the venue
+reports the order. If the venue enforces deadlines, it also ends when the venue's clock is `SETTLE_MS` past the order's
+deadline and a later lookup finds nothing. Otherwise an operator has to decide (`core.gateway.resolution`).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SETTLE_MS: Final = PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
 FIRST_PAUSE_S: Final = 0.25
 PAUSE_S_MAX: Final = 30.0
 STOPPING_PAUSE_S_MAX: Final = 1.0
-"""Cap on the pause between lookups while the gateway stops. The pause doubles, as lookups count against rate limits."""
+"""Maximum pause between lookups during shutdown. The pause doubles after each lookup, to spare the rate limits."""
 LOOKUPS_AT_ONCE: Final = 64
 NO_DEADLINES: Final = (
     "this venue's protocol cannot limit how late an order may arrive: an order that gets no response and that the "
@@ -39,13 +39,13 @@ class Sender(Protocol):
         """Return whether this process has queued or sent the order, and has no response yet."""
 
     async def look_up(self, order: Order) -> bool:
-        """Book the venue's report, and return whether the venue knows the order. Raises ConnectorError."""
+        """Query the order, apply the response, and return whether the venue knows the order. Raises ConnectorError."""
 
     def expire(self, order: Order) -> None: ...
 
 
 class DoubtWatch:
-    """The orders in doubt of one gateway, each with a task that looks it up."""
+    """Tracks the orders whose outcome is unknown, and runs a task for each that repeatedly queries the venue."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class DoubtWatch:
         on_end: Callable[[], None],
         on_error: Callable[[str], None],
     ) -> None:
-        """`on_end` is called when the last doubt has ended."""
+        """`on_end` is called when the last order with an unknown outcome has been resolved."""
         self._clock = connector if isinstance(connector, VenueClock) else None
         self._is_embedded = connector.replays
         self._ledger = ledger
@@ -72,32 +72,33 @@ class DoubtWatch:
         return self._clock is not None and self._clock.enforces_deadlines
 
     def orders(self) -> list[Order]:
-        """Return the orders in doubt, oldest first."""
+        """Return the orders whose outcome is unknown, oldest first."""
         return [order for name in self._tasks if (order := self._in_doubt(name)) is not None]
 
     def blocks(self, instrument: int) -> bool:
-        """Return whether an order of this instrument is in doubt."""
+        """Return whether this instrument has an order whose outcome is unknown."""
         return bool(self._tasks) and any(order.request.instrument == instrument for order in self.orders())
 
     def settles_at_ms(self, request: OrderRequest) -> int:
-        """Return the time by which lookups show an order that arrived before its deadline."""
+        """Return the Unix time by which queries are sure to find the order, if it arrived before its deadline."""
         # The embedded venue handles a request at once or never, and its lookups do not lag.
         return request.deadline_ms + (0 if self._is_embedded else SETTLE_MS)
 
     def gives_up_at_ms(self, request: OrderRequest) -> int | None:
-        """Return the venue's time after which an order that is not found has expired; None if there is no such time."""
+        """Return the venue time after which an order that is not found counts as expired; None if it never does."""
         return self.settles_at_ms(request) if request.deadline_ms and self.venue_enforces_deadlines else None
 
     def counts(self) -> tuple[int, int]:
-        """Return how many orders are in doubt, and how many of them may need an operator."""
+        """Return how many orders have an unknown outcome, and how many of those cannot expire without an operator."""
         orders = self.orders()
         return len(orders), sum(self.gives_up_at_ms(order.request) is None for order in orders)
 
     def adopt(self, order: Order) -> bool:
-        """Start watching an unacknowledged order, and return whether it is watched.
+        """Start querying the venue for an unacknowledged order in the background. Return whether it is being watched.
 
-        The result is False if `Connector.cannot_arrive` can settle the order instead: if it is this process's own order
-        at the embedded venue, or has no deadline at a venue with a receive window.
+        The order is not watched if the caller can settle it by waiting for `Connector.cannot_arrive`. That holds for an
+        order that this process sent to the embedded venue, and for an order without a deadline at a venue with a
+        receive window.
         """
         name = order.request.client_order_id
         if order.state not in (OrderState.SUBMITTED, OrderState.UNKNOWN):
@@ -112,18 +113,18 @@ class DoubtWatch:
 
     def _outlasts_wait(self, request: OrderRequest) -> bool:
         if request.deadline_ms and not self._sender.awaits_response(request.client_order_id):
-            return True  # the gateway that may send it can still be running
+            return True  # an earlier gateway may still be running, and may yet send the order
         if self._clock is None or self._is_embedded:
             return False
         return bool(request.deadline_ms) or not self._clock.enforces_deadlines
 
     def wake(self) -> None:
-        """Look every order up now, as after a reconnect."""
+        """Query all watched orders at once, for example after a reconnect."""
         woken, self._wake = self._wake, asyncio.Event()
         woken.set()
 
     def hurry(self) -> None:
-        """Look every order up now and then at short intervals, because the gateway is about to stop."""
+        """Query all watched orders at once and then at short intervals, because the gateway is about to stop."""
         self._pause_max_s = STOPPING_PAUSE_S_MAX
         self.wake()
 
@@ -159,7 +160,7 @@ class DoubtWatch:
             self._on_end()
 
     async def _check(self, name: str) -> float:
-        """Look the order up once, and expire it if it is due. Return the seconds until it is due."""
+        """Query the order once, and expire it if it is overdue and not found. Return the longest useful pause, in s."""
         order = self._in_doubt(name)
         if order is None or not self._sender.is_connected():
             return PAUSE_S_MAX

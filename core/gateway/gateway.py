@@ -43,7 +43,7 @@ from core.runtime.process_care import essential
 REPORTS_PAGE: Final = 1_000
 
 IN_FLIGHT_ASKED_MAX: Final = 1_000
-"""Largest accepted value of `in_flight`."""
+"""Largest `in_flight` that a request may give: the number of orders that may await a response at once."""
 
 
 def _print_error(text: str) -> None:
@@ -135,9 +135,9 @@ class Gateway(Generic[CertificateT]):
         await self._link.connected()
 
     async def drain(self, timeout_s: float) -> list[Order]:
-        """Stop sending, wait for the orders in flight, and return those still in doubt. Call this before `stop`.
+        """Stop sending, wait for the orders in flight, and return those whose outcome is still unknown.
 
-        Queued orders expire. Orders that rest at the venue stay there.
+        Call this before `stop`. Queued orders expire. Orders that rest at the venue stay there.
         """
         self._is_stopping = True
         self._placement.expire_queued("the gateway stops")
@@ -169,7 +169,6 @@ class Gateway(Generic[CertificateT]):
 
     @property
     def state_reason(self) -> str:
-        """The reason for the venue's current state, in words."""
         return self._link.reason
 
     @property
@@ -179,17 +178,16 @@ class Gateway(Generic[CertificateT]):
 
     @property
     def cancels_sent(self) -> int:
-        """Number of cancel requests sent since this process started."""
         return self._placement.cancels_sent
 
     # Requests from a leader
 
     def prepare(self, requests: Sequence[OrderRequest], sender: int = 0) -> list[Prepared]:
-        """Validate, sign and encode orders ahead of `release`. Nothing is journalled or sent.
+        """Validate, sign and encode orders, so that `release` can send them quickly. Nothing is journalled or sent.
 
-        Each `sender` may hold `settings.prepared_max` orders; its newest evict its oldest. Prepares nothing if it
-        raises: InvalidOrder for a bad field, OtherTerms for a known id with other terms, GatewayFull or
-        VenueUnavailable.
+        Each `sender` may hold `settings.prepared_max` orders; a new order evicts that sender's oldest. Raises
+        InvalidOrder for a bad field, OtherTerms for a known id with different terms, GatewayFull or VenueUnavailable;
+        nothing is then prepared.
         """
         self._refuse_unavailable()
         if len(requests) > self.settings.prepared_max:
@@ -204,7 +202,7 @@ class Gateway(Generic[CertificateT]):
             is_new = order.state is OrderState.INITIALISED
             prepared.append(Prepared(order.request.client_order_id, order.state, before is not None or not is_new))
             if is_new:
-                # Keep it for every sender, because the first sender's newer orders could evict it.
+                # Keep a copy for each sender, because another sender's copy may be evicted.
                 encoded.append(before or self._connector.encode(order.request))
         self._preparations.keep(sender, encoded)
         return prepared
@@ -212,7 +210,7 @@ class Gateway(Generic[CertificateT]):
     def release(
         self, client_order_ids: Sequence[str], authority: Authority[CertificateT], in_flight: int = 1
     ) -> Release:
-        """Send prepared orders: check the certificate and the fence, journal the orders as submitted, then send them.
+        """Send prepared orders: check the certificate and the fencing token, journal the orders, then send them.
 
         When this returns, every order is in the journal and the first ones have been sent. They go out in the given
         order, with at most `in_flight` (and `settings.in_flight_max`) awaiting a response, and at most one per
@@ -228,7 +226,7 @@ class Gateway(Generic[CertificateT]):
     async def execute(
         self, requests: Sequence[OrderRequest], authority: Authority[CertificateT], in_flight: int = 1
     ) -> tuple[Outcome, ...]:
-        """Prepare and send orders, with one journal commit first, and wait for the venue's responses.
+        """Journal orders in one transaction, send them, and wait for the venue's responses.
 
         Raises the errors of `prepare` and `release`.
         """
@@ -241,10 +239,10 @@ class Gateway(Generic[CertificateT]):
         in_flight: int = 1,
         journalled: Callable[[], object] = lambda: None,
     ) -> Release:
-        """Prepare and send orders, with one journal commit first, without waiting for the responses.
+        """Journal orders in one transaction and send them, without waiting for the venue's responses.
 
-        `journalled` is called between the commit and the first send; it must not raise. Raises the errors of `prepare`
-        and `release`, except that the limit on prepared orders does not apply.
+        `journalled` is called between the journal write and the first send; it must not raise. Raises the errors of
+        `prepare` and `release`, except that the limit on prepared orders does not apply.
         """
         fresh = self.send(requests, authority, in_flight, journalled)
         names = [request.client_order_id for request in requests]
@@ -257,7 +255,7 @@ class Gateway(Generic[CertificateT]):
         in_flight: int = 1,
         journalled: Callable[[], object] = lambda: None,
     ) -> Collection[str]:
-        """Do what `submit` does, for a caller that follows the reports. Return the ids of the orders that were new."""
+        """Journal and send orders like `submit`, but return only the ids of the orders that were new."""
         self._refuse_sending(authority, in_flight)
         return self._send_new(self._orders(requests), authority, in_flight, journalled)
 
@@ -319,7 +317,6 @@ class Gateway(Generic[CertificateT]):
         self._placement.commit()
 
     def resume(self) -> None:
-        """End a halt, so that orders can be sent again."""
         self._halted = self._placement.cancels_all_for = ""
 
     def advance(self, step: int) -> asyncio.Future[int]:
@@ -332,11 +329,10 @@ class Gateway(Generic[CertificateT]):
         return self._placement.advance(step)
 
     def order(self, client_order_id: str) -> Order | None:
-        """Return the order's current state, or None if it is unknown."""
         return self._ledger.get(client_order_id)
 
     def orders(self, client_order_ids: Sequence[str]) -> list[Order | None]:
-        """Return `order` for each id, with at most one search of the journal."""
+        """Return each order's current state, or None for an unknown id. Searches the journal at most once."""
         return self._ledger.get_all(client_order_ids)
 
     def open_orders(self) -> list[Order]:
@@ -348,12 +344,12 @@ class Gateway(Generic[CertificateT]):
         return self._ledger.reports_since(sequence, limit)
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Return instrument, log index and step of each instrument's newest order that a Byzantine quorum decided."""
+        """Return (instrument, log index, step) of each instrument's newest order with a Byzantine certificate."""
         return self._journal.decided_steps()
 
     @property
     def fence(self) -> tuple[int, int]:
-        """The highest (epoch, term) that a certificate has proved. Requests with a lower one are refused."""
+        """The fencing token: the highest (epoch, Raft term) proved by a certificate. Older leaders are refused."""
         return self._fence
 
     # Internals
@@ -391,11 +387,14 @@ class Gateway(Generic[CertificateT]):
         self._verify(authority.certificate, authority.payload)
 
     def _raised_fence(self, authority: Authority[CertificateT]) -> tuple[int, int] | None:
-        """Return the certificate's (epoch, term) if it is above the fence. A mere claim could lock out leaders."""
+        """Return the certificate's (epoch, term) if it is above the fencing token, otherwise None.
+
+        The term that a sender merely claims is not used, because a false claim could lock out honest leaders.
+        """
         return authority.proven if authority.proven > self._fence else None
 
     def _raise_fence(self, authority: Authority[CertificateT]) -> None:
-        """Raise the fence if the certificate allows it, and reconcile with the venue if the leader may have changed."""
+        """Advance the fencing token to the certificate's term, and reconcile if the leader may have changed."""
         self._fence = self._raised_fence(authority) or self._fence
         asked = max((authority.epoch, authority.term), self._fence)
         if asked > self._latest_asked:
@@ -468,10 +467,10 @@ class Gateway(Generic[CertificateT]):
 
 
 class Preparations:
-    """Orders that are built, signed and encoded before their decision is certified. They exist only in memory.
+    """Orders that are built, signed and encoded before their decision is committed. They exist only in memory.
 
-    A node needs no certificate to prepare orders, so it must not be able to affect those of others: each sender has its
-    own quota, and its newest orders evict its oldest.
+    A node needs no certificate to prepare orders, so it must not be able to evict another node's. Each sender therefore
+    has its own quota, and a new order evicts only that sender's oldest.
     """
 
     def __init__(self, each_max: int) -> None:
@@ -499,7 +498,6 @@ class Preparations:
         return None
 
     def drop(self, client_order_id: str, *more: str) -> None:
-        """Forget orders that were sent or denied."""
         for mine in self._of.values():
             for name in (client_order_id, *more):
                 mine.pop(name, None)

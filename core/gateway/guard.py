@@ -1,8 +1,8 @@
 """The checks that a decision must pass before it becomes an order.
 
-The gateway trusts no single node. The certificate proves that the swarm made the decision, the signed opinions inside
-show whether other nodes vetoed it, and the gateway's own books, built from its own fills, show whether the order stays
-within the limits.
+The gateway trusts no single node. The certificate proves that the swarm made the decision. The signed opinions in the
+decision show whether other nodes vetoed it. The gateway's own portfolio, built from its own fills, shows whether the
+order stays within the limits.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class UnknownEpochError(GuardError):
 
 @dataclass(frozen=True, slots=True)
 class Electorate:
-    """The voters from `epoch` on. They determine whose signatures form a quorum, and how many vetoes deny an order."""
+    """The voters from `epoch` on: their keys, to check certificates, and their number, to count vetoes."""
 
     epoch: int
     verifier: Verifier
@@ -74,7 +74,7 @@ class _Decisions:
 
 
 class OrderGuard:
-    """Checks decisions against the roster and against the gateway's own books."""
+    """Checks decisions against the voters' signatures, the limits and the gateway's own portfolio."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class OrderGuard:
     ) -> None:
         """`modes` and `rules` give the consensus mode and log version by epoch; empty `rules` mean version 1.
 
-        `portfolio` is the starting portfolio. `reported` updates it, beginning with the journal's reports.
+        `portfolio` is the starting portfolio; pass every journalled execution report to `reported` to update it.
         """
         self._modes, self._rules = dict(modes), dict(rules)
         self._electorates = [Electorate(max(modes), Verifier(membership.voter_keys), len(membership.voters))]
@@ -95,12 +95,12 @@ class OrderGuard:
         self._marks: NDArray[np.int64] = np.zeros(portfolio.instruments, np.int64)
         self.trading = TradingState.ACTIVE
         self.generation = 0
-        """The gateway generation that this guard serves."""
+        """The number of the appointment under which this gateway is active; 0 before the first."""
         self.decided = DecidedSteps()
         self._verified: dict[tuple[int, int], Committed] = {}
 
     def start_from(self, handover: Handover) -> None:
-        """Serve a newly appointed generation, with the books that the voters confirmed."""
+        """Reset the portfolio, prices and decided steps to the state that the voters signed for this gateway."""
         self.generation = handover.generation.number
         self._portfolio = handover.books()
         self._marks = np.array(handover.marks, np.int64)
@@ -112,8 +112,8 @@ class OrderGuard:
     ) -> None:
         """Adopt `membership` from the newest epoch in `modes` on, with the mode and log version of each epoch.
 
-        Earlier decisions may still be in transit, so the previous members count for their own epochs for
-        `MEMBERS_GRACE_S`. After that they do not, because one of them may have been removed.
+        Earlier decisions may still be in transit, so the previous voters' signatures stay valid for their own epochs
+        for `MEMBERS_GRACE_S`. After that they are refused, because a voter may have been removed.
         """
         self._modes, self._rules, epoch = dict(modes), dict(rules), max(modes)
         now_s = time.monotonic()
@@ -122,13 +122,13 @@ class OrderGuard:
         self._electorates.append(Electorate(epoch, Verifier(membership.voter_keys), len(membership.voters)))
 
     def _electorate(self, epoch: int) -> Electorate:
-        """Return the voters of `epoch`, or the current voters if those have expired."""
+        """Return the voters of `epoch`, or the current voters once that epoch's grace period has ended."""
         now_s = time.monotonic()
         of_then = [each for each in self._electorates if each.epoch <= epoch and each.until_s > now_s]
         return of_then[-1] if of_then else self._electorates[-1]
 
     def verifiers(self, epoch: int) -> list[Verifier]:
-        """Return the voters whose opinions on an entry of `epoch` count: those of that epoch, then the current ones."""
+        """Return the verifiers for opinions on an entry of `epoch`: [that epoch's voters, the current voters]."""
         return [self._electorate(epoch).verifier, self._electorates[-1].verifier]
 
     def set_limits(self, limits: Limits) -> None:
@@ -271,17 +271,17 @@ class OrderGuard:
         return denials
 
     def reserve(self, requests: list[OrderRequest]) -> None:
-        """Count orders as in flight before they are sent."""
+        """Reserve the orders' exposure in the portfolio before they are sent."""
         for r in requests:
             self._portfolio.reserve(r.client_order_id, r.instrument, r.side, r.quantity_lots, r.limit_ticks)
 
     def release(self, requests: list[OrderRequest]) -> None:
-        """Unreserve orders that were not sent after all."""
+        """Unreserve the exposure of orders that were not sent after all."""
         for request in requests:
             self._portfolio.release(request.client_order_id)
 
     def reported(self, report: ExecutionReport, step: int) -> None:
-        """Update the gateway's own books with the next execution report from its journal."""
+        """Update the gateway's own portfolio with the next execution report from its journal."""
         if report.client_order_id == TRANSFER:
             if self._rules.get(max(self._modes), FIRST_RULES) >= RULES_OF_OWN_UNITS:
                 mark = max(int(self._marks[report.instrument]), 1)
@@ -305,9 +305,9 @@ class OrderGuard:
     def _refuse_denied(self, index: int, part: int, decisions: _Decisions, requests: list[OrderRequest]) -> None:
         """Raise GuardError if verified entries show that the state machine denied one of `requests`.
 
-        The swarm would not book the fills of such an order, and no honest leader requests it. It is refused without
-        being journalled, because a journalled denial would end an order that the swarm may be waiting for. These checks
-        must never be stricter than `SwarmState._apply_decisions`: a wrong refusal here stops trading.
+        The swarm would not book the fills of such an order, and no honest leader requests it. The refusal is not
+        journalled, because a journalled denial would end an order that the swarm may be waiting for. These checks must
+        never be stricter than `SwarmState._apply_decisions`: a wrong refusal here stops trading.
         """
         batch = decisions.batch
         if not decisions.is_well_formed:
@@ -360,10 +360,10 @@ class OrderGuard:
 
 
 def is_by_quorum(committed: Committed) -> bool:
-    """Return whether a Byzantine quorum signed the entry, which proves that its decisions are well formed.
+    """Return whether the entry has a Byzantine quorum's certificate, which proves that its decisions are well formed.
 
-    A Raft or auto-mode certificate is signed by one leader, who must not be able to make later orders of honest leaders
-    look like duplicates.
+    Only such entries count when detecting duplicate decisions. A Raft or auto-mode certificate is signed by one leader,
+    who could otherwise make later orders of honest leaders look like duplicates.
     """
     return committed.certificate.mode is Mode.BFT
 
@@ -384,7 +384,7 @@ def _decisions_of(payload: bytes) -> _Decisions:
 
 @lru_cache(maxsize=VERIFIED_MAX)
 def _requests(epoch: int, index: int, payload: bytes) -> Mapping[int, OrderRequest]:
-    """Return the orders of a payload of decisions, by row. They are needed when prepared, and again when sent."""
+    """Return the orders of a payload of decisions, by row. Cached, because both preparing and sending need them."""
     decisions, digest, requests = _decisions_of(payload), hashlib.sha256(payload).digest(), {}
     ioc, deadline_ms = TimeInForce.IOC, decisions.batch.deadline_ms
     for position, (step, lots, limit_ticks, _, _, instrument, side, _) in enumerate(decisions.rows):
@@ -420,7 +420,7 @@ class DecidedSteps:
 
     def __init__(self) -> None:
         self._places: dict[int, list[tuple[Place, int]]] = {}
-        """(position, step) pairs by instrument, ascending in both. Any other pair would be redundant."""
+        """By instrument, (log position, market step) pairs, ascending in both. Any other pair would be redundant."""
 
     def take(self, instrument: int, place: Place, step: int) -> None:
         """Record that `step` of `instrument` was decided at or before `place`. Call this only for verified entries."""

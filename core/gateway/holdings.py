@@ -1,4 +1,4 @@
-"""Books trades in whole lots and quanta, although an exchange counts in finer units.
+"""Books trades in whole lots and quanta (the session's unit of cash), although an exchange uses finer units.
 
 An exchange deducts its commission from the asset bought: buy 1,000, own 999. The swarm receives a fill of 999 lots and
 a fee worth the missing lot, so its position is what can be sold. Fractions of a lot or quantum accumulate until they
@@ -17,12 +17,12 @@ from core.gateway.connector import Balances, VenueTrade
 from core.model.scale import DecimalScale
 
 _PLACES: Final = 12
-"""Decimal places kept for a fraction of a lot: exchanges use at most 8, and division residue must round away."""
+"""Decimal places kept for a fraction of a lot: more than an exchange's 8, but few enough to drop division errors."""
 _RESIDUE: Final = Decimal("1e-9")
 
 
 def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
-    """Return `amount` as a fractional number of steps."""
+    """Return `amount` divided by the scale's step, such as the lot size, keeping the fraction."""
     return round(amount / scale.step, _PLACES)
 
 
@@ -33,21 +33,21 @@ def whole_lots(before: Decimal, quantity: Decimal, lot: DecimalScale) -> int:
 
 @dataclass(frozen=True, slots=True)
 class EarlierBooks:
-    """What a gateway with a new journal knows of the generations before it."""
+    """What a gateway that starts with an empty journal knows about the trading of earlier gateways."""
 
     positions: Callable[[], Sequence[int]]
     """Returns the swarm's positions in lots, including every journalled fill."""
     generations: int
-    """Number of earlier generations. Each may have lost a fraction of a lot together with its journal."""
+    """Number of earlier gateway appointments. Each may have lost a fraction of a lot together with its journal."""
 
 
 class Holdings:
-    """The unreported fractions of an account: of a quantum of cash, and of a lot of each instrument."""
+    """Accumulates the fractions of a lot, and of the cash unit (quantum), that are too small to report as fills."""
 
     def __init__(self, rests: Iterable[Decimal | str] = ()) -> None:
         self._rests: dict[int, Decimal] = {}
         self._waiting_quanta: dict[int, int] = {}
-        """By instrument, the cash of trades that came to less than a lot. It belongs to that instrument's next fill."""
+        """By instrument, the cash of trades smaller than a lot. It is reported with that instrument's next fill."""
         for at, rest in enumerate(rests):
             fraction, _, quanta = str(rest).partition(" ")
             self._rests[at] = Decimal(fraction)
@@ -59,7 +59,7 @@ class Holdings:
 
     @property
     def rests(self) -> tuple[str, ...]:
-        """The fractions as text for the journal. An instrument's fraction is followed by its waiting cash, if any."""
+        """The fractions as text for the journal: first the cash's, then each instrument's, with any deferred cash."""
         waiting = {at + 1: f" {quanta}" for at, quanta in self._waiting_quanta.items()}
         return tuple(f"{self._rests.get(at, 0)}{waiting.get(at, '')}" for at in range(len(self)))
 
@@ -70,19 +70,20 @@ class Holdings:
 
     @property
     def waiting_quanta(self) -> int:
-        """The part of `untold_quanta` that `adopt` keeps."""
+        """The unreported cash, in quanta, that is deferred to the instruments' next fills."""
         return sum(self._waiting_quanta.values())
 
     def adopt(self, rests: Sequence[Decimal]) -> None:
-        """Replace the fractions with the account's own. Cash that waits for an instrument's next fill is kept."""
+        """Replace the fractions with those that the venue reports. Cash deferred to a next fill is kept."""
         self._rests = {at + 1: Decimal() for at in self._waiting_quanta} | dict(enumerate(rests))
 
     def lots_lost(self, account: Balances, earlier: EarlierBooks) -> dict[int, int]:
-        """Return the lots, by instrument, that the account holds and that a lost journal left unreported.
+        """Return, by instrument, the whole lots in the account that went unreported because a journal was lost.
 
-        A new journal counts each fraction from 0, while the account continues from its earlier one. If the account's
-        fraction has ended up below ours, it has completed one lot more. A generation that ended before it could check
-        this leaves a lot unreported too, which shows if the account holds just a few lots more than the swarm.
+        A new journal counts each fraction of a lot from 0, while the account keeps its earlier fraction. If the
+        account's fraction is now below ours, the account has completed one more lot than we reported. An earlier
+        gateway that stopped before this check may have left a lot unreported too, so a surplus of up to one lot per
+        earlier gateway also counts.
         """
         lost = {}
         each = zip(account.base_lots, account.rests[1:], earlier.positions(), strict=False)

@@ -51,18 +51,18 @@ class TradingGate:
         self.pressed_ns = 0
         """Timestamp of the newest applied change."""
         self.uncommitted: TradingChange | None = None
-        """A change that was applied before its commit; None once the swarm has committed it or a later change."""
+        """The change that was applied here ahead of its commit; None once it, or a later change, is committed."""
         self._before_own_halt: TradingChange | None = None
-        """The state that this gateway's own uncommitted halt replaced, as an unsigned change."""
+        """The state to restore if this gateway withdraws its own uncommitted halt, held as an unsigned change."""
         self._uncommitted_before: TradingChange | None = None
         self._read()
 
     def hear(self, change: TradingChange) -> bool:
         """Apply a signed, uncommitted change if it is stricter. Return whether the state changed.
 
-        Call this only for a change that came over its signer's own connection. The timestamp is ignored, because the
-        signer's clock may be slow, so a replayed change would apply again. Raises ValueError if the signer is not
-        authorised, and OSError if the change cannot be stored (it still applies).
+        The timestamp is ignored, because the signer's clock may be slow. A replayed change would therefore apply again,
+        so call this only for a change that came over its signer's own connection. Raises ValueError if the signer is
+        not authorised, and OSError if the change cannot be stored (it still applies).
         """
         if not change.is_signed(self._keys):
             raise ValueError(f"refused a change of the trading state by {change.signer}, who may not make such changes")
@@ -98,7 +98,7 @@ class TradingGate:
             self._keep(change)
 
     def withdraw_own_halt(self) -> bool:
-        """Undo this gateway's own uncommitted halt, which the swarm ignores because the gateway was replaced.
+        """Undo this gateway's own uncommitted halt after a failover: the swarm ignores a replaced gateway's halt.
 
         Return whether the state changed. Raises OSError if the state cannot be stored.
         """
@@ -129,7 +129,7 @@ class TradingGate:
         return self._decided(changes)
 
     def agreed(self, change: TradingChange) -> bool:
-        """Apply a change that f + 1 voters have applied. The result and errors are those of `committed`."""
+        """Apply a change that f + 1 voters have applied, and return whether the state changed."""
         return self._decided([change])
 
     def _decided(self, changes: Sequence[TradingChange]) -> bool:
@@ -161,7 +161,7 @@ class TradingGate:
         self.pressed_ns = max(change.pressed_ns, self.pressed_ns)
 
     def _keep(self, change: TradingChange) -> None:
-        """Store a change with the latest applied timestamp. If that differs from its own, its signature is invalid."""
+        """Store a change under the latest applied timestamp. A changed timestamp invalidates the stored signature."""
         data = encode_trading(replace(change, pressed_ns=self.pressed_ns))
         replace_file(self._file, with_checksum(data), durable=True)
 
@@ -200,7 +200,7 @@ class LimitsGate:
             self.limits, self._signed_ns = change.limits, change.signed_ns
 
     def confirmed(self, limits: Limits) -> None:
-        """Take the limits of a handover in place of this host's first limits, unless a change was applied."""
+        """Replace this host's configured limits with those that the voters signed, unless a change was applied."""
         if not self._signed_ns:
             self.limits = limits
 
@@ -227,7 +227,7 @@ class GatewayMembers:
 
     The gateway does not read the log. It adopts a change when f + 1 known voters report it over their authenticated
     links, because at least one of them is honest. The result survives a restart. Voters who joined while the gateway
-    was down also count if an operator's warrant names them (`net.consensus.replica.warrant`).
+    was down also count if an operator's signed list of members names them (`net.consensus.replica.warrant`).
     """
 
     def __init__(
@@ -248,11 +248,10 @@ class GatewayMembers:
 
     @property
     def epoch(self) -> int:
-        """The newest epoch that the gateway has adopted."""
         return max(self.modes)
 
     def take_warrant(self, sender: int, record: bytes) -> None:
-        """Record an operator's warrant for new members, presented by node `sender`. Invalid records are ignored."""
+        """Record an operator's signed list of members, which node `sender` presents. Invalid records are ignored."""
         with suppress(RecordError):
             warrant = decode_record(record)
             if isinstance(warrant, WarrantRecord):
@@ -299,12 +298,12 @@ class GatewayMembers:
 
 
 class GatewayToggles:
-    """Applies the link toggles that f + 1 voters report, since one of them is honest. The gateway reads no log."""
+    """Applies the swarm's transport toggles once f + 1 voters report them. The gateway does not read the log."""
 
     def __init__(self, links: Links, first: LinkToggles, file: Path) -> None:
-        """`file` keeps the toggles over a restart, because a gateway must accept 0-RTT before any node can report it.
+        """`file` keeps the toggles across a restart: the 0-RTT setting is needed before any node has connected.
 
-        `first` applies if the file is missing or damaged, until the nodes have connected.
+        If the file is missing or damaged, `first` applies until the nodes report their toggles.
         """
         self._links, self._file = links, file
         self._reported: dict[int, LinkToggles] = {}

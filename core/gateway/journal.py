@@ -1,4 +1,4 @@
-"""The order journal: SQLite in WAL mode, with one commit for a batch, synced before the first order is sent.
+"""The order journal: SQLite in WAL mode. A batch of orders is written in one transaction, and synced before sending.
 
 The database holds open orders and the latest reports. Everything older moves to a compressed archive
 (`core.gateway.storage`), which lookups also search, so opening a journal takes the same time at any age. Every row has
@@ -38,7 +38,7 @@ from core.model.records import OrderState
 from net.storage.files import SQLITE_FULL_SYNC, sync_folder
 
 FREE_PAGES_MAX: Final = 8_192
-"""A database with more unused pages is rewritten on opening. They remain after a large journal has been archived."""
+"""A database with more unused pages than this is vacuumed on opening. Archiving a large journal leaves many."""
 PAGE_BYTES: Final = 1_024
 """Page size of a new database. A commit writes whole pages, and changes only a few rows of each."""
 
@@ -59,9 +59,10 @@ _Found = TypeVar("_Found")
 
 
 class OrderJournal:
-    """Stores orders, numbered reports, the fence and the balance baseline. Only one process may have it open.
+    """Stores orders, numbered execution reports, the fencing token and the account's starting balances.
 
-    Every method that reads raises JournalDamagedError instead of returning damaged data.
+    Only one process may have it open. Every method that reads raises JournalDamagedError instead of returning damaged
+    data.
     """
 
     def __init__(
@@ -83,7 +84,7 @@ class OrderJournal:
         self._is_closing = False
         self._archive: JournalArchive | None = None
         self._entries: dict[str, int] = {}
-        """The log index of each order in the database, by client order id: together they are its key."""
+        """The log index of each order in the database, by client order id. Index and id form the row's primary key."""
         self._lock = os.open(directory / "orders.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -132,7 +133,7 @@ class OrderJournal:
             )
 
     def _convert(self) -> str | None:
-        """Convert an empty or older journal in one transaction. Return its format, which is 2 if it was converted."""
+        """Convert an empty or older journal in one transaction. Return the format found; "2" has been converted."""
         self._db.execute("BEGIN IMMEDIATE")
         with self._db:
             if not rows.has_checksums(self._db):
@@ -172,7 +173,8 @@ class OrderJournal:
     ) -> None:
         """Write one transaction, which is on disk when this returns. If it raises, nothing was written.
 
-        `decided`: orders that a Byzantine quorum decided. `values`: JSON values to store for `read_value`.
+        `decided` holds orders with a Byzantine certificate, for `decided_steps`. `values` holds JSON values for
+        `read_value`. The other arguments are read back by the methods of the same names.
         """
         meta: dict[str, object] = {"fence": fence, "rests": rests, **(values or {})}
         if baseline is not None:
@@ -210,7 +212,6 @@ class OrderJournal:
         return json.loads(found[0][1]) if found else default
 
     def order(self, client_order_id: str) -> Order | None:
-        """Return the order as last written, or None."""
         with self._mutex:
             if (entry := self._entries.get(client_order_id)) is not None:
                 found = self._select("orders WHERE entry = ? AND client_order_id = ?", entry, client_order_id)
@@ -221,7 +222,7 @@ class OrderJournal:
         return None if row is None else rows.order_of(row, row[TRADE_IDS])
 
     def orders(self, client_order_ids: Sequence[str]) -> dict[str, Order]:
-        """Return those of these orders that the journal holds, by id. If all are new, this takes at most one query."""
+        """Return, by id, the requested orders that the journal holds. New ids cost at most one query in all."""
         with self._mutex:
             is_any_known = not self._entries.keys().isdisjoint(client_order_ids)
             if not is_any_known and not self._search_archive(lambda archive: archive.holds_any(client_order_ids)):
@@ -229,7 +230,6 @@ class OrderJournal:
             return {name: order for name in client_order_ids if (order := self.order(name)) is not None}
 
     def order_of_venue_id(self, venue_order_id: int) -> Order | None:
-        """Return the order that the venue knows by this id, or None."""
         found = self._select("orders WHERE venue_order_id = ? AND venue_order_id != 0 LIMIT 1", venue_order_id)
         name = found[0][0] if found else self._search_archive(lambda archive: archive.name_of_venue_id(venue_order_id))
         return None if name is None else self.order(name)
@@ -247,16 +247,15 @@ class OrderJournal:
         return [order for order in orders.values() if order.state in wanted]
 
     def open_orders(self) -> list[Order]:
-        """Return the orders that the venue may hold."""
         return self.orders_in(OPEN)
 
     def fence(self) -> tuple[int, int]:
-        """Return the highest (epoch, term) that was accepted; (0, 0) before the first."""
+        """Return the fencing token: the highest (epoch, Raft term) accepted so far, or (0, 0)."""
         epoch, term = self.read_value("fence", (0, 0))
         return epoch, term
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Return instrument, log index and step of each instrument's newest order that a Byzantine quorum decided."""
+        """Return (instrument, log index, step) of each instrument's newest order with a Byzantine certificate."""
         return self._select("decided")
 
     def baseline(self) -> Balances | None:
@@ -265,7 +264,7 @@ class OrderJournal:
         return None if found is None else Balances(found[0], tuple(found[1:]))
 
     def seen_trades(self) -> dict[int, int]:
-        """Return, by instrument, the account's newest trade that was examined, whether or not it was ours."""
+        """Return, by instrument, the id of the account's newest trade that reconciliation has examined."""
         return dict(self.read_value("seen_trades", ()))
 
     def traded(self, instruments: int) -> Balances:
@@ -274,11 +273,11 @@ class OrderJournal:
         return Balances(self._totals.cash_quanta, tuple(lots.get(instrument, 0) for instrument in range(instruments)))
 
     def rests(self) -> list[str]:
-        """Return the account's fractions of quanta and lots, as `core.gateway.holdings` writes them."""
+        """Return the account's unreported fractions of cash and lots, in the form of `Holdings.rests`."""
         return list(self.read_value("rests", ()))
 
     def costs(self) -> list[Cost]:
-        """Return the commissions of all trades at an exchange. At a session's own venue they are part of the fills."""
+        """Return the commissions of all trades at an external exchange. The session's own venue records none here."""
         with self._mutex:
             found = [row for segment in self._segments() for row in segment.costs] + self._select("costs")
         return [rows.cost_of(row) for row in sorted(set(found))]
@@ -315,7 +314,6 @@ class OrderJournal:
         return [rows.report_of(row) for row in found]
 
     def finish_archiving(self) -> None:
-        """Wait until everything that is due has been archived."""
         while self._archiving is not None:
             self._archiving.join()
             self._archiving = None
@@ -393,8 +391,7 @@ class OrderJournal:
             self._fail(error)
 
     def _fail(self, error: Exception) -> NoReturn:
-        """Raise `error`. If it indicates damage, mark the journal so that it cannot reopen, and raise
-        JournalDamagedError."""
+        """Raise `error`. If it shows damage, mark the journal as unusable and raise JournalDamagedError."""
         if isinstance(error, sqlite3.Error) and not rows.is_damage(error):
             raise error
         note = self._directory / SET_ASIDE_NOTE

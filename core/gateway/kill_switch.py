@@ -33,7 +33,7 @@ from net.messages import Application, Channel, Committed, CommittedEntries, Mode
 from net.wire.codec import decode
 
 REMIND_AFTER_S = 2.0
-"""Time that a change's signer has to get it committed before the gateway reminds the nodes; also between reminders."""
+"""How long an uncommitted halt waits before the gateway sends it to the nodes, and the pause between such reminders."""
 
 
 class KillSwitch:
@@ -54,9 +54,10 @@ class KillSwitch:
         link_loss_s: float,
         gateway_id: int = GATEWAY_ID,
     ) -> None:
-        """`sign` signs the gateway's own halts, which are sent to `nodes`. A change that f + 1 `voters` report applies.
+        """`sign` signs the gateway's own halts, which are sent to `nodes`. `gateway` is None on a standby.
 
-        Trading halts `link_loss_s` after the venue connection is lost (0: never). `gateway` is None on a standby.
+        A change applies once f + 1 of the `voters` report it. Trading halts `link_loss_s` after the venue connection is
+        lost; 0 means never.
         """
         self._gateway_id = gateway_id
         self._gate = gate
@@ -81,7 +82,7 @@ class KillSwitch:
             self._link_loss.cancel()
 
     def attach(self, gateway: Gateway[Committed], handover: Handover | None) -> None:
-        """Control a gateway that is about to start, after applying the handover's trading state and limits.
+        """Take control of a gateway that is about to start, and apply the trading state and limits in `handover`.
 
         Raises ValueError or OSError if those cannot be applied; the gateway must not start then.
         """
@@ -94,13 +95,13 @@ class KillSwitch:
             if handover.trading_change:
                 self._take(lambda: self._gate.agreed(decode_trading(handover.trading_change)))
             before = handover.predecessor
-            # A standby that cannot reach the venue halts in time, as its predecessor would have.
+            # After a failover, start the link-loss timer at once, so that a gateway without a venue still halts.
             self._was_connected = before.number > 0 and before.gateway != self._gateway_id
             self.watch_link(gateway.state)
         self.obey()
 
     def detach(self, *, is_replaced: bool) -> None:
-        """Continue as a standby, which follows the trading state without a venue."""
+        """Let go of the gateway when this process becomes a standby. The trading state is still tracked."""
         self.close()
         self._gateway, self._link_loss, self._was_connected = None, None, False
         if is_replaced:
@@ -169,7 +170,7 @@ class KillSwitch:
             self._refused(sender, error)
 
     def remind(self, leader: int, *others: int) -> None:
-        """Send these nodes a change that the swarm has missed, for example because it had no quorum at the time."""
+        """Ask these nodes to commit a change that so far applies only here, for example because there was no quorum."""
         change, now_s = self._gate.uncommitted, time.monotonic()
         if change is not None and now_s - self._taken_s >= REMIND_AFTER_S:
             self._taken_s = now_s
@@ -206,7 +207,7 @@ class KillSwitch:
         self._feed.event(Severity.ERROR, f"refused an operator command from node {sender}: {error}")
 
     def _take(self, word: Callable[[], bool]) -> None:
-        """Call `word` to update the gate, then apply its state even if saving fails. Raises ValueError if refused."""
+        """Run the update `word`, then enforce the trading state even if saving it failed. Raises ValueError."""
         self._taken_s = time.monotonic()
         try:
             word()
@@ -218,7 +219,7 @@ class KillSwitch:
             self.obey()
 
     def obey(self) -> None:
-        """Apply the gate's trading state to the gateway, the guard and the monitor feed. Safe to repeat."""
+        """Enforce the current trading state in the gateway and the guard, and show it to monitors. Safe to repeat."""
         state, reason = self._gate.state, self._gate.reason
         self._guard.trading = state
         self._feed.trading, self._feed.trading_reason = state, reason

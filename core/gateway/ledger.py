@@ -1,4 +1,4 @@
-"""The state of every order, updated with the venue's reports, and the numbered reports that result.
+"""The state of every order, updated with the venue's reports, and the numbered execution reports that result.
 
 Changes are staged and committed together: first to the journal, then to the listeners. A listener never gets a report
 that is not in the journal, so a sequence number always means the same report.
@@ -35,7 +35,7 @@ class OrderLedger:
         clock_ns: Callable[[], int] = time.time_ns,
         on_taken: Callable[[Order, VenueTrade, str], None] = lambda order, trade, owner: None,
     ) -> None:
-        """`on_taken` is called if the venue reports a trade for one order that is booked under another, `owner`."""
+        """`on_taken(order, trade, owner)` is called if a trade reported for `order` is booked under order `owner`."""
         self._journal = journal
         self._on_taken = on_taken
         self._clock_ns = clock_ns
@@ -43,7 +43,7 @@ class OrderLedger:
         self._recent: OrderedDict[str, Order] = OrderedDict()
         self._dirty: dict[str, Order] = {}
         self._unknown: set[str] = set()
-        """Cached ids that the journal lacks, because a new order is looked up when it is prepared, checked and sent."""
+        """Ids known to be absent from the journal. A new order is looked up when prepared, checked and sent."""
         self._reports: list[ExecutionReport] = []
         self._latest: list[ExecutionReport] = []
         """The last journalled reports, with consecutive numbers."""
@@ -55,7 +55,7 @@ class OrderLedger:
         self._costs: list[Cost] = []
         self._sequence = journal.last_sequence()
         self.counted: dict[str, CountedFills] = {}
-        """Fills of inherited orders that the log has booked already. They are reported again with 0 lots."""
+        """By order, the fills that the log booked under an earlier gateway. They are reported again with 0 lots."""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -67,7 +67,7 @@ class OrderLedger:
         return self.get_all([client_order_id])[0]
 
     def get_all(self, names: Sequence[str]) -> list[Order | None]:
-        """Return `get` of each order, with one search of the journal for those that are not in memory."""
+        """Return each order's current state, or None. Those not in memory are found with one search of the journal."""
         found, missing = [], []
         for name in names:
             found.append(order := self._open.get(name) or self._recent.get(name))
@@ -87,14 +87,14 @@ class OrderLedger:
         return self._latest[first : first + limit] if first >= 0 else self._journal.reports_since(sequence, limit)
 
     def expected(self, instruments: int) -> Balances:
-        """Return the balances that the journal implies: its baseline plus all fills. The baseline must exist."""
+        """Return the balances that the journal implies: its starting balances, which must be set, plus all fills."""
         start, traded = self._journal.baseline(), self._journal.traded(instruments)
         assert start is not None
         base = tuple(a + b for a, b in zip(start.base_lots, traded.base_lots, strict=True))
         return Balances(start.cash_quanta + traded.cash_quanta + self._holdings.untold_quanta, base)
 
     def adopt(self, venue: Balances) -> None:
-        """Reset the baseline, so that the expected balances equal the `venue` balances."""
+        """Adjust the journal's starting balances, so that the expected balances equal those of the `venue`."""
         traded = self._journal.traded(len(venue.base_lots))
         base = tuple(a - b for a, b in zip(venue.base_lots, traded.base_lots, strict=True))
         self._holdings.adopt(venue.rests)
@@ -102,7 +102,7 @@ class OrderLedger:
         self._journal.write(baseline=baseline, rests=self._holdings.rests)
 
     def lots_lost(self, venue: Balances, earlier: EarlierBooks) -> dict[int, int]:
-        """Return `Holdings.lots_lost`. Call it before the first `adopt`."""
+        """Return, by instrument, the lots that went unreported with a lost journal. Call this before `adopt`."""
         return self._holdings.lots_lost(venue, earlier)
 
     def transfer(self, instrument: int, lots: int, cash_quanta: int) -> None:
@@ -143,7 +143,7 @@ class OrderLedger:
 
         Late, repeated and superseded updates change nothing. `asked` means that the update responds to a query made
         after all our requests, so it also shows whether a cancel failed. Raises KeyError for an unknown order, and
-        RefusedTransition for an impossible update; fills before the refused one are kept.
+        RefusedTransition for an impossible update; the update's earlier fills then stay booked.
         """
         order = self.get(update.client_order_id)
         if order is None:
@@ -151,7 +151,7 @@ class OrderLedger:
         skipped = 0
         request, trades, counted = order.request, update.trades, self.counted.get(update.client_order_id, {})
         if update.value_quanta is not None:
-            # This venue reports only totals, so the counted fills cannot be recognised by their trade ids.
+            # This venue reports only totals, so fills that the log has booked cannot be recognised by trade id.
             order = self._with_counted(order, counted, update)
             trades = (*trades, *_untold(order, update))
         for trade in trades:
@@ -200,7 +200,7 @@ class OrderLedger:
         return after
 
     def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
-        """Return the order with the fills that the log has booked, and report those that the journal lacks."""
+        """Add the fills that the log has already booked to the order, and report each with 0 lots."""
         for trade_id, (lots, price_ticks) in counted.items():
             if lots and (after := fill(order, trade_id, lots, price_ticks, 0, update.venue_order_id)) is not None:
                 order = after
@@ -233,7 +233,7 @@ class OrderLedger:
     def commit(
         self, fence: tuple[int, int] | None = None, decided: Sequence[OrderRequest] = ()
     ) -> list[ExecutionReport]:
-        """Write all staged changes, the `fence` and the steps of the `decided` orders in one transaction.
+        """Write the staged changes, the fencing token and the steps of the `decided` orders in one transaction.
 
         Return the reports that may now be published, in order. If this raises sqlite3.Error, everything stays staged.
         """
@@ -279,7 +279,7 @@ class OrderLedger:
 
 
 def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | None:
-    """Return the order after a new trade at an exchange, without its fee."""
+    """Return the order with a trade at an external exchange added. The caller adds the fee."""
     if trade.quantity_lots:
         return fill(order, trade.trade_id, trade.quantity_lots, trade.price_ticks, 0, venue_order_id)
     # The trade is less than a lot; a later trade completes the lot.

@@ -15,7 +15,7 @@ from core.model.records import VenueState
 from core.runtime.process_care import essential
 
 COMMIT_DELAY_S: Final = 0.02
-"""While more orders wait to be sent, the venue's responses are collected for this long, to share one sync to disk."""
+"""While orders are queued, the journal write for the venue's responses is delayed this long, to share one disk sync."""
 
 
 class VenueLink:
@@ -69,7 +69,6 @@ class VenueLink:
             waiting.cancel()
 
     async def stop(self) -> None:
-        """Close the connection and stop reconnecting."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -149,7 +148,7 @@ class VenueLink:
         self._placement.updated(update)
 
     def drained(self) -> None:
-        """Commit the updates of one read, after a short delay if orders are queued. On failure they stay staged."""
+        """Journal the updates of one socket read, after a delay if orders are queued. On failure they stay staged."""
         if not self._placement.has_queued:
             self._commit()
         elif self._commit_timer is None:

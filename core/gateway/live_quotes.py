@@ -1,7 +1,6 @@
-"""Checks for decisions on live prices, in addition to `core.gateway.guard`: a decision must be recent, and its price
-near the venue's quote.
+"""Checks that a decision on live prices is recent and near the venue's quote, in addition to `core.gateway.guard`.
 
-A price jump stops trading until an operator has checked it: it may be a split, a different recording at the same
+A price jump halts trading until an operator has checked it: the cause may be a split, a different recording at the same
 address, or a crash. Nodes cannot detect this, because they all receive the same new prices.
 """
 
@@ -20,7 +19,7 @@ from core.model.orders import OrderRequest
 from core.state.limits import Limits, price_band
 
 JUMP: Final = 4.0
-"""A price that changes by this factor between two quotes has jumped. An ordinary crash can halve a price at once."""
+"""A price change by this factor between two quotes halts trading. It is above 2, as a crash can halve a price."""
 
 
 class LiveQuotes:

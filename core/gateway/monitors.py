@@ -28,8 +28,8 @@ from core.state.signed_changes import TradingState
 from net.messages import Application, Channel
 
 ROWS_KEPT = 4_000
-"""Number of recent orders kept. A new subscriber receives them all, and a push loses none unless more have changed. The
-recorder subscribes only once all nodes trade, and again after a restart."""
+"""Number of recent orders kept for monitors. A new subscriber receives them all, which the recorder needs because it
+subscribes late. Updates are lost only if more orders than this change between two pushes."""
 
 EVENTS_KEPT = 200
 
@@ -38,7 +38,7 @@ Item = TypeVar("Item")
 
 
 class MonitorFeed:
-    """Keeps the newest orders, events and totals, and pushes to each subscriber those that it has not received."""
+    """Keeps the newest orders, events and totals, and periodically sends each subscribed monitor what is new to it."""
 
     def __init__(
         self, wire: Wire, spec: MarketSpec, market_ns: Callable[[int], int] = lambda step: 0, name: str = "gateway"
@@ -57,7 +57,7 @@ class MonitorFeed:
         self.generation = 0
         self.is_standby = False
         self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
-        """Returns how many orders are in doubt, and how many of them may need an operator."""
+        """Returns how many orders have an unknown outcome, and how many of those may need an operator's decision."""
         self._sent: set[str] = set()
         self._totals = {"sent": 0, "filled": 0, "unfilled": 0}
         self._rows: OrderedDict[str, tuple[int, Order]] = OrderedDict()
@@ -77,7 +77,7 @@ class MonitorFeed:
         await self._schedule.close()
 
     def subscribe(self, operator: int, events_after_ns: int = 0, interval_s: float = PUSH_INTERVAL_S) -> None:
-        """Start pushing orders, and the events after `events_after_ns`, every `interval_s` (`PushSchedule.add`)."""
+        """Start pushing orders, and the events after `events_after_ns`, to a monitor every `interval_s`."""
         self._schedule.add(operator, interval_s)
         self._had[operator] = 0
         self._heard_event[operator] = last_heard(self._events, events_after_ns)
@@ -92,18 +92,16 @@ class MonitorFeed:
         self._events.append((self._number, EventRow(time.time_ns(), severity, self._name, mask_text(text))))
 
     def sent(self, request: OrderRequest) -> None:
-        """Count an order as sent to the venue."""
         self._sent.add(request.client_order_id)
         self._totals["sent"] += 1
 
     def clear_orders(self) -> None:
-        """Forget the orders of an earlier generation, before those of the journal are restored."""
+        """Forget all orders, before a newly activated gateway restores those of its journal."""
         self._sent.clear()
         self._rows.clear()
         self._changes = TradeChanges()
 
     def set_totals(self, filled: int, unfilled: int) -> None:
-        """Reset the totals to these numbers of ended orders."""
         self._totals = {"sent": filled + unfilled, "filled": filled, "unfilled": unfilled}
 
     def restored(self, order: Order) -> None:
@@ -190,7 +188,7 @@ def _newer(numbered: Reversible[tuple[int, Item]], had: int) -> tuple[Item, ...]
 
 
 class MonitorAnswers:
-    """Responds to one kind of monitor request, one at a time per monitor, without delaying orders."""
+    """Base class that serves one kind of monitor request in background tasks, one request per monitor at a time."""
 
     refusal = "no answer"
 

@@ -1,4 +1,4 @@
-"""Receives decisions from leaders, has them checked and sent, and reports the outcome to the leader.
+"""Handles the leaders' order requests: checks the decisions, sends their orders, and reports the outcomes.
 
 Every failure is logged and gets a response, because the leader would otherwise wait forever.
 """
@@ -33,16 +33,16 @@ from net.wire.codec import decode
 
 ORDERS_REMEMBERED = 10_000
 HELD_MAX = 256
-"""Maximum number of held requests per node, so that a node that invents orders cannot crowd out the leader."""
+"""Maximum number of requests per node that wait for an unknown epoch, so that no node can crowd out the leader."""
 HOLD_S = 2.0
-"""How long orders are held until f + 1 nodes have reported their epoch."""
+"""How long a request from an unknown epoch waits for f + 1 nodes to report that epoch, before it is refused."""
 RESPONSE_WAIT_S = 0.005
-"""How long a response that the leader does not wait for is delayed, so that it can include the final states."""
+"""How long the gateway may delay a response that the leader is not waiting for, to include the orders' final states."""
 
 
 @dataclass(slots=True)
 class _Response:
-    """A pending response to a node that requested orders together with the reports after `since`."""
+    """A delayed response to an order request that also asked for the execution reports after number `since`."""
 
     node: int
     names: list[str]
@@ -66,8 +66,10 @@ class OrderDesk:
         reports: Callable[[int], Application] | None = None,
         paper_rules: PaperRules | None = None,
     ) -> None:
-        """`replays`: the venue plays a recording, and its clock follows the orders' steps. `quotes` checks prices on a
-        live market. `reports` returns the signed reports after a given number. `paper_rules` checks paper orders.
+        """`replays` is True if the venue plays a recording, on a clock that follows the orders' market steps.
+
+        `quotes` checks prices on a live market, and `paper_rules` checks paper orders against the exchange's rules.
+        `reports` returns a message with the signed execution reports after a given number.
         """
         self._paper_rules = paper_rules
         self._reports = reports
@@ -81,9 +83,9 @@ class OrderDesk:
         self._replays = replays
         self._trace = trace
         self._asked_by: OrderedDict[str, set[int]] = OrderedDict()
-        """The nodes that requested each order. All get the outcome, because the last one may be a former leader."""
+        """The nodes that requested each order. All get its outcome, as the latest request may be a former leader's."""
         self._held: deque[tuple[int, Execute, int, asyncio.TimerHandle]] = deque()
-        """Requests whose epoch is not known yet, with their sender and step, oldest first."""
+        """The requests that wait for their epoch to become known, oldest first: (sender, request, step, timeout)."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
         self._step = -1
 
@@ -102,7 +104,7 @@ class OrderDesk:
             )
 
     def execute(self, sender: int, values: dict[str, Any], step: int) -> None:
-        """Send the orders of an unpacked `Execute`, and respond. `step` is the message's step."""
+        """Check and send the orders of an unpacked `Execute`, and respond. `step` is the market step, for the trace."""
         start_ns = time.perf_counter_ns()
         try:
             request = Execute.from_values(values)
@@ -168,7 +170,7 @@ class OrderDesk:
         self._wire.send(sender, Refused(names, _said(error), is_trouble).message())
 
     def epoch_known(self) -> None:
-        """Retry the held requests, because the gateway has adopted a new epoch."""
+        """Retry the requests that were waiting for their epoch. Call this when the gateway adopts a new epoch."""
         held = list(self._held)
         self._held.clear()
         for sender, request, step, timer in held:
@@ -176,7 +178,7 @@ class OrderDesk:
             self._execute(sender, request, step, time.perf_counter_ns())
 
     def _give_up(self) -> None:
-        """Refuse the oldest held request, whose epoch has not become known in time."""
+        """Refuse the oldest waiting request, whose epoch has not become known in time."""
         sender, request, _, _ = self._held.popleft()
         error = UnknownEpochError(f"too few nodes reported their epoch within {HOLD_S:g} s")
         self._refuse(sender, request.ids, error)
@@ -203,7 +205,7 @@ class OrderDesk:
         if not batch.opinions:
             try:
                 vetoed = veto_denials(batch, fresh, asked.opinions, self._guard.verifiers(committed.epoch))
-            except ValueError:  # The leader may have gathered them from the voters of its own, later epoch.
+            except ValueError:  # The opinions may be signed by the voters of the leader's later epoch.
                 self._guard.refuse_unknown_epoch(asked.epoch)
                 raise
         passed = [request for request in fresh if request.client_order_id not in vetoed]
@@ -252,7 +254,7 @@ class OrderDesk:
         self._step = -1
 
     def _advance_venue(self, step: int) -> None:
-        """Move a replaying venue forward to the orders' step, so that they meet that step's prices."""
+        """Move a replaying venue forward to the orders' step, so that they trade at that step's prices."""
         if step <= self._step or not self._replays:
             return
         self._step = step
@@ -266,7 +268,7 @@ class OrderDesk:
     # Outcomes
 
     def reported(self, report: ExecutionReport) -> None:
-        """Pass a journalled report to the guard's books, the monitors, and the nodes that requested the order."""
+        """Pass an execution report to the guard's portfolio, the monitors, and the nodes that requested the order."""
         order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
         self._guard.reported(report, step)
@@ -301,10 +303,10 @@ class OrderDesk:
         self._wire.send(node, Placed(names, self._in_doubt(names)).message())
 
     def _in_doubt(self, names: list[str]) -> list[str]:
-        """Return the orders in doubt, which the leader must not wait for.
+        """Return the ids of those orders whose outcome is unknown, so that the leader stops waiting for them.
 
-        Under log versions 1 and 2 the result is empty: only waiting keeps the leader from trading those instruments
-        again.
+        Under log versions 1 and 2 the result is empty, because there only the leader's waiting keeps it from trading
+        those instruments again.
         """
         orders = self._gateway.orders(names if self._guard.generation else ())
         return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]

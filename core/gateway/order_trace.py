@@ -29,14 +29,14 @@ PROBLEM_CHARACTERS_MAX: Final = 200
 
 
 class OrderTrace:
-    """The most recent timed intervals, ordered by end time.
+    """The most recent timings of order handling in the gateway, ordered by end time.
 
     Recording is always on, and costs two clock readings per order. Nothing is encoded or sent until it is requested.
     """
 
     def __init__(self) -> None:
         self._intervals: deque[tuple[Stage, int, int, int, tuple[str, ...], str, str]] = deque(maxlen=INTERVALS_KEPT)
-        """The fields of each `OrderInterval`."""
+        """The fields of each `OrderInterval`, as a plain tuple."""
 
     def add(self, stage: Stage, start_ns: int, step: int, orders: Sequence[str] = ()) -> None:
         """Record a successful interval that ends now."""
@@ -66,7 +66,6 @@ class OrderTrace:
         return [OrderInterval(*each) for each in self._intervals if after_ns < each[2] <= until_ns]
 
     def of(self, client_order_id: str) -> list[OrderInterval]:
-        """Return the recorded intervals of one order."""
         return [OrderInterval(*each) for each in self._intervals if client_order_id in each[4]]
 
 
@@ -82,7 +81,7 @@ class TraceAnswers(MonitorAnswers):
     refusal = "no trace"
 
     def __init__(self, wire: Wire, trace: OrderTrace, venue: TracedVenue | None) -> None:
-        """`venue` is None for an outside venue, which reports no timings; the gateway's intervals show its latency."""
+        """`venue` is None for an external venue, which reports no timings."""
         super().__init__(wire)
         self._trace = trace
         self._venue = venue
@@ -109,7 +108,7 @@ def _row(each: OrderInterval) -> list[object]:
 
 
 TIMEOUT_S: Final = 2.0
-"""Timeout of a request to the venue; shorter than a monitor's timeout for the gateway."""
+"""Timeout of a request to the venue. It is shorter than the time that a monitor waits for the gateway."""
 
 ANSWER_BYTES_MAX: Final = 1 << 20
 
@@ -128,7 +127,7 @@ UNREADABLE: Final = (
 
 
 class VenueTimes:
-    """Requests order timings from the session's own venue, over REST so as not to delay orders. A `TracedVenue`."""
+    """Fetches order timings from the session's own venue. It uses REST, so that orders are not delayed."""
 
     def __init__(
         self,

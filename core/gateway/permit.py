@@ -1,4 +1,4 @@
-"""Decides which certified decisions a gateway generation may send, and whether it may keep its journal. No I/O."""
+"""Rules for which committed decisions a gateway may send, and whether it may reuse its journal. No I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from net.consensus.certificate import Verifier
 
 
 def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
-    """Raise GuardError unless the decisions name `generation`. This rule alone keeps an order from being sent twice."""
+    """Raise GuardError unless the decisions were made for this `generation`, the number of this gateway's appointment.
+
+    This check alone keeps a gateway from sending an order again that an earlier gateway has sent.
+    """
     if batch.generation != generation:
         raise GuardError(
             f"only gateway generation {batch.generation} may send these orders, but this gateway is generation "
@@ -26,9 +29,10 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
 def veto_denials(
     batch: DecisionBatch, requests: Iterable[OrderRequest], opinions: bytes, electorates: Sequence[Verifier]
 ) -> dict[str, str]:
-    """Return the reason by client order id for each request that the `opinions` on a single-round entry veto.
+    """Return the reason by client order id for each request that the nodes' signed `opinions` veto.
 
-    Raises ValueError if they are missing or forged: then no order of the entry may be sent.
+    This is for single-round execution, where the opinions arrive after the commit. Raises ValueError if they are
+    missing or forged; no order of the entry may then be sent.
     """
     vetoes = late_vetoes(batch, opinions, electorates)
     return {
@@ -37,9 +41,9 @@ def veto_denials(
 
 
 def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]) -> dict[str, str]:
-    """Return the reason by client order id for each request whose instrument has an order in doubt.
+    """Return the reason by client order id for each request whose instrument has an order with an unknown outcome.
 
-    The log denies such decisions too, but it learns of the doubt one cycle later.
+    The state machine denies such decisions too, but it learns of the unknown order one cycle later.
     """
     unknown = {each.request.instrument: each.request for each in open_orders if each.state is OrderState.UNKNOWN}
     return {
@@ -50,10 +54,10 @@ def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]
 
 
 def continues_log(handover: Handover, last_writer: bytes, last_sequence: int) -> bool:
-    """Return whether a journal's reports are those of the log, followed only by reports that the log lacks.
+    """Return whether a journal holds the log's execution reports, followed only by reports that the log lacks.
 
-    `last_writer` is the nonce of the generation that last wrote to the journal. If another generation came after it,
-    the log uses the same sequence numbers for other reports. A journal that ends too early was lost or restored from a
-    backup.
+    `last_writer` is the nonce of the gateway appointment that last wrote to the journal. If another gateway was active
+    since, the log uses the same sequence numbers for different reports. A journal that ends before the log's last
+    report was lost or restored from a backup.
     """
     return last_writer == handover.predecessor.nonce and last_sequence >= handover.last_report

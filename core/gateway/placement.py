@@ -39,7 +39,7 @@ IN_DOUBT: Final = BEING_ANSWERED | {OrderState.PENDING_CANCEL}
 
 _CANCELLABLE: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED})
 CANCEL_PAUSE_S_MAX: Final = 4.0
-"""Cap on the doubling pause between attempts to cancel an order that the venue refuses to cancel but shows as open."""
+"""Maximum pause between repeated cancels of an order that the venue refuses to cancel but still shows as open."""
 
 
 class Placement:
@@ -74,20 +74,19 @@ class Placement:
         self._on_error = on_error
         self._on_answer = on_answer
         self.reconciler: Reconciler | None = None
-        """Looks orders up at the venue. It must be set before the first order."""
+        """Queries the venue for the state of orders. It must be set before the first order is sent."""
         self.doubts = DoubtWatch(connector, ledger, self, reconcile_soon, on_error)
         self.orders_sent = 0
-        """Number of orders sent since this process started."""
         self.cancels_sent = 0
         self.cancels_all_for = ""
-        """The reason for a halt. While it is not empty, every order that rests at the venue is cancelled."""
+        """The reason for the current halt, or empty. A halt cancels every order that rests at the venue."""
         self._queued_max = queued_max
         self._outbox = Outbox(self._send, queued_max)
         self._cancelling: set[str] = set()
         self._cancel_pauses_s: dict[str, float] = {}
         """For each open order with a failed cancel, the pause after the next failure."""
         self._waiters: dict[str, asyncio.Future[Outcome] | None] = {}
-        """The queued and sent orders without a response. An order has a future only once its outcome is requested."""
+        """The queued or sent orders that await a response, each with a future if a caller asked for its outcome."""
         self._settled: list[str] = []
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -98,9 +97,10 @@ class Placement:
         return self.reconciler
 
     def inherit(self, orders: Sequence[Order]) -> None:
-        """Take over orders that an earlier gateway may have sent. They are looked up, and never sent.
+        """Take over orders that an earlier gateway may have sent. They are looked up at the venue, and never sent.
 
-        An order that the journal holds keeps its state and fills, and gains its deadline. Raises sqlite3.Error.
+        An order that is already in the journal keeps its state and fills, and takes its deadline from `orders`. Raises
+        sqlite3.Error.
         """
         for order in orders:
             known = self._ledger.get(order.request.client_order_id)
@@ -130,7 +130,6 @@ class Placement:
 
     @property
     def has_queued(self) -> bool:
-        """Whether any orders are queued."""
         return self._outbox.room() < self._queued_max
 
     def put(self, encoded: list[EncodedOrder], in_flight: int) -> None:
@@ -138,7 +137,7 @@ class Placement:
         self._outbox.put(encoded, in_flight)
 
     def advance(self, step: int) -> asyncio.Future[int]:
-        """Advance a replaying venue after all queued orders are sent, so that each meets its own step's prices."""
+        """Advance a replaying venue once all queued orders are sent, so that each trades at its own step's prices."""
         moved: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._outbox.then(partial(self._advance, step, moved), moved.cancel)
         return moved
@@ -185,7 +184,6 @@ class Placement:
             self.cancel(orders)
 
     def expire_queued(self, reason: str) -> None:
-        """Expire all queued orders without sending them."""
         self._expire(self._outbox.drop_queued(), reason)
 
     def under_way(self) -> frozenset[str]:
@@ -197,7 +195,7 @@ class Placement:
         return [order for order in self._ledger.unfinished() if order.state in IN_DOUBT]
 
     async def settled(self) -> None:
-        """Wait until no order is in doubt."""
+        """Wait until the venue has confirmed every order and cancel request."""
         while self.in_doubt():
             self._committed.clear()
             await self._committed.wait()
@@ -210,12 +208,10 @@ class Placement:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def forget_waiters(self) -> None:
-        """Cancel the futures of all pending outcomes."""
         for waiter in filter(None, self._waiters.values()):
             waiter.cancel()
 
     def known(self, client_order_id: str) -> Order:
-        """Return the order from the ledger. Raises UnknownOrder."""
         order = self._ledger.get(client_order_id)
         if order is None:
             raise UnknownOrder(f"cannot send the order: order {client_order_id} was never prepared; prepare it first")
@@ -233,7 +229,7 @@ class Placement:
             asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
             return
         if order.request.deadline_ms != request.deadline_ms:
-            # It was prepared without a certificate, and only the certified deadline counts.
+            # The order was prepared before its commit, and only the committed deadline counts.
             order = self._connector.encode(request)
         self.orders_sent += 1
         self._connector.place(order, partial(self._place_answered, order.request, time.perf_counter_ns()))
@@ -290,8 +286,8 @@ class Placement:
         if isinstance(answer, VenueUpdate):
             self.updated(answer)
         elif isinstance(answer, Refusal) or not answer.link_lost:
-            # Usually the order ended before the cancel came. A lookup that lags shows it as open, and during a halt
-            # that causes another cancel: without a pause, the two would use up the venue's rate limit.
+            # Usually the order ended before the cancel arrived. A lagging lookup may still show it as open, which
+            # during a halt causes another cancel. Without a pause, that loop would use up the venue's rate limit.
             name = request.client_order_id
             pause_s = self._cancel_pauses_s.get(name, 0.0)
             if self.cancels_all_for:
@@ -326,14 +322,13 @@ class Placement:
         self._outbox.answered(name)
 
     def settle_known(self) -> None:
-        """Resolve the outcomes still pending from the old connection with what the reconciliation has found."""
+        """After a reconnect and its reconciliation, complete the outcomes that callers are still waiting for."""
         self._settled += [name for name in self._waiters if self.known(name).state not in BEING_ANSWERED]
         self._settled += [order.request.client_order_id for order in self.doubts.orders()]
         self.doubts.wake()
         self.commit()
 
     def updated(self, update: VenueUpdate) -> None:
-        """Apply a venue update, from a response or from the stream."""
         try:
             missing = self._ledger.absorb(update)
         except KeyError:
@@ -359,7 +354,6 @@ class Placement:
         self._committed.set()
 
     def tell(self, reports: list[ExecutionReport]) -> None:
-        """Pass journalled reports to `on_report`."""
         for report in reports:
             self._on_report(report)
 
@@ -405,12 +399,10 @@ class Outbox:
         self._busy: set[int] = set()
 
     def room(self) -> int:
-        """Return how many more orders fit into the queue."""
         return self._queued_max - len(self._queue)
 
     @property
     def in_flight(self) -> int:
-        """Number of orders that await the venue's response."""
         return len(self._in_flight)
 
     def names(self) -> set[str]:

@@ -113,8 +113,9 @@ class GatewayProcess:
         self._told_members: dict[int, Application] = {}
         self._journal_check = JournalCheck()
         self._upgraded: set[int] = set()
-        """Nodes that reported a log version with generations. With a lost or restored folder, the gateway starts under
-        the session's earlier version, and would send old decisions again until f + 1 voters report the upgrade."""
+        """Nodes that have reported a log version with gateway failover. Their orders are refused while this gateway
+        runs under an earlier version, as it does with a lost or restored folder until f + 1 voters report the upgrade.
+        It could otherwise send old decisions again."""
         self._drain_s = settings.gateway_drain_s
         self._timekeeping = contextlib.AsyncExitStack()
         self._following: asyncio.Task[None] | None = None
@@ -158,7 +159,7 @@ class GatewayProcess:
         await self._failover.start()
 
     async def follow_roster(self) -> None:
-        """Exchange changes of the roster with the other members, for ever."""
+        """Exchange roster changes with the other members until cancelled."""
         self._chain.on_unstored = lambda error: self._feed.event(
             Severity.ERROR, f"cannot store a change of the members: {error}"
         )
@@ -166,7 +167,7 @@ class GatewayProcess:
 
     def _on_roster(self, change: RosterChange) -> None:
         self._swarm.signers.update()
-        # Process the membership reports again: a warrant in one may be from an operator who was unknown until now.
+        # Process the membership reports again: one may carry the signature of an operator who was unknown until now.
         for node, message in list(self._told_members.items()):
             if node in self._chain.roster:
                 self._on_message(node, message)
@@ -226,7 +227,7 @@ class GatewayProcess:
             self._on_order(sender, message)
 
     def _listens_to(self, sender: int, kind: int) -> bool:
-        """Return whether to handle a message. Some kinds are accepted from any node, because it may be a new voter."""
+        """Return whether to handle a message. Some kinds are accepted from unknown nodes, which may be new voters."""
         if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES):
             return sender < GATEWAY_ID
         return sender in self._swarm.nodes
@@ -314,7 +315,7 @@ def _quote_source(session: Session, settings: Settings) -> MarketSource:
 
 
 def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | None = None) -> GatewaySettings:
-    # An outside venue counts connections. Binance allows one per second; a Logon or ccxt's start costs more.
+    # An external venue limits connection attempts. Binance allows one per second; FIX and ccxt need more time.
     outside_backoff_ms = 3_000.0 if settings.gateway_protocol == "binance" else 10_000.0
     return GatewaySettings(
         folder,
@@ -335,7 +336,6 @@ async def run_gateway_process(
     listen: str | None = None,
     gateway_id: int = GATEWAY_ID,
 ) -> None:
-    """Run a gateway process until `stopping` is set."""
     body = GatewayProcess(session, listen, gateway_id)
     await body.start()
     following = essential(body.follow_roster())

@@ -2,20 +2,21 @@
 and on a timer.
 
 Each difference is shown and resolved by one of these rules:
-- For orders and trades the venue is right, and its response becomes a report.
+
+- For orders and trades the venue is right, and its response becomes an execution report.
 - An order that the venue does not know, and that can no longer arrive, has expired. It is never sent again. While it
-  can still arrive, it is in doubt (`core.gateway.doubts`), and balances are not compared.
+  can still arrive, it is watched (`core.gateway.doubts`), and balances are not compared.
 - If the venue had acknowledged an order and no longer knows it, the order has expired with the fills it had. A trade of
-  it that turns up later still counts.
-- An open order with our prefix that is missing in the journal (because the journal was lost) is cancelled. Other
+  that order that turns up later still counts.
+- An open order with our id prefix that is missing in the journal (because the journal was lost) is cancelled. Other
   people's orders are left alone.
 - The account's trades from before the first reconciliation are ignored. Later trades that are not ours are shown once.
 - If balances differ although all trades are counted, the venue is right: the difference is added to the journal's
-  baseline, and reported to the swarm. Positions are the balances of the instruments.
+  starting balances (its baseline), and reported to the swarm. Positions are the balances of the instruments.
 
-An order that awaits its response is left alone. A balance is taken from the venue only after two comparisons in a row,
-with nothing in flight, found the same difference. At an exchange they must be further apart than its balances may lag.
-Only the session's own venue, which never lags, has its balances taken at once on a new connection.
+An order that awaits its response is left alone. A venue's balance is adopted only after two comparisons in a row, with
+no order in flight, have found the same difference. At an exchange the two must be further apart than its balances may
+lag. The session's own venue never lags, so its balances are adopted at once on a new connection.
 """
 
 from __future__ import annotations
@@ -106,13 +107,12 @@ class Reconciler:
         """The balance difference found by the last comparison with no orders in flight, awaiting confirmation."""
         self._suspected_since_s = 0.0
         self.earlier_books: EarlierBooks | None = None
-        """Set if an earlier gateway generation may have traded."""
+        """Set if an earlier gateway may have traded, to recover fractions of lots that were lost with its journal."""
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
-        """Reconcile orders, trades and balances. Raises ConnectorError if the connection fails; no change is left
-        partial.
+        """Reconcile orders, trades and balances. Raises ConnectorError, leaving no partial change, if the link fails.
 
-        `under_way` returns the orders that await a response on this connection. It is None for a new connection.
+        `under_way` returns the ids of the orders that await a response. It is None for a new connection.
         """
         # Read this first, so that newer trades booked below cannot hide an older one that was missed.
         known = await self._known_trades()
@@ -156,7 +156,7 @@ class Reconciler:
         return [] if self._doubts is None else self._doubts.orders()
 
     def _watch(self, order: Order) -> bool:
-        """Leave an order to the background watch if its doubt cannot be settled by a short wait."""
+        """Hand an order to `DoubtWatch` unless a short wait can settle it. Return whether it was handed over."""
         if self._doubts is None or not self._doubts.adopt(self._current(order)):
             return False
         self._commit()
@@ -167,7 +167,7 @@ class Reconciler:
         return self._ledger.get(order.request.client_order_id) or order
 
     async def resolve(self, order: Order, signed_until_ms: int) -> None:
-        """Look an order up and commit the result, or leave the order in doubt. Raises ConnectorError.
+        """Query an order and journal the result, or keep querying it in the background. Raises ConnectorError.
 
         `signed_until_ms` is the latest time at which this process can have signed the order, on the gateway's clock.
         """
@@ -182,7 +182,7 @@ class Reconciler:
             self.expire(self._current(order))
 
     async def look_up(self, order: Order) -> bool:
-        """Book an order's state and fills; return False if the venue does not know it. Raises ConnectorError."""
+        """Query an order, and journal its state and fills. Return whether the venue knows it. Raises ConnectorError."""
         request = order.request
         for lag_s in (*_LAGS_S, None):
             update = await self._connector.query(request)
@@ -201,7 +201,7 @@ class Reconciler:
         return True
 
     def expire(self, order: Order) -> None:
-        """End an order that the venue does not know and that can no longer arrive; commits."""
+        """Journal as expired an order that the venue does not know and that can no longer arrive."""
         if order.state not in OPEN:
             return
         was_there = order.venue_order_id or order.cumulative_quantity or order.state in _ACKNOWLEDGED
@@ -211,9 +211,10 @@ class Reconciler:
         self._commit()
 
     def close_by_hand(self, order: Order, reason: str, lots: int = 0, cash_quanta: int = 0) -> None:
-        """End an order in doubt on an operator's instruction, and commit. `lots` and `cash_quanta` are its effect.
+        """End an order whose outcome is unknown, on an operator's instruction.
 
-        They are reported as a transfer, because an invented trade id could hide later trades of the venue.
+        `lots` and `cash_quanta` are its effect on the account. They are reported as a transfer, not as a fill, because
+        an invented trade id could hide later trades of the venue.
         """
         if lots or cash_quanta:
             self._ledger.transfer(order.request.instrument, lots, cash_quanta)
@@ -307,7 +308,7 @@ class Reconciler:
             self._take_trade(current.request.client_order_id, found)
 
     def _take_trade(self, name: str, found: AccountTrade) -> None:
-        """Book a trade of an order that the venue has forgotten. For other orders, the lookup returns all trades."""
+        """Book a late trade of an order that the venue no longer knows, and whose lookup thus shows no trades."""
         order, trade = self._ledger.get(name), found.trade
         if order is None or cause_of(order.reason) is not Cause.FORGOTTEN or trade.trade_id in order.trade_ids:
             return
@@ -328,7 +329,7 @@ class Reconciler:
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
 
     async def _take_baseline(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
-        """Record the balances that later ones are compared with. While trading, this needs a moment without fills."""
+        """Record the starting balances for later comparisons. While trading, this needs a moment without fills."""
         count = len(self._instruments)
         if not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
@@ -351,7 +352,7 @@ class Reconciler:
             return
 
     def _adopt_first(self, venue: Balances) -> None:
-        """Take the baseline, and report the lots that were completed by fractions which an earlier journal held."""
+        """Record the starting balances, and report any whole lots that went unreported with an earlier journal."""
         lost = {} if self.earlier_books is None else self._ledger.lots_lost(venue, self.earlier_books)
         self._ledger.adopt(venue)
         for at, lots in lost.items():
@@ -385,7 +386,7 @@ class Reconciler:
             self._suspected = None
 
     def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
-        """Record a comparison's result, and return whether it has persisted too long to be caused by lag."""
+        """Record a balance comparison, and return whether its result has lasted too long to be caused by lag."""
         if found != self._suspected:
             self._suspected, self._suspected_since_s = found, time.monotonic()
             return False
@@ -417,7 +418,7 @@ class Reconciler:
 
 
 def _is_explained(gap: Balances, reports: Sequence[ExecutionReport]) -> bool:
-    """Return whether the balance `gap` is zero, or explained by the last `reports`, which raced the query."""
+    """Return whether the balance difference `gap` is zero, or explained by fills that arrived during the query."""
     cash, base = gap.cash_quanta, list(gap.base_lots)
     for report in (None, *reversed(reports)):
         if report is not None and report.trade_id:

@@ -15,8 +15,8 @@ CertificateT = TypeVar("CertificateT")
 class Authority(Generic[CertificateT]):
     """The proof that a leader may have orders sent.
 
-    `epoch` and `term` are those that the sender claims to lead; they must not be below the fence. `certificate` proves
-    that `payload`, which holds the orders' decisions, is committed.
+    `epoch` and `term` are those that the sender claims to lead; they must not be below the gateway's fencing token.
+    `certificate` proves that `payload`, which holds the orders' decisions, is committed.
     """
 
     epoch: int
@@ -24,7 +24,7 @@ class Authority(Generic[CertificateT]):
     certificate: CertificateT
     payload: bytes
     proven: tuple[int, int] = (0, 0)
-    """The certificate's (epoch, term). The fence is raised only this far."""
+    """The certificate's (epoch, term). The gateway raises its fencing token to this, not to the claimed term."""
     by_quorum: bool = False
     """Whether a Byzantine quorum signed the certificate. If so, the journal records the orders' steps as decided."""
 
@@ -40,7 +40,7 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """An order's state after the venue responded. `duplicate` means it was sent earlier, and not again now."""
+    """An order's state after the venue responded. `duplicate` means that an earlier request had already sent it."""
 
     client_order_id: str
     state: OrderState

@@ -1,4 +1,4 @@
-"""The gateway's side of `tradetui resolve`: lists the orders in doubt, and ends one on an operator's signature.
+"""The gateway's side of `tradetui resolve`: lists orders with an unknown outcome, and lets an operator end them.
 
 The order is always looked up at the venue first, and the venue's report overrides the operator's figures.
 """
@@ -29,7 +29,7 @@ from net.messages import Application
 
 
 class Resolutions(MonitorAnswers):
-    """Responds to `Control.RESOLVE`."""
+    """Responds to `tradetui resolve`: lists the orders whose outcome is unknown, or ends one on a signed request."""
 
     refusal = "not resolved"
 
@@ -73,7 +73,7 @@ class Resolutions(MonitorAnswers):
         )
 
     async def resolve(self, resolution: Resolution) -> str:
-        """End an order in doubt and return the outcome in words. Raises ValueError with the reason for a refusal."""
+        """End an order whose outcome was unknown, and describe the result. Raises ValueError if that is refused."""
         if not resolution.is_signed(self._operators):
             raise ValueError("the request is not signed by an operator in the gateway's roster")
         gateway, name = self._gateway, resolution.order

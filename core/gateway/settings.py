@@ -25,9 +25,9 @@ class GatewaySettings:
     prepared_max: int = 1_000
     """Maximum number of prepared but unsent orders per node; older ones are dropped."""
     answer_timeout_ms: float = 5_000.0
-    """An order without a response after this time is in doubt and is queried. Keep it above the venue's latency."""
+    """After this time without a response, the gateway looks the order up. Keep it above the venue's latency."""
     recv_window_ms: int = 2_000
-    """How long a signed request stays valid at the venue. An order that it does not know can arrive for this long."""
+    """How long a signed request stays valid at the venue, and so how long an unanswered order may still arrive."""
     heartbeat_ms: float = 1_000.0
     """A silent connection is pinged after this time, and closed after three times as long."""
     reconcile_interval_s: float = 30.0
@@ -43,17 +43,16 @@ class GatewaySettings:
     """On a live market, the exchange's clock, by which the nodes set deadlines. None: this machine's clock."""
 
     def now_ms(self) -> int:
-        """Return the Unix time by which requests are signed and deadlines are judged."""
+        """Return the Unix time on the clock that is used for signing requests and checking deadlines."""
         return time.time_ns() // 1_000_000 if self.clock is None else self.clock.now_ms()
 
     def skew_refusal(self, skew_ms: float) -> str:
-        """Explain why a venue whose clock is `skew_ms` ahead of `now_ms` gets no orders."""
+        """Return the error message for a venue whose clock is `skew_ms` ahead of `now_ms`, too far to trade."""
         if self.clock is not None and self.clock.is_known:
             return f"venue's clock is {skew_ms:.0f} ms off the market's; the venue must be the exchange of the prices"
         return f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"
 
     def __post_init__(self) -> None:
-        """Raise ValueError for an invalid setting."""
         if self.synchronous not in ("FULL", "NORMAL"):
             raise ValueError(f"gateway: synchronous = {self.synchronous!r}; must be FULL or NORMAL")
         for name in (

@@ -71,9 +71,9 @@ class Verification:
     parameters: dict[str, float] = field(default_factory=dict)
     """Parameters of the user's strategy at the end of the log; those that were never set are omitted."""
     unchecked: list[str] = field(default_factory=list)
-    """What could not be checked, and why. These are not findings."""
+    """What could not be checked, and why. These items do not count as errors."""
     has_all_orders: bool = True
-    """False if no copy was available of some orders' reports or decisions."""
+    """False if the execution reports or decisions of some orders were not available."""
 
     @property
     def is_clean(self) -> bool:
@@ -129,7 +129,7 @@ def _verify(session: Session, facts: FactsByOrder) -> Verification:
 
 
 def _absent_log(session: Session) -> NodeBook:
-    """Return a log that holds no entry and ends after every order, so that orders are checked without decisions."""
+    """Return an empty stand-in for a missing node log, so that orders are checked without their decisions."""
     settings = session.settings()
     state = genesis_state(settings, market_spec(session, settings), session.first_roster())
     state.applied_index = NEWEST
@@ -137,7 +137,7 @@ def _absent_log(session: Session) -> NodeBook:
 
 
 class _Comparison:
-    """Checks the rules about the session as a whole; `run` also applies those about single orders."""
+    """Checks a session's logs, reports and balances against each other, and applies `OrderChecks` to each order."""
 
     def __init__(
         self,
@@ -261,7 +261,8 @@ class _Comparison:
             elif state.rules >= RULES_OF_OWN_UNITS:
                 positions[report.instrument] += report.price_ticks
                 cash -= report.fee_quanta
-            if report.trade_id and (report.lots or report.fee_quanta):  # a successor repeats known trades as empty
+            # after a failover, known trades are repeated with 0 lots
+            if report.trade_id and (report.lots or report.fee_quanta):
                 self._facts.add_trade(report.instrument, report.trade_id)
                 fills, uncounted = fills + 1, uncounted + (last > state.last_report)
             yield report
@@ -277,7 +278,7 @@ class _Comparison:
         self._count(reports=reports, fills=fills, fills_that_no_log_counts_yet=uncounted)
 
     def _journal_with(self, sequence: int) -> bool:
-        """Return whether a report must be in a journal's database."""
+        """Return whether report number `sequence` lies in the valid, unarchived range of some journal."""
         return any(
             max(each.reader.reports_before, each.reader.archived.sequence)
             < sequence
@@ -307,7 +308,7 @@ class _Comparison:
             self._found("cash", f"node {book.node}", text)
 
     def _ended_orders_are_counted(self, ended: Counter[str]) -> None:
-        """Check the log's count of ended orders, which its checkpoints carry, against the reports."""
+        """Check that the state machine's counts of ended orders match those computed from the execution reports."""
         state = self._longest.state
         theirs = Counter({str(kind): count for kind, count in state.orders_closed.items()})
         if ended != theirs:
@@ -315,7 +316,7 @@ class _Comparison:
             self._found("ended orders", f"report {state.last_report}", text)
 
     def _cash_balances(self, account: VenueAccount, checks: OrderChecks) -> None:
-        """Check that the venue's balances are the newest journal's baseline plus its fills, and any unreported ones."""
+        """Check that the venue's balances equal the newest journal's starting balances plus all fills."""
         journal = self._sources.current
         baseline = None if journal is None else journal.reader.value("baseline")
         if journal is None or (baseline is None and journal.first_generation > 1):

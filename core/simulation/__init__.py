@@ -1,5 +1,5 @@
 """Deterministic simulation of gateways, nodes and an exchange under faults, for `tradetui sim`.
 
-The gateway processes are the real ones, and so are the nodes' state machine, leader and appointment logic. Time, links,
-consensus, the strategy and the exchange are simulated. `scenario` injects the faults and `judge` gives the verdict.
+The gateway processes are the real ones, and so are the nodes' state machine, leader and failover logic. Time, links,
+consensus, the strategy and the exchange are simulated. `scenario` injects the faults and `judge` checks the guarantees.
 """

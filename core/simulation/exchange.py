@@ -63,15 +63,14 @@ class Exchange:
         self.trades: list[Trade] = []
         self.streams: list[Respond] = []
         self.busy_until_s = 0.0
-        """When everything that was accepted has been processed and is visible to lookups."""
+        """The simulated time by which every accepted order has been processed and is visible to lookups."""
         self.on_request: Callable[[str, int], None] = lambda client_id, valid_until_ms: None
-        """Called for each request to place an order, even a refused one."""
+        """Called for each request to place an order, even a rejected one, with its id and the end of its validity."""
         self.on_cancel: Callable[[str], None] = lambda client_id: None
         self.on_trade: Callable[[Trade], None] = lambda trade: None
         self._scheduler, self._chance, self._counts = scheduler, chance, counts
 
     def handle(self, request: Json, respond: Respond) -> None:
-        """Process a request that arrives now."""
         method, params = request["method"], request.get("params", {})
         if method == "order.place":
             self.on_request(params["newClientOrderId"], params["timestamp"] + params["recvWindow"])

@@ -25,7 +25,7 @@ from core.state.signed_changes import TradingState, encode_trading, sign_limits,
 from net.messages import Application, Channel
 
 DURATIONS_S: Final = (0.2, 1.0, 2.5, 5.0, 12.0, 35.0)
-"""Fault durations, chosen around the timeouts for a link, a takeover, a response, a deadline and an order in doubt."""
+"""Fault durations, chosen to fall on both sides of the gateway's timeouts: link, failover, response and deadline."""
 CLOCK_ERRORS_S: Final = (0.4, 0.9, 3.0, 20.0, 3_600.0)
 
 
@@ -37,7 +37,7 @@ class Faults:
         self._peers = peers
         self.started: list[SimulatedGateway] = []
         self._hosts: dict[int, SimulatedGateway] = {}
-        """The latest process of each gateway by id, not counting duplicates."""
+        """The latest process of each gateway, by gateway id. Duplicates started as a fault are not included."""
         self._backups: dict[int, Path] = {}
         self._repairs: list[Callable[[], None]] = []
         self._has_damaged = False
@@ -46,7 +46,7 @@ class Faults:
             self._hosts[gateway_id] = self._start(gateway_id, disks.empty())
 
     def inject(self, *, keeps_journals: bool) -> None:
-        """Inject a random fault. `keeps_journals` excludes faults that only gateway generations protect against."""
+        """Inject a random fault. `keeps_journals` excludes the faults that log versions 1 and 2 cannot survive."""
         faults = [self._crash, self._freeze, self._freeze, self._cut_from_nodes, self._cut_from_exchange]
         faults += [self._slow_link, self._wrong_clock, self._new_leader, self._lagging_node, self._slow_consensus]
         faults += [self._kill_switch, self._change_limit]
@@ -60,7 +60,7 @@ class Faults:
         self._set_clock(self._nodes[self._log.leader].process, CLOCK_ERRORS_S[-1])
 
     def strike_opinions(self) -> None:
-        """Before a decision, sometimes delay the opinions, or make the leader falsify them until it is replaced."""
+        """Sometimes delay the peers' votes on proposals, or make the leader falsify them until it is replaced."""
         draw, leader = self._chance.random(), self._nodes[self._log.leader]
         if draw < 0.3:
             leader.lie = self._chance.choice(LIES)
@@ -77,7 +77,7 @@ class Faults:
             self._for_a_while(partial(setattr, self._peers, "delay_s", 0.0), 1.0)
 
     def depose_proposer(self) -> None:
-        """Usually replace the leader before it uses the opinions, and often restart or freeze a node that vetoed."""
+        """Usually replace the leader before it uses the peers' votes; often restart or freeze a vetoing node."""
         if self._chance.random() < 0.3:
             return
         leader = self._nodes[self._log.leader]
@@ -94,14 +94,13 @@ class Faults:
             self._suspend(peer.process, peer.port)
 
     def repeat_appointment(self) -> None:
-        """Make the leader propose a gateway's already used candidacy again, as a faulty leader could."""
+        """Make the leader propose a gateway's old, already used offer to take over, as a faulty leader could."""
         if self._log.appointments:
             candidacy = self._chance.choice(self._log.appointments)
             self._world.fault("repeated appointments", f"of gateway {candidacy.gateway}")
             self._submit(encode_appointment(candidacy))
 
     def back_up(self) -> None:
-        """Copy the active gateway's folder, for a later restore."""
         gateway = self._hosts[self._log.state.generations.current.gateway]
         self._backups[gateway.port.id] = self._disks.copy(gateway.folder)
 
@@ -289,7 +288,7 @@ class Faults:
         self._for_a_while(partial(setattr, self._log, "delay_s", 0.0))
 
     def _overtake_entries(self) -> None:
-        """Hold back the leader's next entries until the gateway has lost its journal and is appointed again."""
+        """Hold back the leader's entries, and delete the gateway's journal, so that its reappointment commits first."""
         self._world.fault("overtaken entries", "until the next appointment")
         self._log.hold()
         self._for_a_while(self._log.release, 12.0)
@@ -302,7 +301,7 @@ class Faults:
     # The operator
 
     def _next_date_ns(self) -> int:
-        """Return a timestamp after every known change, as a monitor does."""
+        """Return a timestamp later than that of every known operator change, as a monitor would choose."""
         self._signed_ns = max(self._world.scheduler.time_ns(), self._signed_ns + 1, self._log.state.signed_ns + 1)
         return self._signed_ns
 

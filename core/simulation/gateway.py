@@ -67,7 +67,7 @@ class SimulatedGateway(PollingProcess):
         self.route = VenueRoute(world, self, self._on_order)
         self.is_dead = False
         self.has_confirmed_halt = False
-        """Whether this process, or an earlier one with the same disk, told the operator that it is halted."""
+        """Whether this process, or an earlier one with the same disk, confirmed a halt to the operator."""
         world.network.gateways.append(self.port)
         self.wake()
         self.spawn(self._start())

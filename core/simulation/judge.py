@@ -9,7 +9,7 @@ from typing import Final
 from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
 
 CANCELS_MAX: Final = 30
-"""Limit on the cancel requests per order. An order looks open for at most 15 s, so more imply a missing backoff."""
+"""Maximum cancel requests per order. A closed order looks open for at most 15 s, so more imply a missing backoff."""
 
 Proposal = tuple[int, int, int, int]
 """A proposal's key: proposer, step, deadline and instrument."""
@@ -20,17 +20,17 @@ class BrokenPromiseError(Exception):
 
 
 class Judge:
-    """Checks events and records the first violation. It never raises, because the product would catch that."""
+    """Records the first violated guarantee. It never raises, because the product would catch the exception."""
 
     def __init__(self, limit_lots: int) -> None:
         self.violation = ""
         self._limits = [limit_lots]
         """Every position limit that the log has had, oldest first."""
         self._decided: dict[str, tuple[str, int, int, int]] = {}
-        """Symbol, side, lots, and index into `_limits`, by client order id."""
+        """By order id: symbol, side, lots, and the index in `_limits` of the limit in force at the decision."""
         self._deadlines_ms: dict[str, int] = {}
         self._overdue: list[str] = []
-        """Orders whose request was valid beyond their deadline. Reported last, as actual harm is more informative."""
+        """Orders whose request stayed valid beyond their deadline. Reported last, after violations that did harm."""
         self._requested: set[str] = set()
         self._proposals: dict[str, Proposal] = {}
         self._vetoed: set[Proposal] = set()
@@ -41,7 +41,6 @@ class Judge:
         self._cash = 0
 
     def fail(self, text: str) -> None:
-        """Record a violation; only the first one is kept."""
         self.violation = self.violation or text
 
     def limit_changed(self, limit_lots: int) -> None:
@@ -53,11 +52,10 @@ class Judge:
         self._decided[client_id] = SYMBOLS[instrument], side, lots, len(self._limits) - 1
 
     def proposed(self, client_id: str, proposal: Proposal) -> None:
-        """Record which proposal an accepted order comes from."""
         self._proposals[client_id] = proposal
 
     def vetoed(self, proposal: Proposal) -> None:
-        """Record that enough peers vetoed a proposal in the first responses that its proposer received."""
+        """Record that a proposal was vetoed by enough of the first peers that responded to it."""
         self._vetoed.add(proposal)
         for client_id in self._requested:
             self._check_not_vetoed(client_id)
@@ -67,7 +65,7 @@ class Judge:
             self.fail(f"vetoed order sent: {client_id}")
 
     def denied(self, client_id: str) -> None:
-        """Check that an order which the log closed as denied by the gateway, without a veto, was not in fact vetoed."""
+        """Check an order that the log closed as denied without a veto: it is a violation if the peers did veto it."""
         if self._proposals.get(client_id) in self._vetoed:
             self.fail(f"veto not recorded: the log closed {client_id} without its veto")
 
@@ -101,7 +99,6 @@ class Judge:
             self.fail(f"limit exceeded: {order.client_id} takes {order.symbol} to {lots} lots; the limit is {limit}")
 
     def booked(self, client_id: str, trade_id: int, lots: int) -> None:
-        """Check a fill that the log booked."""
         trade = self._trades.get(trade_id)
         if trade is None or (trade.order.client_id, trade.quantity) != (client_id, lots):
             self.fail(f"fill miscounted: the exchange has no trade {trade_id} of {lots} lots for {client_id}")

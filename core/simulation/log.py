@@ -33,7 +33,7 @@ class OrderedLog:
     def __init__(self, world: World) -> None:
         self._world = world
         self.state = state = genesis_state(world.settings, SPEC, world.roster)
-        """The state after the newest entry; the nodes' own states follow it."""
+        """The state after the newest entry. The nodes' own states may lag behind it."""
         self.epoch = first_epoch(MODE_OF[state.toggles.consensus], 0, state.membership, state.rules)
         self.leader, self.term = 0, 1
         self.delay_s = 0.0
@@ -41,7 +41,7 @@ class OrderedLog:
         self.followers: list[tuple[Process, Callable[[Committed], None], Callable[[int, int], None]]] = []
         """Each node's process, and its callbacks for an entry and for a new leader with its term."""
         self.appointments: list[Candidacy] = []
-        """The gateway candidacies that led to an appointment, oldest first."""
+        """The gateways' offers to take over that led to an appointment, oldest first."""
         self._held: list[list[bytes]] | None = None
         self._digest = GENESIS_DIGEST
         self._commit_s = 0.0
@@ -59,7 +59,7 @@ class OrderedLog:
             world.scheduler.world.after(self._commit_s - now_s, self._commit, term, payloads)
 
     def hold(self) -> None:
-        """Hold back all proposals until the next appointment, so that it overtakes them."""
+        """Hold back all other proposals until the next appointment of a gateway has been committed."""
         self._held = self._held or []
 
     def release(self) -> None:
@@ -74,7 +74,7 @@ class OrderedLog:
             self._tell(process, on_leader, leader, self.term)
 
     def upgrade(self) -> None:
-        """Start an epoch with the log version that has gateway generations, as `tradetui members rules` does."""
+        """Start an epoch with the log version that supports gateway failover, as `tradetui members rules` does."""
         members, sign = self.state.membership, Key(OPERATOR_ID).sign
         self._append(EntryKind.MEMBERSHIP, sign_change(self.epoch, members, 0, OPERATOR_ID, sign, RULES_OF_GENERATIONS))
         number, index = self.epoch.number + 1, self.state.applied_index

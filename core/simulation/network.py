@@ -24,7 +24,7 @@ class _Link:
     gateway: Port
     broken_s: float = math.inf
     arrival_s: dict[Port, float] = field(default_factory=dict)
-    """When the latest message to each end arrives."""
+    """For each end of the link, the arrival time of the latest message. It keeps messages in order."""
 
 
 class Port:
@@ -35,7 +35,7 @@ class Port:
         self.on_message: Callable[[int, Application], None] = lambda sender, message: None
         self.on_peer: Callable[[PeerEvent], None] = lambda event: None
         self.on_other: Callable[[Application], None] = lambda message: None
-        """Receives what the process sends to an operator."""
+        """Receives the messages to peers without a simulated link, such as an operator."""
         self.is_up = False
         self.unreachable: set[int] = set()
         """The peers that this process is cut off from."""

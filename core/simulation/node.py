@@ -59,7 +59,7 @@ class Appetite:
     """The parameters of the simulated strategy, which the scenario changes during a run."""
 
     steps: int = 0
-    """Number of steps left to trade. Steps take most of the real time, so the rest of a run only waits."""
+    """Number of market steps left to trade. Steps cost most of the CPU time, so the rest of a run only waits."""
     is_greedy: bool = True
     """True: push against the position limit. False: trade one lot towards a flat position, which no limit denies."""
 
@@ -88,7 +88,7 @@ class SimulatedNode:
         tracer.timing = False
         self.opinions = Peer(world, peers, port, self._deadlines)
         self.lie = ""
-        """One of `core.simulation.peers.LIES` while this node misleads the gateway about opinions."""
+        """How this node falsifies the peers' votes for the gateway (one of `peers.LIES`); empty while it is honest."""
         self._single_round = SingleRound(state, self.opinions, self, tracer)
         self._single_round.approve(self._deadline_ms())  # as after a first cycle: all clocks are right at the start
         self._orders = OrderFlow(self, GATEWAY_ID, tracer, self._certify, lambda reason: None, self._single_round)
@@ -124,7 +124,7 @@ class SimulatedNode:
     def submit(self, payload: bytes) -> None:
         """Propose an operator's or a gateway's change if this node leads.
 
-        It does not wait for the commit: a repeated appointment would displace the waiter for the original.
+        This does not wait for the commit, because the waiter for a repeated appointment would replace the original's.
         """
         if self.leads():
             self._log.propose(self._term, [payload])

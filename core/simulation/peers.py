@@ -1,4 +1,4 @@
-"""Carries opinions between the simulated nodes, and tells the judge which orders their proposer saw vetoed."""
+"""Carries opinions (votes on proposals) between the simulated nodes, and reports vetoed orders to the judge."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ class Peer(Opinions):
         super().__init__(port.id, NODES, QUORUM, self, Key(port.id).sign, self._toss, time.time_ns, deadlines)
         self._world, self._network, self._port = world, peers, port
         self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
-        """The deadline and the first responses for each of this node's proposals, by request id."""
+        """By request id, the deadline of each of this node's proposals and the first responses to it, by peer."""
         peers.nodes.append(self)
 
     def forget(self) -> None:
-        """Lose the memory of earlier opinions, as a restart does."""
+        """Forget the opinions that this node has given, as a restart does."""
         self._given, self._given_bytes = {}, 0
 
     def begin(

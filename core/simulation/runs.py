@@ -28,7 +28,6 @@ def run_gateway_seed(name: str, seed: int) -> tuple[Scenario, str]:
 
 
 def run_gateway_seeds(name: str, first: int, count: int, trace_lines: int = 40) -> Tally:
-    """Run seeds `first` to `first + count - 1` of kind `name`."""
     tally, began = Tally(), time.perf_counter()
     for seed in range(first, first + count):
         scenario, error = run_gateway_seed(name, seed)

@@ -35,9 +35,9 @@ class GatewayKind:
 
     gateways: int
     upgrades: bool = False
-    """Whether the session starts in the log version before gateway generations, and is upgraded during the faults."""
+    """Whether the session starts in the log version without gateway failover, and is upgraded during the faults."""
     has_vetoes: bool = False
-    """Whether every cycle takes a single round, with many vetoes and many faults that affect the opinions."""
+    """Whether decisions commit before the peers have voted on them, with many vetoes and faults in the voting."""
 
 
 class Scenario:

@@ -13,7 +13,7 @@ START_S: Final = 1_800_000_000
 EVENTS_MAX: Final = 500_000
 """Limit on the events of one run. A run takes a few thousand, so more than this means a busy loop."""
 POLL_S_MAX: Final = 0.5
-"""Timers of up to this length are treated as polling timers."""
+"""The product's timers of up to this length count as polling, and `PollingProcess` may delay them."""
 LATE_S_MAX: Final = 6.0
 
 
@@ -182,7 +182,7 @@ class Process:
 
 
 class PollingProcess(Process):
-    """A process that delays the product's polling timers, the more the longer it is idle, which saves most events."""
+    """A simulated process that delays short timers while it is idle, so that polling generates far fewer events."""
 
     _active_s = 0.0
 

@@ -14,7 +14,7 @@ from core.simulation.world import World
 
 
 class VenueRoute:
-    """The path from one gateway process to the exchange."""
+    """The network path from one gateway process to the simulated exchange, which a fault can cut."""
 
     def __init__(self, world: World, process: Process, on_order: Callable[[str], None]) -> None:
         """`on_order` receives the client order id of each order that the process writes to its socket."""
@@ -30,7 +30,7 @@ class VenueRoute:
 
 
 class VenueSocket:
-    """Stands in for `WebSocketConnection`."""
+    """A gateway's connection to the simulated exchange; stands in for `WebSocketConnection`."""
 
     refusal = None
 
@@ -42,7 +42,7 @@ class VenueSocket:
 
     @property
     def last_heard_s(self) -> float:
-        """Return the current time, as if every ping were answered."""
+        """The time of the last message from the exchange: always now, as if every ping were answered."""
         return self._world.scheduler.now_s
 
     async def connect(self) -> None:
@@ -76,7 +76,7 @@ class VenueSocket:
         )
 
     def ping(self) -> None:
-        """Do nothing; see `last_heard_s`."""
+        """Do nothing, because a simulated connection never looks silent."""
 
     def abort(self, reason: str) -> None:
         if self.is_open:

@@ -51,7 +51,6 @@ class Key:
 
 
 def is_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
-    """Return whether the `Key` with this public key made the signature."""
     return hashlib.sha512(public_key + data).digest() == signature
 
 
@@ -77,8 +76,6 @@ def settings_of(gateways: int, rules: int, toggles: str, order_lifetime_s: float
 
 
 class World:
-    """The state that all parts of one simulated run share."""
-
     def __init__(self, chance: random.Random, settings: Settings) -> None:
         self.chance, self.settings, self.roster = chance, settings, roster_of(settings.gateways)
         self.scheduler = Scheduler()
@@ -92,14 +89,12 @@ class World:
         self.judge = Judge(LIMIT_LOTS)
         self.exchange = Exchange(self.scheduler, chance, self.counts)
         self.on_moment: Callable[[str], None] = lambda moment: None
-        """Called with "decision", "veto", "order", "trade" or "appointment" at the moments when a fault hurts most."""
+        """Called when a fault would hurt most, with "decision", "veto", "order", "trade" or "appointment"."""
 
     def note(self, text: str) -> None:
-        """Add a line to the trace."""
         text = text.replace(self.root, "") if self.root else text
         self.trace.append(f"{self.scheduler.now_s:8.3f} {self.scheduler.running.name}: {text}")
 
     def fault(self, kind: str, details: str) -> None:
-        """Count and trace an injected fault."""
         self.counts[kind] += 1
         self.note(f"FAULT {kind}: {details}")

@@ -1,4 +1,4 @@
-"""Creates the connector that a session's settings name, for the session's own venue or another."""
+"""Creates the connector for the venue and protocol in a session's settings."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:  # The ccxt adapter imports aiohttp, which would delay the sta
 
 
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
-    """Create the connector. Raises ConfigError for a bad address, SessionError for a remote one without permission."""
+    """Raises ConfigError for a bad venue address, and SessionError for a remote venue without live permission."""
     refuse_without_leave(session, settings)
     address = venue_address(settings)
     environment = dict(os.environ)

@@ -1,7 +1,7 @@
-"""A lasting permission for live trading: an operator's signature over the swarm and the venue's address.
+"""A permit is a lasting permission for live trading: an operator's signature over the swarm and the venue's address.
 
-Unlike the confirmation of `--live`, a permit survives stops and reboots. It counts while its file is in the session of
-the gateway's host and its signer is an operator.
+Unlike the confirmation of `--live`, a permit survives stops and reboots. It is valid while its file is in the session
+folder on the gateway's host and its signer is still an operator.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ _FILE_PREFIX: Final = "live-permit-"
 
 
 def sign_permit(session: Session, settings: Settings, operator: Identity) -> str:
-    """Return a permit as one line of JSON. It holds no secret."""
+    """Sign a permission to trade live at the venue of `settings`. Return it as one line of JSON without secrets."""
     signature = operator.sign(_statement(session, settings))
     venue = mask_url(settings.venue_address)
     return json.dumps({"venue": venue, "operator": operator.public_key.hex(), "signature": signature.hex()})
 
 
 def store_permit(session: Session, settings: Settings, text: str) -> None:
-    """Keep a permit on this host, one per operator. Raises SessionError if it is not valid here."""
+    """Store a signed permission for live trading on this host, one per operator. Raises SessionError if invalid."""
     signer = _signer(session, settings, text)
     # Readable by all, because `sudo tradetui service` stores it for the session's owner.
     write_private(session.directory / f"{_FILE_PREFIX}{signer}.json", text.strip() + "\n", 0o644)
 
 
 def has_permit(session: Session, settings: Settings) -> bool:
-    """Return whether this host holds a valid permit for the venue of `settings`."""
+    """Return whether this host holds an operator's signed permission to trade live at the venue of `settings`."""
     for path in permit_files(session):
         with contextlib.suppress(SessionError, OSError, ValueError):
             _signer(session, settings, read_text(path, PERMIT_BYTES_MAX))
@@ -55,7 +55,7 @@ def _statement(session: Session, settings: Settings) -> bytes:
 
 
 def _signer(session: Session, settings: Settings, text: str) -> int:
-    """Return the roster id of the operator who signed. Raises SessionError."""
+    """Verify the permit in `text`, and return the roster id of the operator who signed it. Raises SessionError."""
     try:
         values = parse_json(text)
         key, signature = bytes.fromhex(values["operator"]), bytes.fromhex(values["signature"])

@@ -132,7 +132,7 @@ def why_kept_here(settings: Settings) -> str:
 
 
 def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
-    """Return a refusal unless `address` is the exchange that supplies the live prices; empty if it is."""
+    """Return an error message unless `address` is the exchange that supplies the live prices; otherwise ""."""
     exchange = settings.market.partition(":")[0].strip().lower()
     is_binance = address.host.endswith(BINANCE_DOMAINS)
     there = address.exchange or (exchange_at(address.host, address.port) if is_binance else address.host)
@@ -149,9 +149,11 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
 def confirm_live(
     settings: Settings, live: bool, ask: Callable[[str], str] | None = None, session: Session | None = None
 ) -> None:
-    """Ask the user to type the venue's address, unless orders stay on this machine or `session` holds a permit.
+    """Ask the user to confirm live trading by typing the venue's address.
 
-    Raises ConfigError if the venue is not allowed, `live` is False, there is no terminal, or the input differs.
+    Nothing is asked if orders stay on this machine, or if `live` is False and `session` holds an operator's signed
+    permit. Raises ConfigError if the venue is not allowed, both `live` and a permit are missing, there is no terminal,
+    or the input differs.
     """
     if not needs_leave(settings):
         return
@@ -182,7 +184,10 @@ def confirm_live(
 
 
 def give_leave(session: Session, settings: Settings, live: bool) -> None:
-    """Replace any earlier permission with one for this venue. Raises SessionError if one is needed without `live`."""
+    """Record the `--live` permission for this venue, replacing any earlier one.
+
+    Raises SessionError if the venue is remote and there is neither `live` nor a signed permit.
+    """
     take_leave_away(session)
     if not needs_leave(settings) or (not live and has_permit(session, settings)):
         return
@@ -202,7 +207,7 @@ def take_leave_away(session: Session) -> None:
 
 
 def refuse_without_leave(session: Session, settings: Settings) -> None:
-    """Check the permission in the gateway itself, whoever started it. Raises SessionError."""
+    """Raise SessionError if the venue is remote and has no live permission. The gateway checks this at its start."""
     if not needs_leave(settings):
         return
     if reason := why_kept_here(settings):

@@ -1,6 +1,7 @@
 """Preflight check of an exchange: fetches its order rules, the account, and the result of a test order.
 
-`tradetui doctor --venue` shows it, and a new session takes its balances and lots from it. No order is placed.
+`tradetui doctor --venue` shows the results, and a new session takes its balances and lot sizes from them. No order is
+placed.
 """
 
 from __future__ import annotations
@@ -27,13 +28,11 @@ from core.runtime.settings import ConfigError, Settings
 
 TEST_ID: Final = "tt-test"
 LOTS_ENOUGH: Final = 10_000_000
-"""Lots are fine enough if the account is worth this many. With much finer lots, its cash would overflow 64 bits."""
+"""A lot size is small enough if the account can buy this many lots. Much smaller lots would overflow 64-bit cash."""
 
 
 @dataclass(frozen=True, slots=True)
 class Balance:
-    """The account's balance of one asset."""
-
     free: Decimal
     locked: Decimal
 
@@ -65,7 +64,7 @@ class ExchangeLook:
     """Preflight check over Binance's WebSocket API; connected within `async with`. Implements `ClientOwner`."""
 
     verdict = "would pass"
-    """Verdict for an order that passes both the symbol's rules and `test_order`."""
+    """The text shown for an order that passes both the symbol's order rules and `test_order`."""
 
     def __init__(self, settings: Settings, symbols: Sequence[str]) -> None:
         """Raises ConfigError if `settings` name no outside venue, or its address is invalid."""
@@ -84,7 +83,6 @@ class ExchangeLook:
         )
 
     async def __aenter__(self) -> ExchangeLook:
-        """Connect. Raises ConnectorError or OSError."""
         await self._client.connect()
         return self
 
@@ -151,7 +149,6 @@ class ExchangeLook:
         return "" if reply.get("status") == 200 else error_text(reply)
 
     async def commission(self, symbol: str) -> str:
-        """Describe the account's commission rates for a symbol."""
         rates = result_of("account.commission", await self._client.reply("account.commission", {"symbol": symbol}))
         with reading("account.commission"):
             found = CommissionRates.of(rates)

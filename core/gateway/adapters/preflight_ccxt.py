@@ -21,7 +21,7 @@ from core.runtime.session import Session
 from core.runtime.settings import ConfigError, Settings
 
 QUOTE: Final = "USD"
-"""The quote currency for a symbol that names none, as in the gateway's connector."""
+"""The default quote currency, for a symbol that does not include one. The gateway's connector uses the same."""
 
 
 class CcxtLook:
@@ -41,7 +41,6 @@ class CcxtLook:
         self._exchange: Any = None
 
     async def __aenter__(self) -> CcxtLook:
-        """Create the ccxt exchange object. Raises ConnectorError."""
         environment, session = dict(os.environ), Session(Path())
         self._exchange = new_exchange(
             self._venue, lambda: venue_credentials(self._settings, session, environment), GatewaySettings(Path())
@@ -93,7 +92,6 @@ class CcxtLook:
         return ""
 
     async def commission(self, symbol: str) -> str:
-        """Describe the account's commission rates for a symbol."""
         rates: Mapping[str, Any] = self._markets[symbol]
         if self._exchange.has.get("fetchTradingFee"):
             try:

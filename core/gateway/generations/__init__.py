@@ -1,1 +1,1 @@
-"""A gateway's side of generations: waiting for an appointment, and serving as the appointed generation."""
+"""Gateway failover. The log appoints one gateway process at a time to trade; each appointment is a generation."""

@@ -1,4 +1,4 @@
-"""The part of a gateway process that exists only while it is the appointed generation: journal, venue link, orders."""
+"""The parts of a gateway process that exist only while it is the active gateway: journal, venue link and orders."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Application, Channel, Committed
 
 REPORTS_MAX: Final = 3_000
-"""Maximum number of reports in one response. A leader requests them once per cycle and an order may have two, so with
-fewer it could not keep up with 2,000 instruments."""
+"""Maximum number of execution reports in one response. A leader requests reports once per cycle and an order may have
+two, so a smaller limit could not keep up with 2,000 instruments."""
 
 
 class ActiveGateway:
-    """One generation's active period: it owns the journal, the venue connection and the order desk."""
+    """Owns the journal, the venue connection and the handling of order requests while this gateway is active."""
 
     def __init__(
         self,
@@ -48,7 +48,10 @@ class ActiveGateway:
         handover: Handover | None,
         on_venue_state: Callable[[VenueState, str], None],
     ) -> None:
-        """`handover` is None under log versions 1 and 2, where only the journal holds the gateway's history."""
+        """`handover` is the trading state that the nodes signed for this gateway to start from.
+
+        It is None under log versions 1 and 2, where the gateway starts from its journal alone.
+        """
         self._parts, self._handover = parts, handover
         self.journal = journal
         self.generation = 0 if handover is None else handover.generation.number
@@ -68,7 +71,7 @@ class ActiveGateway:
         )
         self.rules = self._follow_rules()
         if handover is not None and journal.baseline() is None and isinstance(connector, NumbersMessages):
-            connector.distrust_numbers()  # a journal without a baseline is new
+            connector.distrust_numbers()  # the journal is new: it has no starting balances yet
         replays = connector.replays and parts.quotes is None
         self.desk: OrderDesk = OrderDesk(
             self.gateway, guard, feed, wire, replays, parts.trace, parts.quotes, self.reports_message, parts.paper_rules
@@ -93,7 +96,7 @@ class ActiveGateway:
         return RulesPublisher(watch, Generation() if handover is None else handover.generation, parts)
 
     def load_books(self) -> None:
-        """Bring the guard's books and the monitors' totals up to date. Call it before the venue is connected."""
+        """Restore the guard's portfolio and the monitors' totals. Call this before the venue is connected."""
         if self._handover is None:
             self._replay_journal()
         else:
@@ -109,7 +112,8 @@ class ActiveGateway:
                     self._parts.feed.restored(order)
             sequence = reports[-1].sequence
         for instrument, index, step in self.gateway.decided_steps():
-            # The journal does not say which payload of the entry it was, so none of that entry counts as a repeat.
+            # The journal does not record which payload of the entry held the decision. Record it after all of them, so
+            # that no order of that entry counts as a duplicate.
             guard.decided.take(instrument, (index, PAYLOADS_MAX), step)
 
     def _take_over(self, handover: Handover) -> None:
@@ -127,7 +131,7 @@ class ActiveGateway:
         self.gateway.inherit([initialise(each.request) for each in handover.orders])
 
     def _restore_feed(self, handover: Handover) -> None:
-        """Show the journal's latest orders to monitors, with the log's totals."""
+        """Fill the monitors' feed with the journal's latest orders and the order totals from the replicated log."""
         feed = self._parts.feed
         inherited = {each.request.client_order_id for each in handover.orders}
         feed.clear_orders()
@@ -147,7 +151,10 @@ class ActiveGateway:
                 feed.sent(each.request)
 
     def reports_message(self, sequence: int) -> Application:
-        """Return a message with the signed reports after number `sequence`. Its `step` field carries the generation."""
+        """Return a message with the signed execution reports after number `sequence`.
+
+        The message's `step` field carries this gateway's generation, the number of its appointment.
+        """
         reports = self.gateway.reports_since(sequence, REPORTS_MAX)
         values = [
             (
@@ -183,7 +190,7 @@ class RulesPublisher:
     """Signs the order rules that a `RulesWatch` finds, and sends them to the nodes, whose leader commits them."""
 
     def __init__(self, watch: RulesWatch, generation: Generation, parts: GatewayParts) -> None:
-        """Generation 0 runs under a log version that cannot carry an update, so it only warns of a change."""
+        """Log versions 1 and 2 (generation 0) cannot carry order rules, so a change then only causes a warning."""
         self._watch, self._generation, self._parts = watch, generation, parts
         self._sequence = 0
         self._message: Application | None = None

@@ -1,7 +1,7 @@
-"""Decides when a gateway process starts and stops acting as a generation. No I/O.
+"""Decides when a gateway process becomes the active gateway, and when it has been replaced. No I/O.
 
-The gateway does not read the log, so it relies on f + 1 voters, of which one is honest. That holds in Raft mode too,
-where a certificate is only one node's signature.
+The gateway does not read the log, so it acts only on what f + 1 voters report, because at least one of them is honest.
+That applies in Raft mode too, where a certificate is only one node's signature.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from net.consensus.membership import Membership, byzantine_faults
 from net.identity import verify_signature
 
 CONFIRMATION_S: Final = 2.0
-"""How long an appointed gateway waits for its handover before it asks for a new appointment. A node that caught up by
-a snapshot cannot sign the handover of an earlier entry."""
+"""How long an appointed gateway waits for the voters to sign its starting state, before it requests a new appointment.
+The signatures may never come: a node that caught up through a snapshot cannot sign the state at an earlier entry."""
 
 
 class Candidate:
-    """A gateway process's role: a candidate until confirmed, then a generation until it is replaced or resigns."""
+    """Tracks whether this process is a standby or the active gateway, from the voters' reports of appointments."""
 
     def __init__(self, gateway: int, sign: Callable[[bytes], bytes], random_bytes: Callable[[int], bytes]) -> None:
         self._gateway = gateway
@@ -28,26 +28,26 @@ class Candidate:
         self._random_bytes = random_bytes
         self._nonce = random_bytes(NONCE_BYTES)
         self._told: dict[int, tuple[int, bytes]] = {}
-        """Number and nonce of the appointed generation, as each node last reported them."""
+        """By node, the number and nonce of the latest gateway appointment that the node has reported."""
         self._wanted: dict[int, int] = {}
-        """The generation that each node wants this gateway to succeed."""
+        """By node, the number of the appointment that the node wants this gateway to replace."""
         self._signed: dict[int, bytes] = {}
-        """The handover that each node signed for this nonce."""
+        """By node, the encoded starting state (`Handover`) that the node signed for this process's current nonce."""
         self._appointed_s: float | None = None
         self.generation = 0
-        """The number of the generation that this process acts as; 0 while it is a candidate."""
+        """The number of the appointment under which this process is the active gateway; 0 while it is a standby."""
 
     def hear(self, node: int, number: int, nonce: bytes, *, wanted: bool) -> None:
-        """Record which generation a node reports as appointed, and whether it wants this gateway to succeed it."""
+        """Record a node's report of the current appointment. `wanted`: the node asks this gateway to take over."""
         self._told[node] = number, nonce
         self._wanted.pop(node, None)
         if wanted:
             self._wanted[node] = number
 
     def offer(self, members: Membership) -> Candidacy | None:
-        """Return the candidacy to send to the nodes, once f + 1 voters want one.
+        """Return a signed offer to become the active gateway, or None until f + 1 voters have asked for one.
 
-        Any node can put a signed candidacy into the log, so signing on request would let one liar force takeovers.
+        Any node can put a signed offer into the log, so signing at one node's request would let it force failovers.
         """
         wanted = {node: number for node, number in self._wanted.items() if self._told[node][1] != self._nonce}
         for number in () if self.generation else sorted(set(wanted.values()), reverse=True):
@@ -56,9 +56,10 @@ class Candidate:
         return None
 
     def confirm(self, node: int, data: bytes, signature: bytes, members: Membership) -> Handover | None:
-        """Record a node's signed handover, and return it once f + 1 voters have signed the same one for this process.
+        """Record a node's signature on the state that this process is to start from (`data`, an encoded `Handover`).
 
-        The process then acts as that generation. Raises ValueError if `data` is not a valid handover.
+        Once f + 1 voters have signed the same state, return it; this process is then the active gateway. Raises
+        ValueError if `data` is malformed.
         """
         key = members.voter_keys.get(node)
         if self.generation or key is None or not verify_signature(key, handover_bytes(data), signature):
@@ -73,12 +74,12 @@ class Candidate:
         return handover
 
     def is_replaced(self, members: Membership) -> bool:
-        """Return whether f + 1 voters report a later generation than this one."""
+        """Return whether f + 1 voters report a later appointment than this process's."""
         later = {node for node, (number, _) in self._told.items() if number > self.generation}
         return bool(self.generation) and _is_believed(members, later)
 
     def is_overdue(self, members: Membership, now_s: float) -> bool:
-        """Return whether f + 1 voters have reported this process as appointed for too long without confirming it."""
+        """Return whether this process was appointed `CONFIRMATION_S` ago, and still lacks its signed starting state."""
         appointed = {node for node, (_, nonce) in self._told.items() if nonce == self._nonce}
         if self.generation or not _is_believed(members, appointed):
             self._appointed_s = None
@@ -88,7 +89,7 @@ class Candidate:
         return now_s - self._appointed_s >= CONFIRMATION_S
 
     def resign(self) -> None:
-        """Become a candidate again. The new nonce means that no earlier appointment can be confirmed a second time."""
+        """Become a standby again, with a new nonce, so that no earlier appointment can activate this process twice."""
         self._nonce = self._random_bytes(NONCE_BYTES)
         self._signed.clear()
         self._appointed_s = None

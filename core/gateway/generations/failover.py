@@ -1,4 +1,4 @@
-"""Starts and ends the active periods of a gateway process, as `Candidate` decides."""
+"""Switches a gateway process between active and standby, as `Candidate` decides."""
 
 from __future__ import annotations
 
@@ -30,16 +30,17 @@ from net.messages import Application, Channel, Mode
 
 CHECK_INTERVAL_S: Final = 0.5
 DRAIN_S: Final = 2.0
-"""How long the gateway waits for orders in flight when it ends an active period without having been replaced."""
+"""How long the gateway waits for orders in flight when it steps down voluntarily."""
 ALONE_CHECKS: Final = 6
-"""After this many checks without a reachable node, a gateway disconnects: the venue may allow only one connection."""
+"""After this many checks without a reachable node, the gateway steps down and disconnects from the venue, which may
+allow only one connection."""
 CLOCK_JUMP_S: Final = 0.5
-"""A larger jump of this machine's clock ends the active period. A connector compares its clock with the venue's only
-when it connects; until then, every order would expire unsent or be refused."""
+"""A larger jump of this machine's clock makes the gateway step down and reconnect. A connector checks its clock against
+the venue's only on connecting; without that, every order would expire unsent or be rejected."""
 
 
 class Failover:
-    """Holds the `ActiveGateway` while this process is appointed. Without one, the process is a standby."""
+    """Holds the `ActiveGateway` while the log appoints this process to trade. Otherwise the process is a standby."""
 
     def __init__(self, parts: GatewayParts, switch: KillSwitch, make_connector: Callable[[], Connector]) -> None:
         """Raises the errors of `make_connector`, and GatewayJournalError under log versions 1 and 2."""
@@ -59,7 +60,7 @@ class Failover:
             self._begin(open_only_journal(parts.settings), None)
 
     async def start(self) -> None:
-        """Connect to the venue in the background if no appointment is needed, and start the periodic checks."""
+        """Start the periodic checks. Under log versions 1 and 2, also connect to the venue in the background."""
         if self.active is not None:
             await self.active.gateway.start(wait=False)
         self._tasks.append(essential(self._check_forever()))
@@ -73,7 +74,7 @@ class Failover:
             await self.active.close(drain_s)
 
     def hear(self, node: int, appointed: Appointed) -> None:
-        """Handle a node's report of the appointed generation."""
+        """Handle a node's report of which gateway is appointed: offer to take over, become active, or step down."""
         self._candidate.hear(node, appointed.number, appointed.nonce, wanted=appointed.wanted)
         if appointed.handover and self._is_waiting():
             self._handovers[node] = appointed.handover, appointed.signature
@@ -82,7 +83,7 @@ class Failover:
         self._offer()
 
     def hear_members(self, node: int, epoch: int, mode: Mode, membership: bytes, rules: int) -> None:
-        """Handle a node's report of an epoch. A new epoch may require an appointment, or confirm or end one."""
+        """Handle a node's report of its epoch. Once enough voters agree, adopt the epoch and recheck this role."""
         members = self._members
         try:
             if not members.heard(node, epoch, mode, membership, rules):
@@ -102,7 +103,7 @@ class Failover:
         )
 
     def send_venue_state(self, node: int) -> None:
-        """Send a node the venue's order rules and the state of its connection, unless this gateway is a standby."""
+        """Send a node the venue's order rules and connection state. A standby sends nothing."""
         if (active := self.active) is not None:
             if active.rules is not None:
                 active.rules.send_to(node)
@@ -110,7 +111,7 @@ class Failover:
 
     def _on_venue_state(self, state: VenueState, reason: str) -> None:
         active = self.active
-        if active is None:  # a late event from an active period that is ending
+        if active is None:  # a late event while the gateway steps down
             return
         severity = Severity.WARNING if state is VenueState.DOWN else Severity.INFO
         if state is not VenueState.UNKNOWN:
@@ -188,7 +189,7 @@ class Failover:
         return active
 
     def _give_up_journal(self, active: ActiveGateway, error: Exception) -> None:
-        """End the active period. The next one finds the journal marked as damaged, and sets it aside."""
+        """Step down because the journal is damaged. The next activation starts a new journal."""
         if self.active is active:
             self._feed.event(Severity.ERROR, f"{error}; generation {active.generation} ends")
             self._end(0.0)

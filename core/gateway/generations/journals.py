@@ -1,4 +1,4 @@
-"""Opens the journal for a new generation: its predecessor's if that agrees with the log, otherwise an empty one."""
+"""Opens the journal when a gateway becomes active: the existing one if it agrees with the log, otherwise a new one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from core.state.handover import Handover
 from net.consensus.membership import Membership, byzantine_faults
 
 WRITERS_KEPT: Final = 64
-"""Number of recent generations that a journal lists as its writers."""
+"""How many of the latest gateway appointments a journal lists as having written to it."""
 JOURNAL_LOST: Final = (
     "the gateway's journal ends before the log's last report, so orders could be sent twice; "
     "run `tradetui members rules` or restore the current journal, then `tradetui resume`"
@@ -21,7 +21,7 @@ JOURNAL_LOST: Final = (
 
 
 def open_journal(settings: GatewaySettings, handover: Handover, event: Callable[[Severity, str], None]) -> OrderJournal:
-    """Return a journal whose next report follows the log's. A journal that cannot be used is moved, never deleted."""
+    """Return a journal that continues the log's execution reports. An unusable journal is moved, never deleted."""
     journal = _usable(settings, handover, event)
     if journal is None:
         journal = OrderJournal(settings.directory, settings.synchronous)
@@ -86,24 +86,24 @@ def _usable(
 
 
 class JournalCheck:
-    """Detects a lost journal under log versions 1 and 2, which have no generations.
+    """Detects a lost or outdated journal under log versions 1 and 2, which have no gateway failover.
 
     Under those versions the gateway assumes that an order missing from its journal was never sent. That is false if the
-    journal ends before the log's last report, and further trading would send orders twice.
+    journal ends before the log's last execution report, and further trading would send orders twice.
     """
 
     def __init__(self) -> None:
         self._ahead: set[int] = set()
 
     def hear(self, node: int, last_report: int, last_sequence: int) -> None:
-        """Flag a node whose last report is ahead of the journal's. It stays flagged if the journal grows later."""
+        """Flag the node if its log holds more execution reports than the journal. The flag is never cleared."""
         if last_report > last_sequence:
             self._ahead.add(node)
 
     def refuses(self, node: int) -> bool:
-        """Return whether this node's orders must be refused. A node that lies blocks only its own."""
+        """Return whether this node's orders must be refused. A node that lies thus blocks only its own orders."""
         return node in self._ahead
 
     def must_halt(self, members: Membership) -> bool:
-        """Return whether f + 1 voters are ahead of the journal."""
+        """Return whether f + 1 voters have execution reports that the journal lacks."""
         return len(self._ahead.intersection(members.voters)) > byzantine_faults(len(members.voters))

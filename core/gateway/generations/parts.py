@@ -1,4 +1,4 @@
-"""The objects that a gateway process shares with its parts, whether it is active or a standby."""
+"""The objects that a gateway process keeps, whether it is active or a standby."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ class Signers:
     def __init__(self, chain: RosterChain) -> None:
         self._chain = chain
         self.operators: dict[int, bytes] = {}
-        """The current operators."""
+        """The keys of the current operators."""
         self.of_limits: dict[int, bytes] = {}
-        """Current and former operators: a committed change stays in force after its signer is revoked. A revoked key
-        cannot make new changes, because it cannot connect and the log refuses them."""
+        """The keys that may sign a change of the limits: those of current and former operators, because a committed
+        change stays in force after its signer is revoked. A revoked key cannot make new changes: it cannot connect, and
+        the log refuses them."""
         self.of_trading: dict[int, bytes] = {}
-        """The signers of the trading state: current and former operators and gateways."""
+        """The keys that may sign a change of the trading state: current and former operators and gateways."""
         self.has_standby = False
         self.update()
 
     def update(self) -> None:
-        """Update the keys from the chain's current roster."""
         roster = self._chain.roster
         self.operators.clear()
         self.operators.update((entry.id, entry.public_key) for entry in roster.of_role("operator"))
@@ -67,7 +67,7 @@ class SwarmLink:
 
 @dataclass(frozen=True, slots=True)
 class GatewayParts:
-    """The parts of a gateway process that outlast its active periods."""
+    """The parts of a gateway process that survive a switch between active and standby."""
 
     settings: GatewaySettings
     spec: MarketSpec

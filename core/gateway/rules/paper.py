@@ -1,7 +1,7 @@
-"""Holds paper orders to the rules of the exchange whose prices they trade.
+"""Checks paper orders against the order rules of the exchange that supplies their prices.
 
-The session's own venue accepts whatever the session's units can express. The gateway reads the exchange's current rules
-for each symbol instead, and denies an order that the exchange would reject.
+The session's own venue accepts whatever the session's units can express. The gateway therefore reads the exchange's
+current rules for each symbol, and denies an order that the exchange would reject.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from core.model.scale import scale_of
 class PaperRules:
     """The exchange's order rules for paper orders; implements `core.gateway.connector.RulesSource`.
 
-    A symbol's status is not checked here: the nodes and the venue follow it step by step.
+    Whether a symbol is open for trading is not checked here: the nodes and the venue track that at each market step.
     """
 
     def __init__(self, market: LiveMarket, source: MarketSource, pause: Pause | None = None) -> None:
@@ -39,19 +39,19 @@ class PaperRules:
                 scale.instruments, scale.ticks, map(scale.order_step, range(len(scale.instruments))), strict=True
             )
         ]
-        """The rules by instrument; until the first reading, those with which the session began."""
+        """The order rules by instrument. Until they are first fetched, these are the session's initial rules."""
         self._never_read = set(scale.instruments)
         self._is_current = False
 
     @property
     def rules(self) -> Sequence[SymbolRules]:
-        """The current rules. A symbol delisted before the first reading is UNLISTED, as its numbers are unknown."""
+        """The current order rules; empty until fetched. A symbol whose rules were never fetched is marked UNLISTED."""
         if not self._is_current:
             return ()
         return [replace(each, status=UNLISTED) if each.symbol in self._never_read else each for each in self._rules]
 
     def expire(self) -> None:
-        """Publish nothing until the next reading: another gateway may have published later rules meanwhile."""
+        """Report no rules until they are fetched again, because another gateway may have published newer ones."""
         self._is_current = False
 
     def allow_unlisted(self) -> None:

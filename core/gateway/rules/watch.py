@@ -15,13 +15,13 @@ from core.model.orders import ExecutionReport
 from core.model.records import OrderState
 
 FIRST_PAUSE_S: Final = 1.0
-"""The initial pause between two readings. It doubles while rejections continue although the rules are unchanged."""
+"""The initial pause between two fetches of the rules. It doubles while orders are rejected under unchanged rules."""
 SOONER_SHARE: Final = 1 / 6
-"""After a failure, or while an instrument is stopped, the next reading comes after this share of the interval."""
+"""After a failure, or while an instrument is not trading, the rules are fetched after this share of the interval."""
 
 
 class RulesWatch:
-    """Keeps the rules of one source up to date, and reports each change."""
+    """Fetches a venue's order rules periodically and on request, and calls `on_change` when they change."""
 
     def __init__(self, source: RulesSource, interval_s: float, on_error: Callable[[str], None]) -> None:
         self.source = source
@@ -52,7 +52,7 @@ class RulesWatch:
         return True
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
-        """Read the rules until cancelled. Failures are not reported while disconnected, because the outage is."""
+        """Fetch the rules until cancelled. Failures while the venue is disconnected are not reported separately."""
         pause_s = FIRST_PAUSE_S
         while True:
             await self._until_due()
@@ -63,7 +63,7 @@ class RulesWatch:
             await asyncio.sleep(pause_s)
 
     async def _until_due(self) -> None:
-        """Wait for the next reading. Check at intervals, because a reconnect can reveal a stopped instrument."""
+        """Wait until the next fetch is due. Wake at intervals, as a reconnect can reveal a suspended symbol."""
         for _ in range(round(1 / SOONER_SHARE)):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._interval_s * SOONER_SHARE):

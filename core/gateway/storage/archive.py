@@ -35,7 +35,7 @@ SEGMENTS_CACHED: Final = 2
 # Indexes of the columns that an archived order has in addition to those of the journal.
 TRADE_IDS: Final = 17
 EARLIER_SEGMENT: Final = 18
-"""Column with the previous segment that holds the order, or 0."""
+"""Column of an archived order that identifies the previous segment with that order; 0 if there is none."""
 
 _NAMES_PER_QUERY: Final = 16
 _ANY_NAME: Final = f"SELECT 1 FROM names WHERE hash IN ({', '.join('?' * _NAMES_PER_QUERY)})"
@@ -51,7 +51,7 @@ CREATE TABLE IF NOT EXISTS trades (
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """Part of a journal. An archived segment is identified by the sequence number of its first report."""
+    """Consecutive execution reports with their orders and commissions. Its first report's number identifies it."""
 
     orders: dict[str, Row]
     reports: list[Row]
@@ -60,7 +60,7 @@ class Segment:
 
 @dataclass(slots=True)
 class Totals:
-    """The sum of all reports up to a sequence number. The journal stores its archive's totals, for a quick start."""
+    """The net cash and lots of all fills up to report `sequence`. Stored for the archive, so that opening is quick."""
 
     sequence: int = 0
     cash_quanta: int = 0
@@ -68,7 +68,6 @@ class Totals:
     last_trade_ids: dict[int, int] = field(default_factory=dict)
 
     def add(self, reports: Iterable[Row], costs: Iterable[Row]) -> None:
-        """Add these reports and commissions to the totals."""
         for cost in costs:
             self.cash_quanta += cost[COST_ASIDE]
         for sequence, _, _, trade_id, lots, price, fee, _, _, _, instrument, side, *_ in reports:
@@ -87,7 +86,6 @@ class Totals:
 
 
 def segment_files(folder: Path) -> list[Path]:
-    """Return the segment files of an archive, oldest first."""
     return sorted(path for path in folder.glob(f"*{SUFFIX}") if path.stem.isdecimal())
 
 
@@ -132,7 +130,7 @@ class JournalArchive:
         return self._folder / f"{first:020}{SUFFIX}"
 
     def add(self, segment: Segment) -> None:
-        """Store a segment durably. Storing the same reports again, after a crash, replaces it."""
+        """Store a segment durably. A segment that starts at the same report, left by a crash, is replaced."""
         tables = (segment.orders.values(), segment.reports, segment.costs)
         # Store by column: similar values compress better when they are adjacent.
         content = msgspec.msgpack.encode([list(zip(*rows, strict=True)) for rows in tables])
@@ -174,12 +172,11 @@ class JournalArchive:
                 self._db.executemany(f"INSERT OR REPLACE INTO {table}", values)
 
     def segment_of(self, client_order_id: str) -> int:
-        """Return the newest segment that holds the order, or 0."""
+        """Return the id (first report number) of the newest segment that holds the order, or 0."""
         found = self._db.execute("SELECT segment FROM names WHERE hash = ?", (_hash(client_order_id),)).fetchone()
         return 0 if found is None else int(found[0])
 
     def holds_any(self, client_order_ids: Iterable[str]) -> bool:
-        """Return whether any of these orders is archived."""
         hashes = list(map(_hash, client_order_ids))
         hashes += hashes[-1:] * (-len(hashes) % _NAMES_PER_QUERY)  # pad, so that one compiled statement serves all
         for first in range(0, len(hashes), _NAMES_PER_QUERY):
@@ -208,7 +205,6 @@ class JournalArchive:
         return None
 
     def reports_of(self, client_order_id: str) -> list[Row]:
-        """Return the archived reports of one order, oldest first."""
         found: list[Row] = []
         first = self.segment_of(client_order_id)
         while first and client_order_id in (segment := self.segment(first)).orders:

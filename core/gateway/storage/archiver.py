@@ -48,14 +48,14 @@ def archived_totals(db: sqlite3.Connection) -> Totals:
 
 
 class Archiver:
-    """One run of archiving, on connections of its own."""
+    """Moves the journal's oldest reports and their orders to the archive, over separate database connections."""
 
     def __init__(
         self, directory: Path, lock: threading.RLock, on_archived: Callable[[Totals], None], entries: dict[str, int]
     ) -> None:
-        """`lock` guards the journal; `on_archived` is called with it held, whenever the archive has grown.
+        """`lock` guards the journal; `on_archived` is called with the lock held, whenever the archive has grown.
 
-        `entries` has a key for each order in the journal; those of deleted orders are removed.
+        `entries` is the journal's index of its orders. The archiver removes the orders that it deletes from that index.
         """
         self._entries = entries
         self._lock = lock
@@ -71,7 +71,10 @@ class Archiver:
         self._archive.close()
 
     def run(self, segment_reports: int, is_stopping: Callable[[], bool]) -> None:
-        """Archive until fewer than two segments are left. Raises JournalDamagedError, sqlite3.Error or OSError."""
+        """Archive until the journal holds under 2 * `segment_reports` reports.
+
+        Raises JournalDamagedError, sqlite3.Error or OSError.
+        """
         totals = archived_totals(self._db)
         if self._db.execute("SELECT 1 FROM reports WHERE sequence <= ?", (totals.sequence,)).fetchone():
             self._delete(next(self._archive.segments(totals.sequence - 1, totals.sequence)))  # left by a crash

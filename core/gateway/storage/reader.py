@@ -45,7 +45,7 @@ class JournalReader:
             self._values = {row[0]: row[1] for row in self._select("meta")}
             last = self._db.execute("SELECT COALESCE(MAX(sequence), 0) FROM reports").fetchone()[0]
             self.archived = Totals.from_json(self._values.get(TOTALS_KEY, "{}"))
-            """The sum of the reports that are in the archive."""
+            """The net cash and lots of the fills in the archive."""
             self.reports_before: int = self.value(REPORTS_BEFORE, 0)
             self.last_sequence: int = max(last, self.archived.sequence, self.reports_before)
         except BaseException:
@@ -56,7 +56,6 @@ class JournalReader:
         self._db.close()
 
     def value(self, name: str, default: Any = None) -> Any:
-        """Return one of the journal's stored JSON values, or `default`."""
         return json.loads(self._values[name]) if name in self._values else default
 
     def pages(self) -> Iterator[Segment]:
@@ -71,7 +70,7 @@ class JournalReader:
         yield from self._select("orders")
 
     def totals(self) -> Totals:
-        """Return the sum of all reports."""
+        """Return the net cash and lots of all fills, archived or not."""
         totals = deepcopy(self.archived)
         for page in self._unarchived_pages():
             totals.add(page.reports, page.costs)

@@ -26,7 +26,7 @@ FORMAT: Final = 3
 REPORTS_BEFORE: Final = "reports_before"
 """Name of the stored count of reports in earlier journals. This journal's numbering continues from it."""
 SET_ASIDE_NOTE: Final = "reason.txt"
-"""File that says why a journal is, or must be, set aside. A journal with this file does not open."""
+"""Name of the file that marks a journal as unusable and gives the reason. A journal with this file does not open."""
 
 TABLES: Final = ("meta", "orders", "reports", "decided", "costs")
 SCHEMA: Final = """
@@ -71,7 +71,7 @@ DROP INDEX reports_orders;
 CREATE INDEX reports_orders ON reports (entry, position) WHERE trade_id > 0
 """
 """The keys and indexes of format 3. Every key increases with time, so a commit writes only the last page of each table
-and index. If keyed by client order id, which is a hash, each order would change several pages of its own."""
+and index. Keyed by client order id, which is a hash, each order would change several pages."""
 PUT_META: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?, ?)"
 
 # Column indexes.
@@ -118,7 +118,6 @@ def sealed(row: Row) -> Row:
 
 
 def all_sealed(rows: Iterable[Row]) -> list[Row]:
-    """Return the rows with their checksums appended."""
     return [(*row, zlib.crc32(_encode(row))) for row in rows]
 
 
@@ -192,7 +191,7 @@ def cost_row(cost: Cost) -> Row:
 
 
 def order_of(row: Row, trade_ids: Iterable[int]) -> Order:
-    """Return the order in a row. The ids of its trades are stored with its reports."""
+    """Build an order from its row. The row lacks the order's `trade_ids`, which are stored with its reports."""
     request = OrderRequest(*(*row[:5], TimeInForce(row[5]), *row[6:10], *row[16:17]))
     return Order(request, OrderState(row[10]), *(*row[11:14], frozenset(trade_ids), *row[14:16]))
 

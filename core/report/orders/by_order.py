@@ -35,7 +35,7 @@ class Decided(msgspec.Struct, array_like=True, tag=0, gc=False):
 
 
 class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
-    """An order's row in one journal."""
+    """An order's row in the journal with index `source` in `OrderSources.journals`."""
 
     source: int
     terms: Terms
@@ -50,7 +50,7 @@ class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
 
 
 class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
-    """The sum of an order's reports, up to and including one with a final state."""
+    """An order's state and fill totals, accumulated from its execution reports up to one with a final state."""
 
     terms: Terms | None
     sources: list[int]
@@ -58,7 +58,7 @@ class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
     state: str = ""
     reason: str = ""
     sequence: int = 0
-    """The sequence number of the last report in the sum."""
+    """The sequence number of the last report that is included."""
     filled: tuple[int, int, int] = (0, 0, 0)
 
 
@@ -83,7 +83,7 @@ Fact = Decided | Journalled | Reported | AtVenue
 
 
 class FactsByOrder:
-    """A temporary database, in SQLite's temporary folder, that is deleted when it is closed."""
+    """Groups records by client order id, in a temporary SQLite database that is deleted when it is closed."""
 
     def __init__(self) -> None:
         self._db = sqlite3.connect("")
@@ -96,12 +96,10 @@ class FactsByOrder:
         self._db.close()
 
     def add(self, facts: Iterable[tuple[str, Fact]]) -> None:
-        """Store facts, each with its client order id."""
         encode = msgspec.msgpack.Encoder().encode
         self._db.executemany("INSERT INTO facts VALUES (?, ?)", ((name, encode(fact)) for name, fact in facts))
 
     def add_trade(self, instrument: int, trade_id: int) -> None:
-        """Store a trade for `repeated_trades`."""
         self._db.execute("INSERT INTO trades VALUES (?, ?)", (instrument, trade_id))
 
     def repeated_trades(self) -> Iterable[tuple[int, int, int]]:
@@ -116,7 +114,7 @@ class FactsByOrder:
 
 
 def reported_orders(reports: Iterable[Report]) -> Iterator[tuple[str, Reported]]:
-    """Sum up reports by order. An order appears again for each report after its end, such as a late fill."""
+    """Accumulate reports into one record per order. A late fill after the order's end yields a further record."""
     open_orders: dict[str, Reported] = {}
     for report in reports:
         if report.name == TRANSFER:
@@ -137,7 +135,7 @@ def reported_orders(reports: Iterable[Report]) -> Iterator[tuple[str, Reported]]
 
 
 def summed(parts: list[Reported]) -> Reported:
-    """Return the sum of all of one order's reports."""
+    """Combine the partial records of one order into one: the fills are added up, and the last state counts."""
     if len(parts) == 1:
         return parts[0]
     last = parts[-1]

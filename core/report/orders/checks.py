@@ -31,7 +31,7 @@ _WORKING: Final = (S.ACCEPTED, S.PARTIALLY_FILLED)
 
 
 class OrderChecks:
-    """Checks orders one at a time, and keeps only totals."""
+    """Checks that each order's decision, journal rows, reports and venue record agree. Keeps only totals in memory."""
 
     def __init__(
         self,
@@ -53,13 +53,12 @@ class OrderChecks:
         self._has_all_reports = has_all_reports
         self.counts: Counter[str] = Counter()
         self.ended: Counter[str] = Counter()
-        """Number of orders in each final state, up to the last report that the log counts."""
+        """Number of orders in each final state, counting only execution reports that the log has applied."""
         self.unheard_cash_quanta = 0
         self.unheard_lots = [0] * longest.state.portfolio.instruments
-        """The change in positions from fills of orders in doubt, which no gateway has reported yet."""
+        """By instrument, the lots that the venue has filled but that no gateway has reported yet."""
 
     def check(self, name: str, facts: list[Fact]) -> None:
-        """Apply every rule to one order."""
         decision = next((fact for fact in facts if isinstance(fact, Decided)), None)
         rows = {fact.source: fact for fact in facts if isinstance(fact, Journalled)}
         parts = [fact for fact in facts if isinstance(fact, Reported)]
@@ -149,8 +148,8 @@ class OrderChecks:
     def _order_has_decision(self, name: str, row: Journalled) -> None:
         """Check a sent order whose decision is not on record.
 
-        A log marks an entry as decided a little after it is. So a session that was killed may hold an order whose
-        entry is in a quorum of logs, but marked in none: the leader of the next start decides it again.
+        A log marks an entry as committed shortly after the commit. A session that was killed may therefore hold an
+        order whose entry is in a quorum of logs, but marked in none. The next leader commits that entry again.
         """
         if row.index > self._state.applied_index:
             if self._running:

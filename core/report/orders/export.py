@@ -1,7 +1,7 @@
-"""Exports every order that has ended, from the journals, archives and the nodes' copy.
+"""Exports every order that has ended, from the journals, their archives and the nodes' order history.
 
-Unlike the recording, these are complete: the recorder misses updates that a gateway had not sent before it died, and
-deletes the older half of the recording when that is full.
+Unlike the session's recording, these sources are complete. The recorder misses updates that a gateway had not sent
+before it died, and deletes the older half of a full recording.
 """
 
 from __future__ import annotations

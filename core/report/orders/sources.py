@@ -1,8 +1,9 @@
 """Merges all of a session's records of orders into one sequence of execution reports.
 
-The log decides which reports count. The nodes' copy of it (`core.node.history`) has the essential fields of them all. A
-gateway's journal has the details, but it may be lost, and it may end with reports that never counted because its
-generation was replaced first. So each report is taken from a journal if one has it, and otherwise from the nodes' copy.
+The log decides which reports are valid. The nodes' order history (`core.node.history`) has the essential fields of all
+of them. A gateway's journal has the details, but it may be lost. It may also end with reports that never reached the
+log, because the gateway was replaced first. Each report is taken from a journal if one has it, and otherwise from the
+nodes' history.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from core.state.entries import REPORT_STATES
 from net.storage.compressed import DamagedFileError
 
 NODES: Final = -1
-"""The `source` of a report that only the nodes' copy has."""
+"""The `source` of a report that is in no journal, only in the nodes' order history."""
 FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
 NEWEST: Final = sys.maxsize
 NOTES_MAX: Final = 1_000
@@ -43,7 +44,7 @@ Terms = tuple[int, int, int, int, int]
 
 
 class Report(NamedTuple):
-    """One valid report. The first seven fields are those that both a journal and the log store."""
+    """One execution report. The first seven fields are those that both a journal and the log store."""
 
     sequence: int
     name: str
@@ -65,16 +66,16 @@ class Report(NamedTuple):
 
 @dataclass(slots=True)
 class Journal:
-    """One journal, and the part of it that the session's results use."""
+    """One gateway journal of a session, and the range of its reports that is valid."""
 
     name: str
     """The journal's path within the session."""
     reader: JournalReader
     first_generation: int
     generation: int
-    """The last gateway generation that wrote the journal; `first_generation` is the first."""
+    """The number of the last gateway appointment that wrote the journal; `first_generation` is that of the first."""
     counts_until: int = NEWEST
-    """Sequence number of the journal's last valid report: the last that the log counted before it changed journals."""
+    """Sequence number of the journal's last valid report. Later reports had not reached the log at the failover."""
 
 
 class OrderSources:
@@ -131,7 +132,7 @@ class OrderSources:
         return sorted(journals, key=lambda journal: (journal.generation, journal.reader.last_sequence))
 
     def _limit_journals(self) -> None:
-        """Set each journal's `counts_until` from the appointment of the generation that replaced it."""
+        """Set each journal's `counts_until` to the log's last report at the time when its gateway was replaced."""
         for at, journal in enumerate(self.journals):
             later = [other for other in self.journals[at + 1 :] if other.generation > journal.generation]
             # A restored copy overlaps the journal that it was made from, and starts at the same report.
@@ -160,7 +161,7 @@ class OrderSources:
 
     @property
     def current(self) -> Journal | None:
-        """The journal of the newest generation; None if it is lost or on another host."""
+        """The journal of the latest active gateway; None if it is lost or on another host."""
         return self.journals[-1] if self.journals and self.journals[-1].counts_until == NEWEST else None
 
     # The nodes' copy
@@ -211,7 +212,7 @@ class OrderSources:
     # Reports
 
     def reports(self) -> Iterator[Report]:
-        """Yield every report that counts, or will once the log has it, in order. Lost reports leave a gap."""
+        """Yield every report that the log holds or will hold, in order. Lost reports leave a gap in the numbers."""
         # Newer journals first: for equal keys, `merge` keeps the order of its arguments.
         journals = [self._journal_reports(at) for at in reversed(range(len(self.journals)))]
         before = None
@@ -257,7 +258,7 @@ def order_sources(session: Session, *, as_written: bool = False) -> Iterator[Ord
     """Open the order records of a session, which may be running. Raises OSError, ValueError or sqlite3.Error.
 
     With `as_written`, journal rows that fail their checksum are used, to show what is wrong with them. Otherwise the
-    nodes' copy replaces them.
+    nodes' order history replaces those rows.
     """
     with tempfile.TemporaryDirectory(prefix="tradetui-orders-") as folder, ExitStack() as stack:
         try:

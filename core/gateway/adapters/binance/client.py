@@ -37,16 +37,16 @@ class ClientOwner(Protocol):
     """The callbacks through which a `BinanceClient` reports to its owner."""
 
     async def greet(self, wire: BinanceWire) -> None:
-        """Make the first requests on a new connection. Raises ConnectorError to reject the connection."""
+        """Make the first requests on a new connection, before it is used. Raises ConnectorError to reject it."""
 
     def told(self, event: Mapping[str, Any]) -> None:
         """Handle an event of the user stream. Raises one of `UNREADABLE` if it is malformed."""
 
     def drained(self) -> None:
-        """Note that all messages of one socket read were delivered."""
+        """Called after all messages of one socket read have been delivered."""
 
     def lost(self, reason: str) -> None:
-        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
+        """Handle the loss of the connection. Every pending request has already failed with `NoAnswer`."""
 
 
 class BinanceClient:
@@ -78,8 +78,8 @@ class BinanceClient:
         self._has_limits = has_limits
         self.budget = RequestBudget(DOCUMENTED_LIMITS if has_limits else ())
         self._shared = AddressBudget(SharedCounters(None), is_gateway=True)
-        """The rate-limit usage of all processes on this host; bound to the venue at the first connect. Orders and
-        cancels never wait for it."""
+        """The rate-limit usage of all processes on this host, attached to the venue's counters at the first connect.
+        Orders and cancels are never delayed by this budget."""
         self._is_shared = False
         self._wire: BinanceWire | None = None
         self._is_connected = False
@@ -92,7 +92,6 @@ class BinanceClient:
 
     @property
     def wire(self) -> BinanceWire | None:
-        """The current connection, if there is one."""
         return self._wire
 
     def clock_ms(self) -> int:
@@ -101,7 +100,7 @@ class BinanceClient:
 
     @property
     def is_clock_off(self) -> bool:
-        """Whether the exchange's clock certainly differed too much from ours at the last connect."""
+        """Whether the clock skew at the last connect exceeded `SKEW_MS_MAX`, even allowing for measurement error."""
         return abs(self.clock_skew_ms) - self.clock_error_ms > SKEW_MS_MAX
 
     def _timestamp_ms(self) -> int:
@@ -125,7 +124,7 @@ class BinanceClient:
         self._renew_in(self._settings.connection_lifetime_s)
 
     async def _open(self) -> BinanceWire:
-        """Open and greet a new connection, leaving the current one, if any, in place."""
+        """Open a new connection and make its first requests. The current connection, if any, stays in use."""
         if self._has_limits and not self._is_shared:
             try:
                 self._shared = AddressBudget.of(exchange_at(*self._endpoint()), is_gateway=True)
@@ -134,7 +133,7 @@ class BinanceClient:
             self._is_shared = True
         clock_ms = self.clock_ms()
         wait_ms = max(
-            # This count includes the connection over which the limit became known.
+            # This count includes the connection on which the exchange reported the limit.
             self.budget.wait_ms(Counted.CONNECTIONS, 1, clock_ms, QUESTIONS_SHARE),
             self.budget.wait_ms(Counted.WEIGHT, _GREETING_WEIGHT, clock_ms),
         )
@@ -188,7 +187,7 @@ class BinanceClient:
         if self._wire is not None:
             self._wire.close("the gateway closed the link")
 
-    # Renewal: replacing a connection before the exchange closes it leaves no order in doubt.
+    # Renewal: a connection is replaced before the exchange closes it, so that no order's response is lost.
 
     def _renew_in(self, delay_s: float) -> None:
         if self._renewal is not None:
@@ -240,7 +239,6 @@ class BinanceClient:
         return msgspec.json.encode({"method": method, "params": params})[1:]
 
     def send(self, body: bytes, answered: Callable[[Reply], None], *, is_order: bool = False) -> None:
-        """Send at once; see `BinanceWire.send`."""
         if self._wire is None:
             answered(NoAnswer("no link to the venue", link_lost=True))
         else:
@@ -256,8 +254,8 @@ class BinanceClient:
     ) -> dict[str, Any]:
         """Send a request once the rate limits allow it, and return the response, even if it is an error.
 
-        `wire` is a new connection that is being greeted; its requests do not wait. Raises ConnectorError if there is no
-        response, or if the exchange has banned us.
+        `wire` is a new connection that is still being set up; its requests do not wait for the rate limits. Raises
+        ConnectorError if there is no response, or if the exchange has banned us.
         """
         # Queries are safe to repeat, and one lost request to an exchange does not show that the connection is dead.
         weight, tries = WEIGHTS.get(method, 1), 2 if self._has_limits and wire is None else 1
@@ -296,7 +294,7 @@ class BinanceClient:
     # WireOwner
 
     def told(self, event: Mapping[str, Any]) -> None:
-        """Renew the connection if the event announces its end; pass any other event to the owner."""
+        """Replace the connection if the exchange announces that it will close; pass any other event to the owner."""
         if event.get("e") in ("serverShutdown", "eventStreamTerminated"):
             self._renew()
         else:
@@ -307,7 +305,7 @@ class BinanceClient:
             self._owner.drained()
 
     def lost(self, wire: BinanceWire, reason: str) -> None:
-        """Report a lost connection to the owner, unless it is not the current one."""
+        """Report the loss of the current connection to the owner. The loss of a replaced connection is ignored."""
         if wire is not self._wire:
             return
         self._wire = None

@@ -40,5 +40,4 @@ class CommissionRates:
         return cls((maker[0], maker[1]), (taker[0], taker[1]), discount["discountAsset"] if is_paid_aside else "")
 
     def rate(self, side: int, is_maker: bool) -> Decimal:
-        """Return the commission rate for one trade."""
         return (self.as_maker if is_maker else self.as_taker)[side < 0]

@@ -33,7 +33,7 @@ _REFUSED_FOR_A_WHILE: Final = (_BLOCKED, BANNED, TOO_MANY)
 TOO_MANY_ORDERS: Final = -1015
 _PAUSE_MS: Final = {TOO_MANY: 60_000}
 _BAN_MS: Final = 120_000
-"""The pause after a refusal that names no end: the shortest documented ban."""
+"""How long to pause after a rate-limit error that gives no retry time: the shortest documented ban."""
 _TIMER_SLACK_S: Final = 0.001
 """An event loop may run a timer this much too early."""
 
@@ -54,10 +54,10 @@ class WireOwner(Protocol):
         """Handle an event that is not the response to a request. Raises one of `UNREADABLE` if it is malformed."""
 
     def drained(self) -> None:
-        """Note that all messages of one socket read were delivered."""
+        """Called after all messages of one socket read have been delivered."""
 
     def lost(self, wire: BinanceWire, reason: str) -> None:
-        """Handle the loss of the connection. Every pending request has already received NoAnswer."""
+        """Handle the loss of the connection. Every pending request has already failed with `NoAnswer`."""
 
 
 class BinanceWire:
@@ -121,7 +121,7 @@ class BinanceWire:
         self._heartbeat = asyncio.get_running_loop().call_later(delay_s, self._beat, connection.last_heard_s)
 
     def retire(self) -> None:
-        """Close this connection once its pending requests have finished, because another one has replaced it."""
+        """Close this connection once its pending requests have finished. Called when a new connection replaces it."""
         self._is_retired = True
         self._close_if_done()
 
@@ -164,7 +164,6 @@ class BinanceWire:
         connection.send(b'{"id":%d,%b' % (request_id, body))
 
     async def reply(self, body: bytes) -> Reply:
-        """Send a request like `send`, and wait for its response."""
         future: Future[Reply] = asyncio.get_running_loop().create_future()
         self.send(body, lambda reply: None if future.done() else future.set_result(reply))
         return await future
@@ -187,7 +186,7 @@ class BinanceWire:
             self.close("another connection has taken over")
 
     def _note_limits(self, reply: Mapping[str, Any], answered: _Pending | None) -> None:
-        """Update the budget with a response's rate-limit counts, and with the pause that a refusal demands."""
+        """Update the budget with a response's rate-limit counts, and pause requests if the exchange demands it."""
         now_ms = self._clock_ms()
         if limits := reply.get("rateLimits"):
             # The exchange's count does not include orders that still await a response.
@@ -206,7 +205,6 @@ class BinanceWire:
     # ConnectionHandler
 
     def opened(self, connection: WebSocketConnection) -> None:
-        """Wake `ready` after the handshake."""
         if not self._opened.done():
             self._opened.set_result(None)
 
@@ -273,5 +271,4 @@ def _check_envelope(reply: Mapping[str, Any]) -> None:
 
 
 def now_ms() -> int:
-    """Return this machine's Unix time."""
     return time.time_ns() // 1_000_000

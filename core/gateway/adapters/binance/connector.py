@@ -92,14 +92,14 @@ class BinanceConnector:
         self._settings = settings
         self._messages = BinanceMessages(scale)
         self._rules: tuple[SymbolRules, ...] = ()
-        """The order rules checked before sending, by instrument; empty at our own venue, which checks them as fast."""
+        """The order rules to check before sending, by instrument; empty for the session's own venue."""
         self.rules: tuple[SymbolRules, ...] = ()
-        """The order rules as the venue states them. In `_rules`, the quantity step is also adapted to the session."""
+        """The order rules as the venue states them; `_rules` is a copy with the session's quantity steps."""
         self._may_be_unlisted = False
         self._averages: dict[int, Decimal] = {}
         """By instrument, the reference or average price that some order rules depend on."""
         self._open_ids: dict[str, int] = {}
-        """The exchange's id of each open order by client order id. Only that id finds a cancelled order."""
+        """Maps each open order's client order id to the exchange's id, which alone finds it once cancelled."""
         self._watching: asyncio.Task[None] | None = None
         self._handler: LinkHandler | None = None
         self.captions: tuple[str, ...] = ()
@@ -156,9 +156,10 @@ class BinanceConnector:
         self._may_be_unlisted = True
 
     async def _listed(self, names: Sequence[str], wire: BinanceWire | None) -> list[Any]:
-        """Return results of exchangeInfo that together cover those of `names` that the exchange knows.
+        """Fetch exchangeInfo for the symbols in `names` that the exchange knows, and return one result per request.
 
-        The list of all its symbols is too large for one message, and its error does not name the unknown symbol.
+        The exchange rejects a request with an unknown symbol without naming it, so such a request is split in half.
+        Requesting all of the exchange's symbols is no alternative: the response is too large for one message.
         """
         asked = {"symbols": list(names), "showPermissionSets": False}
         reply = await self._client.reply("exchangeInfo", asked, wire, is_signed=False)
@@ -234,7 +235,7 @@ class BinanceConnector:
     # Orders
 
     def encode(self, request: OrderRequest) -> EncodedOrder:
-        """See `Connector.encode`. After the order's deadline nothing is signed, and the body is empty."""
+        """Sign an order.place request. After the order's deadline nothing is signed, and the body is empty."""
         signed_ms = self._settings.now_ms()
         window_ms = window_until_ms(request.deadline_ms, signed_ms, self._settings.recv_window_ms)
         if not window_ms:
@@ -260,7 +261,7 @@ class BinanceConnector:
         self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
 
     def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:
-        """Return the exchange's predictable refusal of an order, or None. Sending it anyway risks an IP ban."""
+        """Return the rejection that the exchange is known to give this order, or None. Such orders risk an IP ban."""
         if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
             # Refuse instead of waiting: a delayed order would have a stale price.
             return Refusal(
@@ -372,7 +373,7 @@ class BinanceConnector:
         return [] if self._is_delisted(reply) else result_of("myTrades", reply)
 
     def _is_delisted(self, reply: Mapping[str, Any]) -> bool:
-        """Return whether a request failed because its symbol was delisted, which must not close the connection."""
+        """Return whether a request failed because its symbol was delisted. That error must not close the connection."""
         return self._may_be_unlisted and error_code(reply) == _NO_SUCH_SYMBOL
 
     async def balances(self) -> Balances:

@@ -50,9 +50,10 @@ class BinanceMessages:
     ) -> None:
         """`pairs` holds each instrument's base and quote asset; it is empty until the venue has reported them.
 
-        `rules` are given by instrument for an outside exchange, which may use finer units and charge commissions in any
-        asset. `prices` holds the prices of such assets in the quote currency, and the caller keeps it up to date.
-        Without a price, a commission is valued by the instrument's `rates`.
+        `rules` holds each instrument's order rules, and is given only for an external exchange. Such an exchange may
+        use finer units than the session, and may charge commissions in a third asset. `prices` holds the prices of
+        those assets in the quote currency; the caller keeps it up to date. If the price is missing, the commission is
+        estimated from the instrument's `rates`.
         """
         self._scale = scale
         self._pairs = tuple(pairs)
@@ -68,7 +69,6 @@ class BinanceMessages:
         return self._rules[at].fitted(request.side, quantity, price) if self._rules else (quantity, price)
 
     def place_params(self, request: OrderRequest) -> dict[str, Any]:
-        """Return the unsigned parameters of order.place."""
         scale, at = self._scale, request.instrument
         lots, price = request.quantity_lots, scale.ticks[at].text(request.limit_ticks)
         if self._rules:

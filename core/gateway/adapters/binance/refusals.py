@@ -1,7 +1,7 @@
 """Which of Binance's errors prove that a request had no effect.
 
-Source: Binance Spot API documentation, "Error codes for Binance". A code that is not listed here leaves the order in
-doubt. That includes -1000, -1001, -1006, -1007 and -1008, and every code that Binance adds later.
+Source: Binance Spot API documentation, "Error codes for Binance". After a code that is not listed here, the order's
+outcome is unknown. That includes -1000, -1001, -1006, -1007 and -1008, and every code that Binance adds later.
 """
 
 from __future__ import annotations
@@ -19,5 +19,6 @@ _DEFINITE: Final = frozenset((*_ACCESS, *_RATE_LIMITS, *_BAD_REQUEST, *_MATCHING
 
 
 def is_definite(code: int, message: str) -> bool:
-    """Return whether an error ends an order. The refusal of a duplicate does not: the first order exists."""
+    """Return whether an error proves that the request had no effect. A duplicate-order error shows that the order
+    exists, so it does not count."""
     return code in _DEFINITE and "Duplicate order" not in message

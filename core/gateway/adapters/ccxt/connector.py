@@ -52,9 +52,9 @@ from core.protocols.credentials import Credentials
 
 TRADES_PAGE: Final = 1_000
 TRADES_PAGE_UNKNOWN: Final = 100
-"""Trades per request where ccxt does not know the exchange's limit: the smallest limit among the others."""
+"""Trades per request if ccxt does not know the exchange's limit: the smallest limit that it knows of any exchange."""
 LISTED_MAX: Final = 100
-"""Maximum number of listed orders that are searched for one of ours."""
+"""How many entries of an exchange's order list are requested when searching for an order by client order id."""
 RENAMED_MAX: Final = 20_000
 """Maximum number of translated client order ids that are remembered."""
 GREETING_S: Final = 30.0
@@ -67,7 +67,7 @@ class CcxtConnector:
     """Connector for exchanges through ccxt. Implements `Connector`, `VenueClock` and `RulesSource`."""
 
     rules_interval_factor = 10.0
-    """Rules are read less often, because ccxt must load all markets, which takes seconds of processor time."""
+    """Multiplies the interval between reads of the order rules: ccxt takes seconds of CPU time to load all markets."""
 
     def __init__(
         self,
@@ -298,7 +298,7 @@ class CcxtConnector:
             return None
         rows: Sequence[Mapping[str, Any]] = ()
         if Decimal(order.get("filled") or 0):
-            if exchange.has.get("fetchOrderTrades") is True:  # the emulated version needs data that we do not have
+            if exchange.has.get("fetchOrderTrades") is True:  # ccxt's emulation of it needs data that we do not have
                 rows = await exchange.fetch_order_trades(order["id"], symbol)
             else:
                 rows = await exchange.fetch_my_trades(symbol, order.get("timestamp"), self._trades_page)
@@ -317,7 +317,8 @@ class CcxtConnector:
                 return None
             return order
         narrowed = {ways.narrows: there} if ways.narrows else {}
-        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):  # open first: it may end in between
+        # open first: an order may end meanwhile
+        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):
             for row in await listed(symbol, None, None if ways.narrows else LISTED_MAX, narrowed):
                 found: Mapping[str, Any] = row
                 if found.get("clientOrderId") == there:
@@ -398,7 +399,8 @@ class CcxtConnector:
         ]
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """See `Connector.cannot_arrive`. Without `enforces_deadlines` this only gives lookups time to catch up."""
+        """See `Connector.cannot_arrive`. If the exchange does not enforce deadlines, the wait proves nothing: it only
+        gives the exchange's order history time to catch up."""
         later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
         await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
 

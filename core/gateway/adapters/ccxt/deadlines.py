@@ -1,4 +1,4 @@
-"""Enforces an order's deadline when ccxt signs it, which throttling can delay until long after the call."""
+"""Enforces an order's deadline at the moment when ccxt signs the order, which ccxt's throttle can delay for long."""
 
 from __future__ import annotations
 

@@ -32,8 +32,6 @@ from net.transport.proxy import proxy_failure
 
 @dataclass(frozen=True, slots=True)
 class CcxtVenue:
-    """The exchange that ccxt connects to."""
-
     exchange: str = "binance"
     """The exchange's id in ccxt."""
     sandbox: bool = True
@@ -74,7 +72,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     if local is not None:
         options |= {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False}
         config |= {"enableRateLimit": False, "has": {"fetchCurrencies": False}}
-    # A venue on loopback needs no --live, so it must be this machine's loopback and not a proxy's.
+    # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
     exchange = bounded_exchange(kind, config, None if local is not None else _budget(venue), is_loopback)
     exchange.number = str
     if settings.clock is not None:
@@ -102,7 +100,7 @@ def _budget(venue: CcxtVenue) -> CcxtBudget:
 
 class _GatewayBudget(CcxtBudget):
     async def request(self, cost_s: float, unit_s: float) -> None:
-        """Report a pause as the exchange would, so that the connector treats both alike."""
+        """Wait for the budget. A rate-limit pause raises the error that ccxt raises for the exchange's own limit."""
         try:
             await super().request(cost_s, unit_s)
         except SourceError as error:
@@ -121,7 +119,7 @@ def read_markets(
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return the market of each instrument, empty if it is not listed, and ccxt's options. Raises ConnectorError.
 
-    An exchange lists thousands, and ccxt takes seconds of work to read them: call this in a thread of its own.
+    Call this in a separate thread: an exchange lists thousands of markets, and ccxt takes seconds to parse them.
     """
     return asyncio.run(_read_markets(venue, credentials, settings, scale))
 
@@ -174,14 +172,14 @@ _CURRENT: ContextVar[_Request | None] = ContextVar("ccxt_request", default=None)
 
 
 class _Recalled(Exception):
-    """A request was recalled before it was on the wire."""
+    """An order was withdrawn before its HTTP request was sent."""
 
 
 class CcxtRequests:
-    """Runs order and cancel requests as tasks. Each gets exactly one `Answer`, whatever it raises.
+    """Runs order and cancel requests as tasks. Each request gets exactly one `Answer`, even if its task raises.
 
-    ccxt holds a request back while it throttles or connects, and the kill switch must be able to stop it until it is
-    sent. aiohttp's trace signals when its first byte is about to be written.
+    ccxt holds a request back while it throttles or connects, and the kill switch must be able to withdraw the request
+    during that time. aiohttp's trace hooks signal when its first byte is about to be written.
     """
 
     def __init__(self, timeout_ms: float, drained: Callable[[], None], exchange: str = "") -> None:
@@ -194,7 +192,7 @@ class CcxtRequests:
     def start(
         self, work: Callable[[], Coroutine[Any, Any, Answer]], answered: Callable[[Answer], None], is_order: bool
     ) -> None:
-        """Start `work` and pass its result to `answered`. Only orders can be recalled. Raises ConnectorError."""
+        """Run `work` in a task, and pass its result to `answered`. Raises ConnectorError if too many are pending."""
         if len(self._pending) >= PENDING_MAX:
             raise ConnectorError(
                 f"the request was not sent: the venue has yet to respond to {PENDING_MAX} earlier requests"
@@ -207,7 +205,7 @@ class CcxtRequests:
         return [task for task, request in self._pending.items() if request.is_order]
 
     def recall(self, reason: str) -> None:
-        """Stop all pending orders from sending anything further. Those that were not sent yet receive NoAnswer."""
+        """Withdraw the pending orders: they make no further HTTP request, and unsent orders fail with `NoAnswer`."""
         for task, request in list(self._pending.items()):
             if not request.is_order:
                 continue

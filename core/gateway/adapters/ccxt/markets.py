@@ -40,9 +40,9 @@ class CcxtMarkets:
         return list(self._known.values())
 
     def adopt(self, markets: Sequence[dict[str, Any]], options: dict[str, Any]) -> CcxtMessages:
-        """Take the result of `read_markets`, and return the translator that goes with it.
+        """Store the result of `read_markets`, and return a `CcxtMessages` for these markets.
 
-        Raises ConnectorError, and changes nothing, if this cannot be the session's venue.
+        Raises ConnectorError, and changes nothing, if a market is missing or its tick and lot sizes are unusable.
         """
         scale, listed = self._scale, {at: market for at, market in enumerate(markets) if market}
         if len(listed) < len(markets) and not (self.may_be_unlisted and listed):

@@ -76,7 +76,8 @@ class CcxtMessages:
         """Parse a ccxt order. `name` is its client order id, and `trades` are its trades if fetched separately."""
         instrument, status = self._instrument[order["symbol"]], order["status"]
         filled = self._lots(instrument, order.get("filled"))
-        # Trades without a numeric id are numbered only by the trade history's timestamp: other endpoints may round it.
+        # Skip trades without a numeric id. Their number comes from the trade history's timestamp, which other endpoints
+        # may round.
         rows = [row for row in order.get("trades") or () if is_number(row.get("id"))]
         # `rows` may hold all the fills, or only the newest.
         before = decimal_of(order.get("filled") or 0) - sum(decimal_of(row["amount"]) for row in rows)
@@ -158,7 +159,6 @@ class CcxtMessages:
         return checked_balances(Balances(quanta, tuple(whole), tuple(count - int(count) for count in exact)))
 
     def account_trade(self, row: Mapping[str, Any]) -> AccountTrade:
-        """Parse a ccxt trade from the account's history."""
         side = 1 if row["side"] == "buy" else -1
         return checked_account_trade(
             AccountTrade(number_of(row["order"]), self._instrument[row["symbol"]], side, self.trade(row))

@@ -28,8 +28,8 @@ class Ways:
     place: str = "clientOrderId"
     """The parameter that carries our id in an order."""
     cancel: str = "clientOrderId"
-    """The parameter that carries our id in a cancel. `id` means that ours replaces the exchange's order id; empty means
-    that the exchange's id must be looked up first."""
+    """The parameter that carries our id in a cancel. `id`: our id is passed in place of the exchange's order id. Empty:
+    the exchange's order id must be looked up first."""
     query: str = "clientOrderId"
     """The parameter that carries our id in a query for one order. If empty, the open and then the ended orders are
     searched instead, because some exchanges forget our id when an order ends."""
@@ -38,7 +38,7 @@ class Ways:
     narrows: str = ""
     """The parameter that filters the order lists by our id; empty if there is none."""
     stream: str = "order"
-    """A part of the name of the future on which ccxt waits for order updates."""
+    """A substring that identifies, by name, ccxt's pending future for the order stream."""
     each_symbol: bool = False
     """Whether each symbol has its own order stream."""
     lists_each_symbol: bool = False
@@ -51,7 +51,7 @@ class Ways:
     """The parameters for each time in force that ccxt does not translate; None if the exchange does not support it."""
     options: Mapping[str, object] = field(default_factory=dict)
     enforces_deadlines: bool = False
-    """The gateway can set an order's `timestamp` and `recvWindow`, and the exchange refuses the order after them."""
+    """Whether the exchange rejects an order that arrives after the `timestamp` + `recvWindow` that we set."""
     depths: tuple[int, ...] = ()
     """The only numbers of order book levels that may be requested, ascending; empty if any number is allowed."""
 
@@ -100,7 +100,7 @@ WAYS: Final[dict[str, Ways]] = {
         in_force={TimeInForce.GTC: {}, TimeInForce.IOC: {"ioc": True}, TimeInForce.FOK: None},
     ),
 }
-"""The exchanges that are supported."""
+"""The supported exchanges, by ccxt id."""
 WAYS.update({"bybiteu": WAYS["bybit"], "kucoineu": WAYS["kucoin"], "myokx": WAYS["okx"], "okxus": WAYS["okx"]})
 
 _NOT_FOUND: Final = "ccxt cannot look up its orders by client order id"

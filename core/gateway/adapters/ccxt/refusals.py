@@ -1,9 +1,9 @@
-"""Which of ccxt's errors prove that an exchange did not take an order.
+"""Which of ccxt's errors prove that an exchange did not accept an order.
 
-ccxt sorts each exchange's documented error codes into classes. Some classes name a cause that rules the order out.
-`InvalidOrder` and `BadRequest` do not: they also hold timeouts, such as bybit's 170146 and kucoin's 408000, so they
-count only if the exchange names the term of the order that it objects to. Everything else leaves the order in doubt,
-including `ExchangeError`, which ccxt raises for every code that it does not know.
+ccxt sorts each exchange's documented error codes into exception classes. Some classes prove a rejection. `InvalidOrder`
+and `BadRequest` also cover timeouts, such as bybit's 170146 and kucoin's 408000, so they count only if the message
+names a field of the order, such as its price. After any other error the order's outcome is unknown. That includes
+`ExchangeError`, which ccxt raises for every code that it does not know.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def code_of(error: BaseException) -> int:
 
 
 def is_definite(exchange: str, error: Exception, status: int) -> bool:
-    """Return whether an error ends an order. `status` is that of the HTTP response, 0 if none arrived."""
+    """Return whether an error proves that the request had no effect. `status` is the HTTP status, or 0 if none."""
     kind, text = type(error).__name__, str(error)
     if status >= 500 or status in (408, 409):
         return False

@@ -1,8 +1,8 @@
 """Connector for FIX 4.4: the gateway is the initiator of one session that survives lost connections.
 
-The response to an order that may rest is its first ExecutionReport; to any other order, its last. After a lost
-connection the venue resends its messages. The gateway sends a gap fill instead, because an order that did not arrive
-has expired by then.
+The first ExecutionReport counts as the response to an order; for an IOC or FOK order, the final report does. After a
+lost connection the venue resends its messages. The gateway sends a gap fill instead of resending, because an order that
+did not arrive has expired by then.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class FixConnector:
         self._store = MessageStore(settings.directory / "fix.sqlite")
         self._distrusts_numbers = self._store.next_in == 1
         self._must_reset = False
-        """The stored sequence numbers were lost or are outdated, so the next Logon resets them."""
+        """Whether the next Logon resets the sequence numbers, because the stored numbers are lost or outdated."""
         self._session = self._new_session()
         self._connection: FixConnection | None = None
         self._handler: LinkHandler | None = None
@@ -111,8 +111,8 @@ class FixConnector:
         self.captions: tuple[str, ...] = ()
         self.replays = replays and credentials is not None
         self.enforces_deadlines = self.replays
-        """FIX has no field that bounds a request's life. The embedded venue needs none: it allows one connection, and
-        handles each message as it arrives."""
+        """True only for the embedded venue, because FIX has no field for a request's deadline. The embedded venue needs
+        no such field: it allows one connection, and handles each message as it arrives."""
 
     def _new_session(self) -> FixSession:
         party = self._party
@@ -132,7 +132,7 @@ class FixConnector:
         return self._party.logon_fields(self._credentials(), sequence, sent)
 
     def distrust_numbers(self) -> None:
-        """Mark the sequence numbers as possibly outdated. They are reset only after a Logon with them has failed."""
+        """Mark the stored sequence numbers as possibly outdated, so that a failed Logon leads to their reset."""
         self._distrusts_numbers = True
 
     # Connecting
@@ -343,7 +343,7 @@ class FixConnector:
     async def _ask(
         self, request_id: str, kind: str, pairs: Pairs, is_last: Callable[[FixMessage], bool], order: str = ""
     ) -> list[FixMessage]:
-        """Send a request and return its responses. `order` matches them by ClOrdID if they omit the request id."""
+        """Send a request and return its responses. Responses without the request id are matched by ClOrdID `order`."""
         if self._connection is None or not self._connection.is_logged_on:
             raise ConnectorError(f"{kind}: no link to the venue")
         question = self._questions[request_id] = Question(is_last, self._store.next_out)
@@ -380,7 +380,6 @@ class FixConnector:
         return None
 
     def logged_on(self, connection: FixConnection) -> None:
-        """Complete the connection attempt after the venue has accepted the Logon."""
         self._distrusts_numbers = self._must_reset = False
         if self._opened is not None and not self._opened.done():
             self._opened.set_result(None)
@@ -439,7 +438,7 @@ class FixConnector:
             self._handler.updated(update)
 
     def _take_duplicate(self, message: FixMessage) -> None:
-        """Handle a status report that says the venue already has the order: NoAnswer causes a full lookup."""
+        """Handle a status report for an order that the venue already had. Respond with NoAnswer, to force a lookup."""
         placed = self._orders.pop(self._messages.client_order_id(message), None)
         if placed is not None:
             placed.answer(NoAnswer("the venue holds this order already"))

@@ -1,4 +1,4 @@
-"""Translates between FIX 4.4 and the gateway's records, for one market. Standard FIX except for `UAD`."""
+"""Translates between standard FIX 4.4 messages and the gateway's records, for one market."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class FixMessages:
         ]
 
     def client_order_id(self, message: FixMessage) -> str:
-        """Return the id of an ExecutionReport's order. A cancel's report has it in OrigClOrdID."""
+        """Return the client order id in an ExecutionReport. The report of a cancel carries it in OrigClOrdID (41)."""
         return message.get(41) or message.text(11)
 
     def is_ours(self, message: FixMessage) -> bool:

@@ -15,13 +15,13 @@ BUSINESS_REJECT: Final = "j"
 _SESSION_REASONS: Final = frozenset(map(str, range(18)))
 """The SessionRejectReasons that prove a message never reached the application: all but 99, "other"."""
 _BUSINESS_REASONS: Final = frozenset("12356")
-"""The BusinessRejectReasons that prove a refusal: unknown id, unknown security, unsupported type, missing field, not
-authorised. "Other" and "not available" do not."""
+"""The BusinessRejectReasons that prove a rejection: unknown id, unknown security, unsupported type, missing field, not
+authorised. "Other" and "not available" prove nothing."""
 _DUPLICATES: Final = ("6", "7")
 
 
 def is_definite(message: FixMessage) -> bool:
-    """Return whether a Reject, a BusinessMessageReject or a rejecting ExecutionReport ends an order."""
+    """Return whether a Reject, BusinessMessageReject or ExecutionReport proves that the order was not accepted."""
     if is_inconclusive(message.get(58) or ""):
         return False
     if message.kind == REJECT:
