@@ -268,7 +268,8 @@ class HttpParser:
             self.upgrade = bytes(self._buffer)
             return None
         length = headers.get("content-length", "0")
-        if "transfer-encoding" in headers or not length.isdecimal() or int(length) > BODY_BYTES_MAX:
+        is_number = length.isdecimal() and len(length) < 20  # `int` raises on thousands of digits
+        if "transfer-encoding" in headers or not is_number or int(length) > BODY_BYTES_MAX:
             raise HttpError("the body must have a Content-Length, of 64 kB at most")
         whole = end + 4 + int(length)
         if len(self._buffer) < whole:
@@ -319,7 +320,7 @@ class HttpConnection(asyncio.Protocol):
                     return
                 self._take(request)
         except HttpError as error:
-            self._write(response(400, b'{"code":-1000,"msg":"%b"}' % str(error).encode(), close=True))
+            self._write(response(400, as_json({"code": rejects.UNKNOWN_ERROR, "msg": str(error)}), close=True))
             if self._transport is not None:
                 self._transport.close()
         if self._parser.upgrade and self._upgrade is not None and self._transport is not None:

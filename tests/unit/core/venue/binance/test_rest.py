@@ -7,6 +7,7 @@ import hmac
 import json
 import socket
 from typing import Any
+from unittest.mock import Mock
 
 import hypothesis.strategies as st
 import pytest
@@ -54,6 +55,7 @@ def test_requests_are_the_same_in_any_portions(sizes: list[int]) -> None:
         (b"GET / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "Content-Length"),
         (b"GET / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", "Content-Length"),
         (b"GET / HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % (BODY_BYTES_MAX + 1), "Content-Length"),
+        pytest.param(b"GET / HTTP/1.1\r\nContent-Length: %b\r\n\r\n" % (b"9" * 5_000), "Content-Length", id="digits"),
         (b"x" * (HEAD_BYTES_MAX + 1), "too large"),
         (GET * (PIPELINED_MAX + 1), "too many"),
     ],
@@ -61,6 +63,14 @@ def test_requests_are_the_same_in_any_portions(sizes: list[int]) -> None:
 def test_what_is_no_request_is_refused_by_name(data: bytes, text: str) -> None:
     with pytest.raises(HttpError, match=text):
         HttpParser().feed(data)
+
+
+def test_an_error_that_quotes_the_request_is_valid_json() -> None:
+    connection, transport = rest().accept(), Mock(**{"is_closing.return_value": False})
+    connection.connection_made(transport)
+    connection.data_received(b'GET / HTTP/1.1\r\nsay "hello"\r\n\r\n')
+    body = transport.write.call_args.args[0].partition(b"\r\n\r\n")[2]
+    assert 'say "hello"' in json.loads(body)["msg"]
 
 
 def test_a_response_has_its_length() -> None:
