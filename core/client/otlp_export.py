@@ -46,6 +46,7 @@ AGAIN = frozenset({429, 502, 503, 504})
 """The HTTP statuses after which OTLP allows a retry. Any other refusal is permanent."""
 AGAIN_AFTER_S, AGAIN_AFTER_MAX_S = 1.0, 60.0
 """First and longest retry delay. It doubles after each failure, unless the collector sends Retry-After."""
+RETRY_AFTER_S_MAX = 600.0
 
 
 async def export(session: Session, endpoint: str, seconds: float, console: Console) -> int:
@@ -169,7 +170,8 @@ class Collector:
 
     def _wait(self, asked_s: float | None) -> None:
         """Delay the next request by `asked_s`, or else by a jittered backoff, so that clients do not retry at once."""
-        self._not_before = self._clock() + (random.uniform(0.5, 1.0) * self._after_s if asked_s is None else asked_s)
+        wait_s = random.uniform(0.5, 1.0) * self._after_s if asked_s is None else min(asked_s, RETRY_AFTER_S_MAX)
+        self._not_before = self._clock() + wait_s
         self._after_s = min(2 * self._after_s, AGAIN_AFTER_MAX_S)
 
 

@@ -343,6 +343,7 @@ def refusal(code: int, **headers: str) -> HTTPError:
         (refusal(500), Outcome.REFUSED, (0.0, 0.0), "HTTP Error 500"),
         (refusal(503), Outcome.AGAIN, (0.5, 1.0), "HTTP Error 503"),
         (refusal(429, Retry_After="120"), Outcome.AGAIN, (120.0, 120.0), "HTTP Error 429"),
+        (refusal(429, Retry_After="9" * 400), Outcome.AGAIN, (600.0, 600.0), "HTTP Error 429"),
         (OSError("refused"), Outcome.AGAIN, (0.5, 1.0), "refused"),
         (BadStatusLine("hello"), Outcome.AGAIN, (0.5, 1.0), "hello"),
         (PARTIAL.SerializeToString(), Outcome.TAKEN, (0.0, 0.0), "3 rejected: too old"),
