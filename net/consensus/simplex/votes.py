@@ -226,8 +226,8 @@ def _fields(vote: Vote) -> tuple[Any, ...]:
 
 def _vote(fields: Any) -> Vote:
     epoch, phase, view, height, digest, voter, signature = fields
-    numbers = (epoch, view, height, voter)
-    if any(type(each) is not int or each < 0 for each in numbers) or type(digest) is not bytes:
+    numbers, texts = (epoch, view, height, voter), (digest, signature)
+    if any(type(each) is not int or each < 0 for each in numbers) or any(type(each) is not bytes for each in texts):
         raise EvidenceError(
             "invalid evidence of double voting: a vote has a field that is out of range or of the wrong type"
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -76,6 +77,12 @@ def test_evidence_of_another_epoch_proves_nothing_in_this_one() -> None:
 def test_other_bytes_are_refused(data: bytes) -> None:
     with pytest.raises(EvidenceError):
         decode_contradiction(data)
+
+
+@pytest.mark.parametrize("signature", [7, None, "s" * 64])
+def test_a_signature_of_the_wrong_type_is_refused(signature: Any) -> None:
+    with pytest.raises(EvidenceError, match="wrong type"):
+        decode_contradiction(Contradiction(EPOCH.context, FIRST, replace(SECOND, signature=signature)).encode())
 
 
 def core(node: int) -> BftCore:
