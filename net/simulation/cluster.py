@@ -243,9 +243,12 @@ class Cluster(Truth):
         if leader is None or replica is None:
             return
         try:
-            self.apply(self.nodes[leader], replica.transfer_leadership(to, self.clock(self.nodes[leader])))
-        except (RuntimeError, ValueError):
+            effects = replica.transfer_leadership(to, self.clock(self.nodes[leader]))
+        except (RuntimeError, ValueError) as error:
+            if type(error) not in (RuntimeError, ValueError):  # a subclass, such as SafetyViolation, is no refusal
+                raise
             return
+        self.apply(self.nodes[leader], effects)
         self.counts["leadership transfer"] += 1
         self._arm(self.nodes[leader])
 

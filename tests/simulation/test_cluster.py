@@ -88,3 +88,19 @@ def test_a_lying_leader_proposes_switches_that_no_operator_signed() -> None:
         proposed |= {each.payload for each in told if each.kind is EntryKind.SWITCH and each.height == height}
     assert len(proposed) > 8
     assert proposed <= set(false_switches(4))
+
+
+def test_a_transfer_hides_only_the_leaders_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(4, 1, Mode.RAFT)
+    assert cluster.run(5.0, lambda: cluster.leader is not None)
+    leader = cluster.leader
+    assert leader is not None
+    cluster.transfer(leader)
+    assert not cluster.counts["leadership transfer"]
+
+    def fail(node: object, effects: object) -> None:
+        raise ValueError("an effect cannot be applied")
+
+    monkeypatch.setattr(cluster, "apply", fail)
+    with pytest.raises(ValueError, match="cannot be applied"):
+        cluster.transfer((leader + 1) % 4)
