@@ -10,7 +10,7 @@ from core.client.client import TradingAnswer
 from core.client.profile_snapshot import PairDiff
 from core.client.source import CycleSource
 from core.model.book_ladder import BookLadder
-from core.model.order_history import DeniedDecision, OrderHistory
+from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import Fault, ProcessUse
 from core.model.toggles import Toggles

@@ -25,7 +25,7 @@ from core.client.questions import obeyed as obeyed
 from core.client.questions import with_field
 from core.model.book_ladder import BookLadder
 from core.model.messages import Control, Telemetry, application
-from core.model.order_history import DeniedDecision, OrderHistory, denied_decisions
+from core.model.orders.history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.phase import RunState
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot

@@ -14,8 +14,8 @@ from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
-from core.model.order_ends import Cause, cause_of, why_not_filled
 from core.model.orders import Order, OrderRequest
+from core.model.orders.ends import Cause, cause_of, why_not_filled
 from core.model.records import EventRow, OrderRow, OrderState, Severity, VenueState
 from core.model.scale import MarketScale
 from core.model.trade_changes import TradeChanges

@@ -21,8 +21,8 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.gateway.release import Authority, GatewayError
 from core.gateway.rules.paper import PaperRules
-from core.model.order_ends import Cause, cause_of
 from core.model.orders import ExecutionReport, OrderRequest
+from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire

@@ -12,8 +12,8 @@ from core.gateway.monitors import MonitorAnswers
 from core.gateway.order_trace import OrderTrace
 from core.market.spec import MarketSpec
 from core.model.messages import unpack
-from core.model.order_history import OrderChange, OrderHistory
 from core.model.orders import ExecutionReport, Order, is_client_order_id
+from core.model.orders.history import OrderChange, OrderHistory
 from core.state.order_messages import Wire
 from core.tracing.cycle_trace import Stage, clock_now
 from net.messages import Application

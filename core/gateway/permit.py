@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from core.gateway.guard import GuardError
-from core.model.order_ends import LATE_VETO_REASONS
 from core.model.orders import Order, OrderRequest
+from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
 from core.state.entries import DecisionBatch
 from core.state.handover import Handover

@@ -28,8 +28,8 @@ from core.gateway.doubts import FIRST_PAUSE_S, DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
-from core.model.order_ends import NEVER_REACHED
 from core.model.orders import FINAL, ExecutionReport, Order, OrderRequest, RefusedTransition, move
+from core.model.orders.ends import NEVER_REACHED
 from core.model.records import OrderState
 
 BEING_ANSWERED: Final = frozenset({OrderState.SUBMITTED, OrderState.UNKNOWN})

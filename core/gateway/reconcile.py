@@ -43,8 +43,8 @@ from core.gateway.doubts import DoubtWatch
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
-from core.model.order_ends import FORGOTTEN, NEVER_REACHED, Cause, cause_of
 from core.model.orders import FINAL, OPEN, PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, TimeInForce
+from core.model.orders.ends import FORGOTTEN, NEVER_REACHED, Cause, cause_of
 from core.model.records import OrderState as S
 
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})

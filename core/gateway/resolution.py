@@ -18,8 +18,8 @@ from core.gateway.gateway import Gateway
 from core.gateway.monitors import MonitorAnswers
 from core.market.live.responses import decimal_of
 from core.model.messages import unpack
-from core.model.order_ends import NEVER_REACHED
 from core.model.orders import NUMBER_MAX, Order
+from core.model.orders.ends import NEVER_REACHED
 from core.model.records import OrderState, Severity, VenueState
 from core.model.resolution import OrderInDoubt, Resolution
 from core.model.scale import MarketScale

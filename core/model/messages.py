@@ -84,11 +84,11 @@ class Control(IntEnum):
     CHART = 18
     """Request the latest prices and equity (`core.model.price_chart`). Body {"instrument": str, "steps": int}."""
     ORDER = 19
-    """Request an order's history (`core.model.order_history`). The gateway takes {"order": client order id} and returns
-    the state changes. A node takes {"order", "epoch", "index", "position"} and returns the decision's proposer and the
-    opinions on it."""
+    """Request an order's history (`core.model.orders.history`). The gateway takes {"order": client order id} and
+    returns the state changes. A node takes {"order", "epoch", "index", "position"} and returns the decision's proposer
+    and the opinions on it."""
     DENIED = 21
-    """Request the latest denied decisions, {"decisions"}; see `core.model.order_history`. No body."""
+    """Request the latest denied decisions, {"decisions"}; see `core.model.orders.history`. No body."""
     PROCESS = 20
     """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40

@@ -11,8 +11,8 @@ from typing import Final
 import numpy as np
 
 from core.market.spec import MarketSpec
-from core.model.order_history import Decision, DeniedDecision, PeerOpinion
 from core.model.orders import client_order_id
+from core.model.orders.history import Decision, DeniedDecision, PeerOpinion
 from core.model.proposals import Reason, Side, Veto
 from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
 from net.consensus.payload_batch import payloads_of

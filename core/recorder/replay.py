@@ -11,7 +11,7 @@ from core.analysis.before_after import key_between
 from core.client.profile_snapshot import PairDiff, write_export, write_spans
 from core.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
 from core.model.book_ladder import BookLadder
-from core.model.order_history import DeniedDecision, OrderHistory
+from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
 from core.model.toggles import Toggles

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.statistics import by_toggles
 from core.model.node_status import own_switches
-from core.model.order_ends import Cause, cause_of
+from core.model.orders.ends import Cause, cause_of
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict, in_words
 from core.model.trade_changes import ChangeCount

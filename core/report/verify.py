@@ -22,8 +22,8 @@ from typing import Final
 from core.gateway.storage.reader import copy_journal as copy_journal
 from core.gateway.storage.rows import JOURNAL_NAME
 from core.market.errors import MarketDataError
-from core.model.order_ends import NEVER_COMMITTED as NEVER_COMMITTED
 from core.model.orders import TRANSFER
+from core.model.orders.ends import NEVER_COMMITTED as NEVER_COMMITTED
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.report.node_book import NodeBook
 from core.report.orders.by_order import Decided, FactsByOrder, Journalled, VenueAccount, reported_orders

@@ -9,8 +9,8 @@ from typing import Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.order_ends import LATE_VETO_REASONS
 from core.model.orders import TRANSFER
+from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
 from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_SINGLE_ROUND
 from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch

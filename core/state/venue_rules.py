@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
 from core.market.symbol_rules import UNLISTED
-from core.model.order_rules import InstrumentRules, OrderGrid, grid_of, has_finer_prices, session_steps
+from core.model.orders.rules import InstrumentRules, OrderGrid, grid_of, has_finer_prices, session_steps
 from core.state.generations import Generation
 from core.state.portfolio import Portfolio
 from net.identity import SIGNATURE_BYTES, verify_signature

@@ -9,7 +9,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.order_rules import OrderGrid
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import Reason, Side
 from core.state.limits import Limits
 from core.state.portfolio import Portfolio

@@ -22,7 +22,7 @@ from core.market.feed import Feed, Step
 from core.model.cuts import Cut, TradeCut
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import StrategyStatus
-from core.model.order_rules import OrderGrid
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
 from core.model.rules import RULES_OF_STRATEGY_STATE

@@ -7,7 +7,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-from core.protocols.fix_session import COMP_ID
+from core.protocols.fix.session import COMP_ID
 from core.venue.liquidity import LiquiditySettings
 from core.venue.order_book import SelfTradePrevention
 from core.venue.rate_limits import LimitSettings

@@ -11,7 +11,7 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 
-from core.model.order_history import DeniedDecision
+from core.model.orders.history import DeniedDecision
 from core.model.toggles import listed
 from tui.figures import decimal_places, plain, quantity
 from tui.help_texts import REFUSALS

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 from core.model.market_time import market_time
-from core.model.order_history import Decision, OrderChange, OrderHistory, PeerOpinion
 from core.model.orders import FINAL
+from core.model.orders.history import Decision, OrderChange, OrderHistory, PeerOpinion
 from core.model.records import OrderRow, OrderState
 from tui.figures import clock, decimal_places, plain, quantity
 from tui.help_texts import REFUSALS

@@ -20,9 +20,9 @@ from core.gateway.order_history import OrderHistories
 from core.gateway.resolution import Resolutions
 from core.gateway.rules.watch import RulesWatch
 from core.model.messages import OrderKind
-from core.model.order_ends import LATE_VETOES
-from core.model.order_rules import InstrumentRules, differences
 from core.model.orders import TRANSFER, initialise
+from core.model.orders.ends import LATE_VETOES
+from core.model.orders.rules import InstrumentRules, differences
 from core.model.records import OrderState, Severity, VenueState
 from core.model.scale import scale_of
 from core.state.entries import REPORT_DTYPE, REPORT_LAYOUT, REPORT_STATES, report_bytes

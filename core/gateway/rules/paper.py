@@ -16,8 +16,8 @@ from core.market.live.live_market import LiveMarket
 from core.market.live.pause import Pause
 from core.market.live.source import Listing, MarketSource, SourceError
 from core.market.symbol_rules import TRADING, UNLISTED, Range, SymbolRules
-from core.model.order_ends import BREAKS_RULE
 from core.model.orders import OrderRequest
+from core.model.orders.ends import BREAKS_RULE
 from core.model.scale import scale_of
 
 

@@ -9,9 +9,9 @@ from typing import Final
 
 from core.gateway.connector import ConnectorError, RulesSource
 from core.market.symbol_rules import TRADING, SymbolRules
-from core.model.order_ends import may_follow_rule_change
-from core.model.order_rules import STATUS_CHARACTERS_MAX, InstrumentRules
 from core.model.orders import ExecutionReport
+from core.model.orders.ends import may_follow_rule_change
+from core.model.orders.rules import STATUS_CHARACTERS_MAX, InstrumentRules
 from core.model.records import OrderState
 
 FIRST_PAUSE_S: Final = 1.0

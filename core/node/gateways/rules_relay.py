@@ -10,7 +10,7 @@ from typing import Final
 
 from core.market.spec import MarketSpec
 from core.model.node_status import RuleNotice
-from core.model.order_rules import differences, grid_of, has_finer_prices, plain, session_steps
+from core.model.orders.rules import differences, grid_of, has_finer_prices, plain, session_steps
 from core.model.records import Severity
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.state.entries import encode_rules_update

@@ -30,7 +30,7 @@ from core.client.alerts import (
 from core.client.pushes import LAG_ENTRIES_MAX
 from core.market.pace import parse_pace
 from core.model.node_status import Duty, NodeStatus, why_no_signals
-from core.model.order_ends import Cause, cause_of, may_follow_rule_change
+from core.model.orders.ends import Cause, cause_of, may_follow_rule_change
 from core.model.phase import RunState
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
 from core.recorder.notify.instruments import InstrumentWatch

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from core.model.order_ends import NEVER_REACHED, Cause, cause_of
 from core.model.orders import PREFIX, OrderRequest, TimeInForce
+from core.model.orders.ends import NEVER_REACHED, Cause, cause_of
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.report.node_book import NodeBook

@@ -36,7 +36,7 @@ def parsers() -> dict[str, Callable[[Any], object]]:
     """Return, by setting, the parser that raises ValueError for a bad value. `--help` does not need these imports."""
     from core.market.live.live_market import parse_market, parse_step
     from core.market.pace import parse_pace
-    from core.protocols.fix_party import parse_fields, parse_questions
+    from core.protocols.fix.party import parse_fields, parse_questions
 
     return {
         "data_reading": parse_choices,

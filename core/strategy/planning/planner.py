@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
-from core.model.order_rules import OrderGrid
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.runtime.settings import Settings
 from core.state.limits import Limits, assess_rows

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.cuts import Cut, TradeCut
-from core.model.order_rules import OrderGrid
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.state.limits import Limits
 from core.strategy.step.books import Books

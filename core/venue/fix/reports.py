@@ -12,7 +12,7 @@ from typing import Final
 
 from core.model.orders import TimeInForce
 from core.model.scale import MarketScale
-from core.protocols.fix_message import LOT_STEP, PRICE_STEP, Pairs, timestamp
+from core.protocols.fix.message import LOT_STEP, PRICE_STEP, Pairs, timestamp
 from core.venue.account import Account, VenueOrder
 from core.venue.events import OrderAccepted, OrderEnded, OrderReplaced, OrderStatus, Traded, VenueEvent
 from core.venue.exchange import Happened

@@ -20,10 +20,10 @@ from typing import Final
 
 from core.model.orders import TimeInForce, is_client_order_id
 from core.protocols.credentials import Credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixMessage, Pairs, TagError
-from core.protocols.fix_rules import check
-from core.protocols.fix_session import (
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixMessage, Pairs, TagError
+from core.protocols.fix.rules import check
+from core.protocols.fix.session import (
     ADVANCE,
     ADVANCED,
     COMP_ID,
@@ -33,7 +33,7 @@ from core.protocols.fix_session import (
     SessionIdentity,
     logon_signature,
 )
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.store import MessageStore
 from core.venue import rejects
 from core.venue.account import VenueOrder
 from core.venue.clock import unix_ms

@@ -17,12 +17,12 @@ from core.gateway.adapters.fix import connector as fix
 from core.gateway.adapters.fix.messages import FixMessages
 from core.gateway.connector import Answer, ConnectorError, Refusal, VenueUpdate
 from core.gateway.settings import GatewaySettings
-from core.protocols import fix_rules
 from core.protocols.credentials import Credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixError, FixMessage, FixParser, encode, timestamp
-from core.protocols.fix_session import COMP_ID, FixSession, SessionIdentity
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix import rules as fix_rules
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixError, FixMessage, FixParser, encode, timestamp
+from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity
+from core.protocols.fix.store import MessageStore
 from tests.fuzz.doubles import ORDER, SCALE, Gateway, Transport, assert_storable, run, settle
 from tests.fuzz.mutations import ODD_TEXTS
 

@@ -13,11 +13,11 @@ from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from core.model.records import VenueState
 from core.protocols.credentials import load_or_create_credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixMessage, timestamp
-from core.protocols.fix_party import Counterparty
-from core.protocols.fix_session import FixSession, SessionIdentity
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixMessage, timestamp
+from core.protocols.fix.party import Counterparty
+from core.protocols.fix.session import FixSession, SessionIdentity
+from core.protocols.fix.store import MessageStore
 from tests.support.gateway.acceptance import state_of, until
 from tests.support.venue.session import HOST, SCALE, Trader, authority, request
 

@@ -24,7 +24,7 @@ from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
 from core.market.spec import Instruments
 from core.protocols.credentials import Credentials
-from core.protocols.fix_message import FixMessage
+from core.protocols.fix.message import FixMessage
 from tests.fuzz.doubles import ORDER, SCALE
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]

@@ -13,8 +13,8 @@ from core.client.alerts import alerts
 from core.market.load import load_market
 from core.model.scale import MarketScale
 from core.protocols.credentials import load_credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixMessage
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixMessage
 from core.runtime.settings import load_settings
 from core.venue.process import ReplayedPrices, Venue
 from core.venue.settings import VenueSettings

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from core.protocols import fix_connection
 from core.protocols.credentials import load_credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import Fields, FixMessage
-from core.protocols.fix_session import COMP_ID, FixSession, SessionIdentity, logon_signature
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix import connection as fix_connection
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import Fields, FixMessage
+from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity, logon_signature
+from core.protocols.fix.store import MessageStore
 from core.venue.process import TRADER, Venue
 from tests.support.venue.session import HOST, running_venue, venue_settings
 

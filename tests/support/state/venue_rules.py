@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from decimal import Decimal
 
-from core.model.order_rules import InstrumentRules
+from core.model.orders.rules import InstrumentRules
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import Applied, encode_rules_update
 from core.state.machine import SwarmState

@@ -17,7 +17,7 @@ from core.client.client import TradingAnswer
 from core.client.profile_snapshot import LeaderProfile, PairDiff, difference, write_pair
 from core.model.book_ladder import BookLadder, LadderLevel
 from core.model.node_status import Accusation, LogEnd, NodeStatus, PeerLink, PeerNews
-from core.model.order_history import Decision, DeniedDecision, OrderChange, OrderHistory, PeerOpinion
+from core.model.orders.history import Decision, DeniedDecision, OrderChange, OrderHistory, PeerOpinion
 from core.model.price_chart import ChartFill, PriceChart
 from core.model.records import (
     CAPTIONS,

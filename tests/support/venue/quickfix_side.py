@@ -16,7 +16,7 @@ import pytest
 
 quickfix = pytest.importorskip("quickfix", reason="quickfix-py has wheels for Linux on x86-64 only")
 
-from core.protocols.fix_session import COMP_ID, logon_signature  # noqa: E402
+from core.protocols.fix.session import COMP_ID, logon_signature  # noqa: E402
 
 TIMEOUT_S = 15.0
 _NUMBERS = itertools.count(1)

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from textual import events
 
-from core.model.order_history import DeniedDecision
+from core.model.orders.history import DeniedDecision
 from core.report.spreadsheet import as_cell, write_table
 from tests.support.tui.fixtures import HISTORY, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle

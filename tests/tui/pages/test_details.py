@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.order_history import DeniedDecision
+from core.model.orders.history import DeniedDecision
 from core.model.records import EventRow, OrderState, Severity
 from tests.support.tui.fixtures import HISTORY
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, screen_text, settle

@@ -42,11 +42,11 @@ from core.market.live.responses import MALFORMED
 from core.model.orders import FINAL, OrderRequest, TimeInForce
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixError, FixMessage, body_of, timestamp
-from core.protocols.fix_party import OF_ANY, ORDERS, POSITIONS, QUESTIONS, SECURITIES, TRADES, Counterparty
-from core.protocols.fix_party import SENDER as SENDER
-from core.protocols.fix_session import (
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixError, FixMessage, body_of, timestamp
+from core.protocols.fix.party import OF_ANY, ORDERS, POSITIONS, QUESTIONS, SECURITIES, TRADES, Counterparty
+from core.protocols.fix.party import SENDER as SENDER
+from core.protocols.fix.session import (
     ADVANCE,
     COMP_ID,
     COMP_ID_PROBLEM,
@@ -56,7 +56,7 @@ from core.protocols.fix_session import (
     FixSession,
     SessionIdentity,
 )
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.store import MessageStore
 from net.bounded import shorten
 
 PENDING_MAX: Final = 4_096

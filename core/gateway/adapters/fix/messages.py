@@ -12,7 +12,7 @@ from core.market.live.responses import INTEGER_BOUND, decimal_of, integer_of
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderState
 from core.model.scale import DecimalScale, MarketScale
-from core.protocols.fix_message import LOT_STEP, PRICE_STEP, FixError, FixMessage, body_of, unix_of
+from core.protocols.fix.message import LOT_STEP, PRICE_STEP, FixError, FixMessage, body_of, unix_of
 
 Pairs = list[tuple[int, str | int]]
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from core.gateway.connector import Answer, ConnectorError, fail
-from core.protocols.fix_message import FixMessage
+from core.protocols.fix.message import FixMessage
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """Maximum total size of the messages in one response."""

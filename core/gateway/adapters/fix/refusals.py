@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from core.gateway.connector import is_inconclusive
-from core.protocols.fix_message import FixMessage
-from core.protocols.fix_session import REJECT
+from core.protocols.fix.message import FixMessage
+from core.protocols.fix.session import REJECT
 
 BUSINESS_REJECT: Final = "j"
 _SESSION_REASONS: Final = frozenset(map(str, range(18)))

@@ -16,8 +16,8 @@ from core.gateway.connector import VenueTrade, VenueUpdate
 from core.gateway.journal import JOURNAL_NAME
 from core.gateway.order_history import OrderHistories
 from core.model.messages import Control, application, unpack
-from core.model.order_history import OrderHistory, PeerOpinion, denied_decisions
 from core.model.orders import client_order_id
+from core.model.orders.history import OrderHistory, PeerOpinion, denied_decisions
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
 from core.node.decisions import DENIED_OF_A_STEP, DeniedDecisions, decision_of

@@ -15,7 +15,7 @@ from core.market.spec import Instruments
 from core.market.symbols import resolve_symbol
 from core.market.units import units_for
 from core.model.scale import MarketScale
-from core.protocols.fix_message import FixMessage, body_of
+from core.protocols.fix.message import FixMessage, body_of
 from core.runtime.session import Session, create_session
 from core.runtime.settings import load_settings
 from core.state.snapshot import starting_portfolio

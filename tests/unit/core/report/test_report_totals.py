@@ -13,7 +13,7 @@ from rich.console import Console
 
 from core.commands.results.pnl import show_performance
 from core.model.node_status import StrategyStatus
-from core.model.order_ends import LATE_VETO_REASONS, NEVER_COMMITTED
+from core.model.orders.ends import LATE_VETO_REASONS, NEVER_COMMITTED
 from core.model.proposals import Veto
 from core.model.records import OrderState
 from core.model.toggles import BASELINE, pressed

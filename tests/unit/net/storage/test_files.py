@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from core.gateway.journal import OrderJournal
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.store import MessageStore
 from net.storage.files import replace_shared_file, sync_file, try_lock_file
 
 

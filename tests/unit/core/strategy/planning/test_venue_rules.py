@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from core.model.cuts import Cut, TradeCut
-from core.model.order_rules import OrderGrid
+from core.model.orders.rules import OrderGrid
 from core.node.gateways.rules_relay import describe
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio

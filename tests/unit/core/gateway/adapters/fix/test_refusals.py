@@ -3,7 +3,7 @@
 import pytest
 
 from core.gateway.adapters.fix.refusals import is_definite
-from core.protocols.fix_message import FixMessage
+from core.protocols.fix.message import FixMessage
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
-from core.protocols.fix_message import Fields, FixError, FixMessage, FixParser, encode, timestamp, unix_of
-from core.protocols.fix_session import (
+from core.protocols.fix.message import Fields, FixError, FixMessage, FixParser, encode, timestamp, unix_of
+from core.protocols.fix.session import (
     RESEND_SLICE,
     Deliver,
     Disconnect,
@@ -19,7 +19,7 @@ from core.protocols.fix_session import (
     SendBytes,
     SessionIdentity,
 )
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.store import MessageStore
 
 NOW = 1_700_000_000.0
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from core.protocols.fix_message import Fields, FixMessage, FixParser, TagError, encode, timestamp
-from core.protocols.fix_rules import check
+from core.protocols.fix.message import Fields, FixMessage, FixParser, TagError, encode, timestamp
+from core.protocols.fix.rules import check
 
 ORDER: Fields = [(11, "a"), (55, "S0"), (54, "1"), (38, "5"), (40, "2"), (44, "90.00")]
 

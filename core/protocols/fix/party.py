@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from core.protocols.credentials import Credentials
-from core.protocols.fix_message import Pairs
-from core.protocols.fix_session import COMP_ID, logon_signature
+from core.protocols.fix.message import Pairs
+from core.protocols.fix.session import COMP_ID, logon_signature
 
 SENDER: Final = "GATEWAY"
 

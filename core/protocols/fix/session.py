@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from core.protocols.fix_message import (
+from core.protocols.fix.message import (
     BAD_VALUE,
     BEGIN_STRING,
     Fields,
@@ -25,7 +25,7 @@ from core.protocols.fix_message import (
     encode,
     timestamp,
 )
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix.store import MessageStore
 
 HEARTBEAT, TEST_REQUEST, RESEND_REQUEST, REJECT, SEQUENCE_RESET, LOGOUT, LOGON = "0", "1", "2", "3", "4", "5", "A"
 

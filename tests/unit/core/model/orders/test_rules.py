@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.order_rules import OrderGrid, grid_of
+from core.model.orders.rules import OrderGrid, grid_of
 from tests.support.state.machine import SPEC
 from tests.support.state.venue_rules import rules
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from core.protocols import fix_connection as connection_module
-from core.protocols.fix_connection import FixConnection
-from core.protocols.fix_message import FixMessage, FixParser, encode, timestamp
-from core.protocols.fix_session import RESEND_SLICE, FixSession, SessionIdentity
-from core.protocols.fix_store import MessageStore
+from core.protocols.fix import connection as connection_module
+from core.protocols.fix.connection import FixConnection
+from core.protocols.fix.message import FixMessage, FixParser, encode, timestamp
+from core.protocols.fix.session import RESEND_SLICE, FixSession, SessionIdentity
+from core.protocols.fix.store import MessageStore
 
 NOW = 1_700_000_000.0
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Set
 from typing import Final
 
-from core.protocols.fix_message import BAD_FORMAT, BAD_VALUE, NO_VALUE, FixMessage, TagError
+from core.protocols.fix.message import BAD_FORMAT, BAD_VALUE, NO_VALUE, FixMessage, TagError
 
 NO_SUCH_TAG, NOT_OF_THIS_KIND, NO_SUCH_KIND, REPEATED, OUT_OF_ORDER, WRONG_COUNT = 0, 2, 11, 13, 14, 16
 """Values of SessionRejectReason (373)."""

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgpack
 
-from core.protocols.fix_message import Fields
+from core.protocols.fix.message import Fields
 from net.storage.files import SQLITE_FULL_SYNC
 
 _SCHEMA: Final = """

@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Final, Protocol, cast
 
-from core.protocols.fix_message import FixError, FixMessage, FixParser, TagError
-from core.protocols.fix_session import Deliver, Disconnect, Effect, FixSession, LoggedOn, SendBytes
+from core.protocols.fix.message import FixError, FixMessage, FixParser, TagError
+from core.protocols.fix.session import Deliver, Disconnect, Effect, FixSession, LoggedOn, SendBytes
 
 TICK_S: Final = 0.5
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
