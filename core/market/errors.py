@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Final
 
 from net.bounded import shorten
+
+ROW_REMEDY: Final = "Correct or remove the invalid row"
 
 
 class MarketDataError(Exception):
@@ -32,3 +35,7 @@ class MarketDataError(Exception):
         if self.column is not None:
             place.append(f"column {shorten(self.column)}")
         return f"{', '.join(place)}: {shorten(self.problem, 800)}. {shorten(self.remedy, 600)}."
+
+
+def cannot_read(file: str | Path, reason: object, remedy: str = "Check that the file is intact") -> MarketDataError:
+    return MarketDataError(file, f"the file cannot be read: {reason}", remedy)

@@ -116,8 +116,11 @@ def _load_recognised(
         with tempfile.TemporaryDirectory(dir=scratch) as copies:
             sheet = open_sheet(connection, file, Path(copies), budget)
             sheet = with_column_levels(sheet) if has_levels else sheet
-            read.append(_named_by(file, read_prices(sheet, choices, rows_most)))
-        rows_most -= len(read[-1].table)
+            prices = read_prices(sheet, choices, rows_most)
+        if prices.instrument is None:
+            prices = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
+        read.append(prices)
+        rows_most -= len(prices.table)
     for file, prices in zip(files, read, strict=True):
         if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
@@ -140,13 +143,6 @@ def _refuse_mixed_downloads(files: list[Path]) -> None:
             raise MarketDataError(
                 file.parent, problem, "Give only one of these files, or a folder with one file for each pair"
             )
-
-
-def _named_by(file: Path, prices: Prices) -> Prices:
-    """Name the instrument after the file if the file has no instrument column."""
-    if prices.instrument is not None:
-        return prices
-    return replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
 
 
 def _symbol_of(file: Path) -> str:

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.errors import MarketDataError
-from core.market.events import MarketData, QuoteAgreement, Quotes, TickEvents, Trades
+from core.market.events import MarketData, Quotes, TickEvents, Trades
 from core.market.files.capture_depth import FIRST_UPDATE_ID, check_books, depth_in_order
 from core.market.files.limits import check_cells
 from core.market.files.recording import Recording, finish
@@ -81,7 +81,7 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
         list(parts),
         lambda: reduce(PriceRange.with_other, ranges()),
         ranges,
-        lambda: [lot_size_for(np.concatenate(_quantities(part))) for part in parts.values()],
+        lambda: [lot_size_for(_quantities(part)) for part in parts.values()],
     )
     sizes = list(zip(units.tick_sizes, units.lot_sizes, strict=True))
     first = max(int(table["ts_ns"][0]) for table in tables) // NS_PER_SECOND
@@ -98,11 +98,10 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
     measured = list(zip(parts.values(), sizes, strict=True))
     quotes = tuple(_quotes_of(part.quotes, tick, ts_ns) for part, (tick, _) in measured if part.quotes)
     in_order = [depth_in_order(part.depth, each, ts_ns) for part, each in measured if part.depth is not None]
-    agreement: list[QuoteAgreement] = []
-    for (symbol, part), depth, tick in zip(parts.items(), in_order, units.tick_sizes, strict=False):
-        agreed = check_books(symbol, depth, part.quotes, tick)
-        if agreed is not None:
-            agreement.append(agreed)
+    agreement = [
+        check_books(symbol, depth, part.quotes, tick)
+        for (symbol, part), depth, tick in zip(parts.items(), in_order, units.tick_sizes, strict=False)
+    ]
     return finish(
         recording,
         symbols=list(parts),
@@ -111,7 +110,7 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
         events=TickEvents(trades, quotes, tuple(depth.events for depth in in_order)),
         step_label="second",
         step_text="1 second",
-        agreement=tuple(agreement),
+        agreement=tuple(filter(None, agreement)),
     )
 
 
@@ -186,11 +185,8 @@ def _prices(part: _Parts) -> list[NDArray[np.float64]]:
     return columns
 
 
-def _quantities(part: _Parts) -> list[NDArray[np.float64]]:
-    columns = [part.trades["qty"]]
-    if part.depth is not None:
-        columns.append(part.depth["qty"])
-    return columns
+def _quantities(part: _Parts) -> NDArray[np.float64]:
+    return np.concatenate([table["qty"] for table in (part.trades, part.depth) if table is not None])
 
 
 def _quotes_of(table: Table, tick_size: float, ts_ns: NDArray[np.int64]) -> Quotes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from core.market.errors import MarketDataError
+from core.market.errors import MarketDataError, cannot_read
 
 UNPACKED_BYTES_MAX: Final = 2_000_000_000
 """Maximum unpacked size of one compressed text file."""
@@ -88,5 +88,4 @@ def check_readable(path: Path) -> None:
     try:
         path.open("rb").close()
     except OSError as error:
-        remedy = "Change the file's permissions, or give another file"
-        raise MarketDataError(path, f"the file cannot be read: {error.strerror}", remedy) from error
+        raise cannot_read(path, error.strerror, "Change the file's permissions, or give another file") from error

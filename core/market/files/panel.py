@@ -60,7 +60,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     _check_unique(table, files[0], row_of_time * len(symbols) + instrument)
     units = _units_of(recording, symbols, table["price"], instrument)
     prices = Table(table.file, {price: table["price"]}, table.rows)
-    ticks = prices.units(price, _tick_of_rows(units, instrument))
+    ticks = prices.units(price, units.tick_size if units.tick_size > 0 else np.array(units.tick_sizes)[instrument])
     rows, said = np.arange(len(steps)), tuple[str, ...]()
     if len(table) < len(steps) * len(symbols):
         steps_min = recording.wanted.steps_min
@@ -75,8 +75,13 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
             said += (f"bars reduced to their close, because open, high or low is missing or impossible: {unusable}",)
     elif any(each.bars for each in files):
         said += ("only closes are read, because some of the files lack open, high or low",)
-    steps = steps[rows]
-    return _finished(recording, units, steps.astype(np.int64), PanelEvents(close, _or_close(rest, close))), said
+    if rest is not None:
+        lacking = rest[:, :, 0] == 0
+        rest[lacking, :3] = close[lacking, None]
+    ts_ns, events = steps[rows].astype(np.int64), PanelEvents(close, rest)
+    label, text = step_of(ts_ns)
+    data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
+    return data, said
 
 
 def _rest_of_bars(
@@ -97,14 +102,6 @@ def _rest_of_bars(
     for at, values in enumerate((np.rint(first), high, low)):
         rest[row[good], instrument[good], at] = values[good]
     rest[row, instrument, 3] = traded
-    return rest
-
-
-def _or_close(rest: NDArray[np.int64] | None, close: NDArray[np.int64]) -> NDArray[np.int64] | None:
-    """Fill in the open, high and low of each missing bar with its close, in place."""
-    if rest is not None:
-        lacking = rest[:, :, 0] == 0
-        rest[lacking, :3] = close[lacking, None]
     return rest
 
 
@@ -169,24 +166,7 @@ def _units_of(
     return recording.units(symbols, lambda: PriceRange.of(prices), each)
 
 
-def _tick_of_rows(units: Instruments, instrument: NDArray[np.int64]) -> float | NDArray[np.float64]:
-    return units.tick_size if units.tick_size > 0 else np.array(units.tick_sizes)[instrument]
-
-
-def _finished(recording: Recording, units: Instruments, ts_ns: NDArray[np.int64], events: PanelEvents) -> MarketData:
-    label, step_text = _step_of(ts_ns)
-    return finish(
-        recording,
-        symbols=units.symbols,
-        units=units,
-        ts_ns=ts_ns,
-        events=events,
-        step_label=label,
-        step_text=step_text,
-    )
-
-
-def _step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:
+def step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:
     """Describe the median interval between rows as a unit and a text, such as `day` and `1 day`."""
     gap = int(np.median(np.diff(ts_ns))) if len(ts_ns) > 1 else NS_PER_DAY
     label, unit = next(((label, unit) for label, unit in _UNITS_NS if gap >= unit), _UNITS_NS[-1])

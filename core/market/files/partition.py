@@ -19,7 +19,7 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
+from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.limits import check_instruments
 from core.market.files.table import Kind, Source, Table, first_true, open_source
 from core.market.layout import STEPS_LEAST, layout_of
@@ -85,13 +85,7 @@ class _Panel:
         self.path = source.path
         self._connection = source.connection
         kinds = {time: Kind.DATE if time == "date" else Kind.INTEGER, "instrument": Kind.TEXT, "close": Kind.FLOAT}
-        for name in kinds:
-            if name not in source.columns:
-                problem = f"the column is missing; the file has {', '.join(source.columns)}"
-                raise MarketDataError(
-                    self.path, problem, "Add the missing column to the file, or rename an existing one", column=name
-                )
-        columns = [kind.value.format(source.columns[name]) for name, kind in kinds.items()]
+        columns = source.expressions(kinds).values()
         named = ", ".join(f"{sql} AS {name}" for sql, name in zip(columns, ("t", "instrument", "close"), strict=True))
         if source.beyond is not None:
             found = source.query(f"SELECT count(*) FROM {{}} WHERE {source.beyond} IS NOT NULL").fetchone()
@@ -126,7 +120,7 @@ class _Panel:
         ).fetchone()
         if bad:
             problem = f"{bad[2]} of {bad[0]} at {bad[1]} is not a finite number above 0"
-            raise MarketDataError(self.path, problem, "Correct or remove the invalid row", column="close")
+            raise MarketDataError(self.path, problem, ROW_REMEDY, column="close")
 
     def keep_shared_times(self) -> None:
         """Restrict `each` to the times at which every instrument has a row, which are the times played in trading."""
@@ -150,11 +144,8 @@ def _write(panel: _Panel, folder: Path) -> None:
     for name, t, closes in panel.each():
         twice = first_true(t[1:] == t[:-1])
         if twice is not None:
-            raise MarketDataError(
-                panel.path,
-                f"instrument {name} has two rows with the timestamp {t[twice]}",
-                "Remove one of the duplicate rows",
-            )
+            problem = f"instrument {name} has two rows with the timestamp {t[twice]}"
+            raise MarketDataError(panel.path, problem, "Remove one of the duplicate rows")
         complete &= not ranges or np.array_equal(t, times)
         times = t
         ranges.append(PriceRange.of(closes))

@@ -13,9 +13,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError
+from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments
 from core.market.files.recognise import (
+    DUPLICATE_COLUMNS,
     NO_VALUE,
     Form,
     Kind,
@@ -75,11 +76,8 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
     found = sorted({symbol for prices in files for symbol in prices.symbols} - set(choices.without))
     check_instruments(source, len(found))
     if not found:
-        raise MarketDataError(
-            source,
-            "the option `without=` of the setting data_reading excludes every instrument",
-            "Leave out fewer instruments",
-        )
+        problem = "the option `without=` of the setting data_reading excludes every instrument"
+        raise MarketDataError(source, problem, "Leave out fewer instruments")
     return found
 
 
@@ -135,7 +133,7 @@ class _Reader:
         places = [place for place in (form.instrument, *form.prices, form.ask, form.quantity) if place is not None]
         # Try the common format first: it is the fastest to parse, and most files use no other.
         columns = self._columns(time[0], places, None)
-        gaps = _has_gaps(columns)
+        gaps = any(np.ma.getmaskarray(column).any() for column in columns)
         comma: bool | None = None
         if self._sheet.is_text and (gaps or self._sheet.separator not in ",{"):
             comma = self._has_decimal_comma
@@ -217,12 +215,8 @@ class _Reader:
     def _check_some(self, rows: int) -> None:
         if not rows:
             has_span = self._choices.start or self._choices.stop
-            problem = "; ".join(["there are no rows", *self._said])
-            raise MarketDataError(
-                self._sheet.label,
-                problem,
-                "Choose another span" if has_span else "Give a market data file that has rows",
-            )
+            remedy = "Choose another span" if has_span else "Give a market data file that has rows"
+            raise MarketDataError(self._sheet.label, "; ".join(["there are no rows", *self._said]), remedy)
 
     def _check_lengths(self) -> None:
         """Refuse nested or overlong Parquet values: a repeated text is stored once, so it can expand to gigabytes."""
@@ -234,11 +228,8 @@ class _Reader:
         places = [place for place in (*used, *bars) if place is not None]
         for place in places:
             if is_nested(sheet.types[place]):
-                raise Unrecognised(
-                    "the column holds lists or records instead of single values",
-                    "Give one value per row",
-                    sheet.names[place],
-                )
+                problem = "the column holds lists or records instead of single values"
+                raise Unrecognised(problem, "Give one value per row", sheet.names[place])
         for place in places:
             length = {"VARCHAR": "strlen", "JSON": "strlen", "BLOB": "octet_length"}.get(sheet.types[place])
             test = f"{length}({sheet.identifiers[place]}) > {VALUE_BYTES_MAX}"
@@ -248,11 +239,7 @@ class _Reader:
     def _skip_empty_adjusted(self) -> None:
         """Use the unadjusted closes if the column of adjusted closes is entirely empty."""
         form, sheet = self._form, self._sheet
-        if (
-            not form.aside
-            or self._choices.price
-            or any(text.lower() not in NO_VALUE for text in self._sheet.texts(form.prices[0]))
-        ):
+        if not form.aside or self._choices.price or any(t.lower() not in NO_VALUE for t in sheet.texts(form.prices[0])):
             return
         has_value = _has_value(sheet.identifiers[form.prices[0]])
         if not sheet.query(f"SELECT 1 FROM {{}} WHERE {has_value} LIMIT 1").fetchall():
@@ -324,7 +311,7 @@ class _Reader:
         step, place = np.nonzero(there)
         symbols = tuple(instrument_name(self._sheet.names[place]) for place in np.array(self._form.prices)[named])
         if len(set(symbols)) < len(symbols):
-            raise Unrecognised("two columns have the same name", "Rename or remove one of the duplicate columns")
+            raise Unrecognised(*DUPLICATE_COLUMNS)
         self._check_letters(symbols)
         time = self._sheet.names[self._form.time]
         found = {time: times[step], "instrument": place, "close": self._scaled(closes[there])}
@@ -430,7 +417,7 @@ class _Reader:
             wanted = "a date such as 2024-12-31" if place == self._form.time else "a number"
             problem = f"{found[0]!r:.100} is not {wanted}"
         name = self._sheet.names[place]
-        raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row + 1, column=name)
+        raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=row + 1, column=name)
 
     def _check_no_value_beyond(self) -> None:
         """Refuse a row with an extra separator, as in an unquoted 1,234.50, which would shift its values."""
@@ -444,11 +431,7 @@ class _Reader:
         found = first_true(np.asarray(values, dtype=np.bool_))
         if found is not None:
             problem = f"the row has more values than the header's {len(self._sheet.names)} columns"
-            raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=found + 1)
-
-
-def _has_gaps(columns: Sequence[Any]) -> bool:
-    return any(np.ma.getmaskarray(column).any() for column in columns)
+            raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=found + 1)
 
 
 def _too_long(column: str | None) -> Unrecognised:

@@ -43,6 +43,7 @@ _FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
 _MANY_TICKERS: Final = 20
 """A table with this many columns besides those named like fields is wide, whichever field names it has."""
 
+DUPLICATE_COLUMNS: Final = ("two columns have the same name", "Rename or remove one of the duplicate columns")
 NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
 """Cell texts that mark a missing price in a wide table."""
 _NUMBER: Final = re.compile(r"[-+]?(\d+([.,]\d*)?|[.,]\d+)([eE][-+]?\d+)?")
@@ -175,7 +176,10 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
     instrument, quantity, trade = columns.find(INSTRUMENTS), columns.find(QUANTITIES), columns.find(PRICES)
     closes = [found for found in (columns.find(ADJUSTED), columns.find(CLOSES)) if found is not None]
     bars = columns.find(_BARS) is not None
-    chosen = _chosen(names, price)
+    if price and price not in names:
+        remedy = "In the setting data_reading, give `price=COLUMN` with a column that the file has"
+        raise Unrecognised(f"the column is missing; the file has {', '.join(names)}", remedy, price)
+    chosen = names.index(price) if price else None
     lone = trade is not None and quantity is None and (instrument is not None or names[time or 0] != "ts_ns")
     daily = trade is not None and time is not None and clock is None and columns.has_days(time)
     if closes or bars or lone or daily:
@@ -229,24 +233,9 @@ def _only_column(names: Sequence[str], spellings: Sequence[str]) -> int | None:
     return found[0] if len(found) == 1 else None
 
 
-def _chosen(names: Sequence[str], price: str) -> int | None:
-    if not price:
-        return None
-    if price not in names:
-        raise Unrecognised(
-            f"the column is missing; the file has {', '.join(names)}",
-            "In the setting data_reading, give `price=COLUMN` with a column that the file has",
-            price,
-        )
-    return names.index(price)
-
-
 def _missing(column: str, names: Sequence[str]) -> Unrecognised:
-    return Unrecognised(
-        f"the column is missing; the file has {', '.join(names[:20])}",
-        "Add the column, or rename the column that holds these values",
-        column,
-    )
+    remedy = "Add the column, or rename the column that holds these values"
+    return Unrecognised(f"the column is missing; the file has {', '.join(names[:20])}", remedy, column)
 
 
 def _needed(place: int | None, column: str, names: Sequence[str]) -> int:
@@ -267,11 +256,7 @@ class _Columns:
             found = [place for place, plain in enumerate(self._plain) if plain == name]
             exact = [place for place in found if self._names[place] == name]
             if len(exact or found) > 1:
-                raise Unrecognised(
-                    "two columns have the same name",
-                    "Rename or remove one of the duplicate columns",
-                    self._names[found[0]],
-                )
+                raise Unrecognised(*DUPLICATE_COLUMNS, self._names[found[0]])
             if found:
                 return (exact or found)[0]
         return None
@@ -337,10 +322,7 @@ _LATEST_S: Final = 4_102_444_800
 
 def _unit(value: float) -> int | None:
     """Return the unit, in nanoseconds, in which `value` is a Unix time between 1980 and 2100, or None."""
-    return next(
-        (unit for unit in (1, 10**3, 10**6, 10**9) if EARLIEST_S <= value * unit / 10**9 < _LATEST_S),
-        None,
-    )
+    return next((unit for unit in (1, 10**3, 10**6, 10**9) if EARLIEST_S <= value * unit / 10**9 < _LATEST_S), None)
 
 
 def unit_ns(lowest: float, highest: float) -> int | None:

@@ -40,8 +40,7 @@ class Recording:
         each: Callable[[], Sequence[PriceRange]],
         recorded_lots: Callable[[], Sequence[float]] | None = None,
     ) -> Instruments:
-        """Return each instrument's tick size and lot size: those that the session stored, or else derived from the
-        data.
+        """Return each instrument's tick size and lot size: as the session stored them, or else from the data.
 
         The callbacks run only if needed. `every` returns the range of all prices, `each` the range per instrument, and
         `recorded_lots` the unit of each instrument's quantities. Raises MarketDataError for invalid lot sizes.
@@ -49,11 +48,10 @@ class Recording:
         wanted, names = self.wanted, tuple(symbols)
         if wanted.traded is not None and wanted.traded.symbols == names:
             return wanted.traded
+        prices = every()
         if wanted.together:
-            prices = every()
             tick = self.tick_size or tick_size_of_parts(prices.exact, prices.lowest, prices.highest)
             return Instruments(names, tick, self.lot_size or min(recorded_lots() if recorded_lots else [1.0]))
-        prices = every()
         ticks = (self.tick_size,) * len(names) if self.tick_size else tick_sizes_for(prices, each, len(names))
         ranges = [prices] * len(names) if len(set(ticks)) == 1 else each()
         lots = recorded_lots() if recorded_lots else [1.0] * len(names)

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import duckdb
 
-from core.market.errors import MarketDataError
+from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
     NO_VALUE,
@@ -138,11 +138,8 @@ def open_sheet(
     """
     if _suffix(path) not in (*SUFFIXES, _ARCHIVE):
         problem = "the file is neither .parquet nor .csv, .tsv, .txt, .json or .jsonl, plain or as .gz, .zst or .zip"
-        raise MarketDataError(
-            path,
-            problem,
-            "Save the file in one of the supported formats, for example with pandas' to_parquet or to_csv",
-        )
+        remedy = "Save the file in one of the supported formats, for example with pandas' to_parquet or to_csv"
+        raise MarketDataError(path, problem, remedy)
     check_readable(path)
     budget = budget or UnpackBudget(path.stat().st_size)
     file = extract(path, _only_member(path), scratch, budget) if _suffix(path) == _ARCHIVE else path
@@ -153,7 +150,7 @@ def open_sheet(
     except (Unrecognised, MarketDataError) as error:
         raise MarketDataError(path, error.problem, error.remedy, column=error.column) from error
     except UnicodeError as error:
-        raise MarketDataError(path, f"the file cannot be read: {error}", "Give a file in UTF-8") from error
+        raise cannot_read(path, error, "Give a file in UTF-8") from error
     except (duckdb.Error, csv.Error, OSError, EOFError) as error:
         raise unreadable(path, error) from error
 
@@ -163,9 +160,9 @@ def unreadable(path: str | Path, error: Exception) -> MarketDataError:
     text = str(error)
     if "Maximum line size" in text or "maximum_object_size" in text:
         return long_line(path)
-    problem = f"the file cannot be read: {text.partition(chr(10))[0][:300]}"
-    is_encoding = "unicode" in problem.lower() or "utf" in problem.lower()
-    return MarketDataError(path, problem, "Give a file in UTF-8" if is_encoding else "Check that the file is intact")
+    reason = text.partition("\n")[0][:300]
+    is_encoding = "unicode" in reason.lower() or "utf" in reason.lower()
+    return cannot_read(path, reason, "Give a file in UTF-8") if is_encoding else cannot_read(path, reason)
 
 
 def _is_array(head: bytes) -> bool:
@@ -177,11 +174,8 @@ def _only_member(path: Path) -> str:
     names = [name for name in member_names(path) if _suffix(Path(name)) in SUFFIXES]
     names = [name for name in names if _suffix(Path(name)) != ".json"] or names
     if len(names) != 1:
-        raise MarketDataError(
-            path,
-            f"the zip archive holds {len(names)} data files, but must hold exactly one",
-            "Unpack the archive and give the folder",
-        )
+        problem = f"the zip archive holds {len(names)} data files, but must hold exactly one"
+        raise MarketDataError(path, problem, "Unpack the archive and give the folder")
     return names[0]
 
 

@@ -9,6 +9,7 @@ import numpy as np
 
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named, splits
+from core.market.files.panel import step_of
 from core.market.files.reader import Prices
 from core.market.files.recognise import Kind
 
@@ -39,10 +40,10 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
     column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
     count = f"{len(files)} files, " if len(files) > 1 else ""
     span = " to ".join(str(np.datetime64(int(data.ts_ns[row]), "ns").astype("datetime64[s]")) for row in (0, -1))
-    step = spec.title.rsplit(", ", 1)[-1]
+    step = step_of(data.ts_ns)[1] if isinstance(data.events, PanelEvents) else "1 second"
     sentences = [
         f"{count}{first.kind.value} of {named(spec.symbols)}{column}",
-        f"{spec.steps_total} steps, {step}, from {span.replace('T', ' ')} UTC",
+        f"{spec.steps_total} steps, {step} per step, from {span.replace('T', ' ')} UTC",
         *dict.fromkeys(text for prices in files for text in prices.said),
         *said,
     ]

@@ -12,8 +12,9 @@ import duckdb
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
+from core.market.errors import ROW_REMEDY, MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, check_columns, check_readable
+from core.market.files.recognise import DUPLICATE_COLUMNS
 from core.market.files.sheet import check_parquet_size
 from core.market.sql import file_pattern, identifier, input_file, with_table
 
@@ -78,25 +79,21 @@ class Table:
         found = first_true(~good)
         if found is not None:
             wanted = "0 or a finite number above" if zero_allowed else "a finite number above 0"
-            self.refuse(found, column, f"{values[found]} is not {wanted}", "Correct or remove the invalid row")
+            self.refuse(found, column, f"{values[found]} is not {wanted}", ROW_REMEDY)
 
     def check_one_of(self, column: str, allowed: tuple[int, ...]) -> None:
         found = first_true(~np.isin(self[column], allowed))
         if found is not None:
             wanted = " or ".join(map(str, allowed))
-            self.refuse(found, column, f"{self[column][found]} is not {wanted}", "Correct or remove the invalid row")
+            self.refuse(found, column, f"{self[column][found]} is not {wanted}", ROW_REMEDY)
 
     def check_unique(self, column: str, keys: NDArray[np.int64], what: str) -> None:
         """Raise MarketDataError if `keys` (int64 [rows]) has a duplicate. `what` names the key in the message."""
         found = first_repeat(keys)
         if found is not None:
             later, earlier = found
-            self.refuse(
-                later,
-                column,
-                f"duplicate {what}, first seen in row {self.row(earlier)}",
-                "Remove one of the duplicate rows",
-            )
+            problem = f"duplicate {what}, first seen in row {self.row(earlier)}"
+            self.refuse(later, column, problem, "Remove one of the duplicate rows")
 
     def units(self, column: str, unit: float | NDArray[np.float64]) -> NDArray[np.int64]:
         """Convert a price column to ticks, or a quantity column to lots: int64 [rows].
@@ -152,15 +149,7 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
     value that is missing or has the wrong type.
     """
     source = open_source(connection, path)
-    for name in kinds:
-        if name not in source.columns:
-            problem = f"the column is missing; the file has {', '.join(source.columns)}"
-            raise MarketDataError(
-                path, problem, "Add the missing column to the file, or rename an existing one", column=name
-            )
-    selected = ", ".join(
-        f"{kind.value.format(source.columns[name])} AS {identifier(name)}" for name, kind in kinds.items()
-    )
+    selected = ", ".join(f"{sql} AS {identifier(name)}" for name, sql in source.expressions(kinds).items())
     table = Table(str(path), dict(source.query(f"SELECT {selected} FROM {{}}").fetchnumpy()))
     if not len(table):
         raise MarketDataError(path, "the file has no rows", "Give a market data file that has rows")
@@ -173,7 +162,7 @@ def read_table(connection: duckdb.DuckDBPyConnection, path: Path, kinds: dict[st
             value = (
                 "the value is missing" if text is None or text[0] is None else f"{text[0]!r} is not {_EXPECTED[kind]}"
             )
-            table.refuse(found, name, value, "Correct or remove the invalid row")
+            table.refuse(found, name, value, ROW_REMEDY)
     return Table(table.file, {name: np.ma.getdata(values) for name, values in table.columns.items()})
 
 
@@ -188,6 +177,15 @@ class Source:
     """Maps each column name in the file to its SQL identifier."""
     beyond: str | None
     """Identifier of an extra column that catches CSV values beyond the header's columns."""
+
+    def expressions(self, kinds: dict[str, Kind]) -> dict[str, str]:
+        """Return the SQL that reads each named column. Raises MarketDataError for a missing column."""
+        for name in kinds:
+            if name not in self.columns:
+                problem = f"the column is missing; the file has {', '.join(self.columns)}"
+                remedy = "Add the missing column to the file, or rename an existing one"
+                raise MarketDataError(self.path, problem, remedy, column=name)
+        return {name: kind.value.format(self.columns[name]) for name, kind in kinds.items()}
 
     def query(self, sql: str, *, literal: bool = False) -> duckdb.DuckDBPyConnection:
         """Run `sql` with {} standing for the file. Raises MarketDataError.
@@ -221,9 +219,7 @@ def open_source(connection: duckdb.DuckDBPyConnection, path: Path) -> Source:
     columns = dict(zip(names, identifiers, strict=False))
     if len(columns) < len(names):
         twice = next(name for index, name in enumerate(names) if name in names[:index])
-        raise MarketDataError(
-            path, "two columns have the same name", "Rename or remove one of the duplicate columns", column=twice
-        )
+        raise MarketDataError(path, *DUPLICATE_COLUMNS, column=twice)
     return Source(connection, path, scan, columns, beyond=identifiers[-1])
 
 
@@ -232,7 +228,7 @@ def _csv_header(path: Path) -> list[str]:
         with path.open(encoding="utf-8-sig", newline="") as file:
             return next(csv.reader(iter(lambda: file.readline(LINE_BYTES_MAX), "")), [])
     except (UnicodeDecodeError, csv.Error) as error:
-        raise MarketDataError(path, f"the file cannot be read: {error}", "Give a CSV in UTF-8") from error
+        raise cannot_read(path, error, "Give a CSV in UTF-8") from error
 
 
 def _check_no_value_beyond(source: Source, beyond: str) -> None:
@@ -241,7 +237,7 @@ def _check_no_value_beyond(source: Source, beyond: str) -> None:
     found = first_true(np.asarray(places, dtype=np.bool_))
     if found is not None:
         problem = f"the row has more values than the header's {len(source.columns)} columns"
-        raise MarketDataError(source.path, problem, "Correct or remove the invalid row", row=found + 1)
+        raise MarketDataError(source.path, problem, ROW_REMEDY, row=found + 1)
 
 
 def _query(
@@ -250,7 +246,4 @@ def _query(
     try:
         return connection.execute(sql, [file_pattern(path)] if with_path else [])
     except (duckdb.Error, UnicodeDecodeError) as error:
-        first_line = str(error).splitlines()[0]
-        raise MarketDataError(
-            path, f"the file cannot be read: {first_line}", "Check that the file is intact"
-        ) from error
+        raise cannot_read(path, str(error).splitlines()[0]) from error

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
-from core.market.errors import MarketDataError
+from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.calendars import day
 from core.market.files.recognise import (
     EARLIEST_S,
@@ -129,7 +129,7 @@ class TimeColumn:
         as_others = f" in {_UNITS[usual]}, as the others are" if usual else ""
         problem = f"{times[wrong]} is not a time between 1980 and 2100{as_others}"
         row = Table(self._sheet.label, {}, rows).row(wrong)
-        raise MarketDataError(self._sheet.label, problem, "Correct or remove the invalid row", row=row, column=name)
+        raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=row, column=name)
 
     def in_utc(
         self, times: NDArray[np.int64], instrument: NDArray[Any] | None, rows: NDArray[np.int64] | None

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final
 
-from core.market.errors import MarketDataError
+from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, UnpackBudget, long_line
 
 PACKED: Final = {".gz": "gzip", ".zst": "zstd"}
@@ -92,4 +92,4 @@ def _archive(path: Path) -> Iterator[zipfile.ZipFile]:
         with zipfile.ZipFile(path) as archive:
             yield archive
     except (zipfile.BadZipFile, zlib.error, lzma.LZMAError, RuntimeError, OSError, EOFError, ValueError) as error:
-        raise MarketDataError(path, f"the file cannot be read: {error}", "Check that the file is intact") from error
+        raise cannot_read(path, error) from error

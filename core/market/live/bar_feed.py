@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from core.market.layout import HISTORY
-from core.market.live.link import keep_linked
+from core.market.live.link import cancel_all, keep_linked
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
@@ -356,10 +356,7 @@ class BarFeed:
         try:
             await keep_linked(lambda: self._source.follow_bars(self), self._lost)
         finally:
-            tasks += self._requests.values()
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_all(*tasks, *self._requests.values())
             await self._source.close()
 
     def _lost(self, reason: str) -> None:

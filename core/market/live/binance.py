@@ -17,6 +17,7 @@ from core.market.intervals import INTERVALS, length_ms
 from core.market.live.exchange_address import REST_ADDRESS as REST_ADDRESS
 from core.market.live.exchange_address import STREAM_ADDRESS as STREAM_ADDRESS
 from core.market.live.exchange_clock import ExchangeClock
+from core.market.live.link import cancel_all
 from core.market.live.pause import Pause
 from core.market.live.public_client import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
 from core.market.live.public_client import TIMEOUT_S as TIMEOUT_S
@@ -98,7 +99,7 @@ class BinanceMarket:
         try:
             info = await self._info(symbols)
         except SourceError as error:
-            if not _is_invalid_symbol(error):
+            if not _INVALID_SYMBOL.search(str(error)):
                 raise
             raise _unknown_symbol(await self._unknown(symbols)) from None
         with reading("exchangeInfo"):
@@ -119,7 +120,7 @@ class BinanceMarket:
                 await self._info(symbols[:half])
                 symbols = symbols[half:]
             except SourceError as error:
-                if not _is_invalid_symbol(error):
+                if not _INVALID_SYMBOL.search(str(error)):
                     raise
                 symbols = symbols[:half]
         return symbols[0]
@@ -143,7 +144,7 @@ class BinanceMarket:
             if _INVALID_INTERVAL.search(str(error)):
                 steps = ", ".join(INTERVALS[: INTERVALS.index("1d") + 1])
                 raise SourceError(f"the exchange has no bars of {self._step}; Binance offers --step {steps}") from None
-            if not _is_invalid_symbol(error):
+            if not _INVALID_SYMBOL.search(str(error)):
                 raise
             raise _unknown_symbol(self._traded.symbols[instrument]) from None
         settled_ms = self.clock.now_ms() - KLINE_SETTLED_MS
@@ -197,9 +198,7 @@ class BinanceMarket:
         try:
             await self._follow(kinds, take, SILENCE_S)
         finally:
-            for task in requesting:
-                task.cancel()
-            await asyncio.gather(*requesting, return_exceptions=True)
+            await cancel_all(*requesting)
 
     async def _best_quotes(self, instruments: Sequence[int]) -> dict[int, Book]:
         assert self._traded is not None
@@ -286,10 +285,6 @@ class FirstQuotes:
                 if instrument not in self._quoted:  # a quote from the stream is newer
                     self._quoted.add(instrument)
                     self._told(instrument, *book)
-
-
-def _is_invalid_symbol(error: SourceError) -> bool:
-    return _INVALID_SYMBOL.search(str(error)) is not None
 
 
 def _unknown_symbol(symbol: str) -> UnknownSymbolError:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final, NoReturn
 
-from core.market.live.link import keep_linked
+from core.market.live.link import cancel_all, keep_linked
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.source import Book as Book
 from core.market.live.source import BookTeller, Level, MarketSource
@@ -81,9 +81,7 @@ class LiveBooks:
         try:
             await keep_linked(lambda: self._source.follow_books(self._levels, self._told, self._heard), self._lost)
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_all(*tasks)
             await self._source.close()
 
     async def _doubt_forever(self, listings: ListingWatch) -> NoReturn:

@@ -15,6 +15,7 @@ from core.market.live.budget.ccxt_budget import PAUSE_S as PAUSE_S
 from core.market.live.budget.ccxt_budget import WAIT_S_MAX, CcxtBudget
 from core.market.live.ccxt_limits import bounded_exchange
 from core.market.live.exchange_clock import ExchangeClock
+from core.market.live.link import cancel_all
 from core.market.live.pause import Pause
 from core.market.live.renewal import NewestLink, StreamLink, follow_renewed
 from core.market.live.responses import decimal_of, integer_of, retry_after_s, time_ms_of
@@ -164,7 +165,8 @@ class CcxtMarket:
         except SourceError:
             raise
         except (self._library.RateLimitExceeded, self._library.DDoSProtection) as error:
-            wait_s = self._told_wait_s()
+            headers = {name.lower(): value for name, value in (self._exchange.last_response_headers or {}).items()}
+            wait_s = retry_after_s(headers.get("retry-after", ""), PAUSE_S)
             self._pause.begin(wait_s, self._budget.last_status)
             self._budget.shared.pause(wait_s, spares_gateways=True)
             raise SourceError(f"{self._name} refuses requests for {wait_s:.0f} s: {_said(error)}", wait_s) from None
@@ -181,11 +183,6 @@ class CcxtMarket:
         except Exception as error:
             # ccxt can raise any exception type on an unexpected response.
             raise SourceError(f"{self._name}: {_said(error)}") from error
-
-    def _told_wait_s(self) -> float:
-        headers = self._exchange.last_response_headers or {}
-        told = next((value for name, value in headers.items() if name.lower() == "retry-after"), "")
-        return retry_after_s(told, PAUSE_S)
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
         """See `MarketSource.listings`. This blocks for seconds, so do not call it on a node's event loop."""
@@ -317,9 +314,7 @@ class CcxtMarket:
                     await asyncio.gather(*tasks)
                 raise AssertionError("the tasks of a stream never return")
             finally:
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
+                await cancel_all(*tasks)
                 await (exchange.close() if link.number else exchange.close_ws_clients())
 
         await follow_renewed(read)

@@ -31,6 +31,7 @@ _ENDLESS: Final = 1 << 50
 _YEAR_MS: Final = 365.25 * 86_400_000
 _UNITS: Final = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000))
 _MARKET, _HISTORY = "market.json", "history.npy"
+_DAMAGED: Final = ("the session's stored market file is damaged or too large", "Start a new session")
 _MARKET_BYTES_MAX: Final = 4 * MIB
 _HISTORY_BYTES_MAX: Final = 512 * MIB
 
@@ -117,9 +118,7 @@ class LiveMarket:
         try:
             return cls(traded=traded, **parse_json(read_bytes(path, _MARKET_BYTES_MAX)))
         except (ValueError, TypeError):
-            raise MarketDataError(
-                path, "the session's stored market file is damaged or too large", "Start a new session"
-            ) from None
+            raise MarketDataError(path, *_DAMAGED) from None
 
     @property
     def spec(self) -> MarketSpec:
@@ -155,9 +154,7 @@ class LiveMarket:
         except (ValueError, OverflowError):
             mapped = None
         if mapped is None or not mapped.ndim or mapped.nbytes > _HISTORY_BYTES_MAX:
-            raise MarketDataError(
-                folder / _HISTORY, "the session's stored market file is damaged or too large", "Start a new session"
-            )
+            raise MarketDataError(folder / _HISTORY, *_DAMAGED)
         history = np.array(mapped)
         rows = history if since is None else np.concatenate([history, since])
         ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
@@ -23,7 +23,6 @@ from core.market.units import chosen_lots, units_for
 Answer = TypeVar("Answer")
 BEHIND_MS: Final = 2_000
 """Step 0 begins at least this long ago, so that every bar before it is final."""
-_REMEDY: Final = "See docs/markets.md"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -63,14 +62,10 @@ def open_market(choice: MarketChoice, address: str, step: str, wanted: Wanted) -
     """Fetch a market's listings and history. Safe to call inside an event loop. Raises MarketDataError."""
     name = f"{choice.exchange}:{','.join(choice.symbols)}"
     try:
-        return _beside(_open(choice, address, step, wanted))
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(asyncio.run, _open(choice, address, step, wanted)).result()
     except (SourceError, ValueError) as error:
-        raise MarketDataError(name, str(error), _REMEDY) from error
-
-
-def _beside(work: Coroutine[Any, Any, Answer]) -> Answer:
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(asyncio.run, work).result()
+        raise MarketDataError(name, str(error), "See docs/markets.md") from error
 
 
 async def _open(choice: MarketChoice, address: str, step: str, wanted: Wanted) -> OpenedMarket:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final, NoReturn
 
-from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX
+from core.market.live.link import FIRST_WAIT_S, WAIT_S_MAX, cancel_all
 from core.market.live.source import SourceError
 
 LIFETIME_S: Final = 23 * 3_600.0
@@ -62,11 +62,6 @@ async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoRetu
         tasks[link] = asyncio.create_task(read(link))
         return link
 
-    async def stop(link: StreamLink) -> None:
-        tasks[link].cancel()
-        await asyncio.gather(tasks[link], return_exceptions=True)
-        del tasks[link]
-
     async def replace(old: StreamLink, is_retry: bool) -> StreamLink:
         wait_s = FIRST_WAIT_S
         while True:
@@ -75,7 +70,8 @@ async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoRetu
             if new.ready.is_set():
                 await _first_of(tasks[old], tasks[new], timeout_s=OVERLAP_S)
                 if not tasks[new].done():
-                    await stop(old)
+                    await cancel_all(tasks[old])
+                    del tasks[old]
                     return new
             _raise_if_ended(tasks[old])
             error = tasks.pop(new).exception()
@@ -92,9 +88,7 @@ async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoRetu
             _raise_if_ended(tasks[link])
             link = await replace(link, is_retry)
     finally:
-        for task in tasks.values():
-            task.cancel()
-        await asyncio.gather(*tasks.values(), return_exceptions=True)
+        await cancel_all(*tasks.values())
 
 
 async def _first_of(

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Final, NoReturn
 
+from core.market.live.link import cancel_all
 from core.market.live.source import MarketSource, SourceError
 
 FIRST_WAIT_S: Final = 3.0
@@ -19,17 +20,15 @@ async def keeping_time(source: MarketSource) -> AsyncIterator[None]:
 
     If the exchange does not respond within `FIRST_WAIT_S`, the block starts with this machine's time.
     """
-    checking = None
+    checking = []
     try:
         with contextlib.suppress(SourceError, TimeoutError):
             async with asyncio.timeout(FIRST_WAIT_S):
                 await source.clock_ms()
-        checking = asyncio.create_task(_check_forever(source))
+        checking.append(asyncio.create_task(_check_forever(source)))
         yield
     finally:
-        if checking is not None:
-            checking.cancel()
-            await asyncio.gather(checking, return_exceptions=True)
+        await cancel_all(*checking)
         await source.close()
 
 
