@@ -160,8 +160,7 @@ class OrderArchive:
                 self._db.execute("BEGIN")
 
     def order(self, order_id: int) -> VenueOrder | None:
-        found = self._one("SELECT row FROM orders WHERE order_id = ?", order_id)
-        return None if found is None else unpack_order(msgpack.unpackb(found[0], use_list=False))
+        return next(iter(self._orders("SELECT row FROM orders WHERE order_id = ?", order_id)), None)
 
     def order_id(self, owner: int, client_order_id: str) -> int | None:
         """Return the id of the order for which `owner` has used this client order id, or None."""
@@ -216,9 +215,7 @@ class OrderArchive:
         return [unpack_order(msgpack.unpackb(row, use_list=False)) for (row,) in self._all(query, *values)]
 
     def _one(self, query: str, *values: object) -> tuple[Any, ...] | None:
-        with self._failing():
-            found: tuple[Any, ...] | None = self._db.execute(query, values).fetchone()
-            return found
+        return next(iter(self._all(query, *values)), None)
 
     def _all(self, query: str, *values: object) -> list[tuple[Any, ...]]:
         with self._failing():

@@ -138,7 +138,7 @@ class Exchange(ExchangeState):
                 return order, True
             if order.is_open:
                 raise rejects.duplicate_order()
-        self._refuse_bad(owner, new)
+        self.check(owner, new)
         instrument = new.instrument
         self._quote(instrument, now_ms, new if new.time_in_force in _IMMEDIATE else None)
         self._refuse_unaffordable(self.accounts[owner], new)
@@ -414,9 +414,6 @@ class Exchange(ExchangeState):
 
     def check(self, owner: int, new: NewOrder) -> None:
         """Check an order against the filters, but not against the account's balance. Raises VenueReject."""
-        self._refuse_bad(owner, new)
-
-    def _refuse_bad(self, owner: int, new: NewOrder) -> None:
         if self._reject_rate and self._random.random() < self._reject_rate:
             raise rejects.injected_reject()
         if new.price_ticks == 0 and new.time_in_force not in _IMMEDIATE:

@@ -97,5 +97,5 @@ def instrument(params: Params, scale: MarketScale) -> int:
     found = scale.index.get(symbol) if isinstance(symbol, str) else None
     if found is None:
         text(params, "symbol")  # a missing symbol has its own error
-        raise VenueReject(rejects.SYMBOL, "Invalid symbol.")
+        raise rejects.invalid_symbol()
     return found

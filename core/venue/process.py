@@ -22,7 +22,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.orders import TimeInForce
 from core.model.records import Severity
 from core.model.scale import MarketScale, scale_of
-from core.protocols.credentials import load_or_create_credentials
+from core.protocols.credentials import Credentials, load_or_create_credentials
 from core.runtime.session import Session
 from core.runtime.session.market import live_market, market_data, starting_holdings
 from core.runtime.settings import Settings
@@ -90,6 +90,9 @@ class Venue:
         self._stopping = False
         self._failure: JournalError | None = None
         self._failed = asyncio.Event()
+        self._tasks: list[asyncio.Task[None]] = []
+        self.rest_port = self.fix_port = 0
+        """Ports of the REST and FIX interfaces; 0 until the venue has started."""
         self._prices = prices
         settings.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         credentials = load_or_create_credentials(settings.keys_file, ed25519=settings.ed25519)
@@ -97,7 +100,6 @@ class Venue:
         self._live = prices if isinstance(prices, LivePrices) else None
         skewed = SkewedClock(settings.injection.clock_ahead_ms)
         self._clock_ms = clock_ms if tape is None else skewed.now_ms
-        driven = self.advance_to if tape is None and self._live is None else None
         # Open the journal first: its lock also keeps other processes away from the archive.
         self.journal = VenueJournal(journal_path(settings.directory), settings.sync_journal)
         self.archive = OrderArchive(settings.directory / ARCHIVE_NAME)
@@ -112,57 +114,56 @@ class Venue:
         )
         self.exchange.recover(self.journal)
         self.market = None if tape is None else PublicMarket(self.exchange, tape, settings.injection.history_lag_ms)
-        captions = settings.captions(prices.recorded_book is not None)
-        api = self.api = SpotApi(
-            self.exchange,
-            {credentials.api_key: (credentials, TRADER)},
-            captions,
-            driven,
-            self.market,
-            None if settings.limits is None else RateLimits(settings.limits),
-        )
-        api.histories.lag_ms = settings.injection.history_lag_ms
-        self.faults = FaultSource(settings.injection)
-        self.server = VenueServer(api, self.journal, self.faults, self.now_ms, settings.connections, self.market)
-        self.fix = FixServer(
-            self.exchange,
-            {credentials.api_key: (credentials, TRADER)},
-            settings.directory / "fix",
-            self.server.publish,
-            self.faults,
-            api.times,
-            driven,
-            settings.fix_comp_id,
-            self._clock_ms,
-        )
-        self.rest = RestServer(api, self.server.publish, self.faults, self.now_ms)
+        self._make_servers(credentials)
         self.control: Control | None = None
         """Injects faults into a public exchange."""
         if self.market is not None:
-            self.control = Control(api, self.market, self.server, self.rest, skewed, credentials.api_key)
-            self.rest.control, api.active_faults = self.control.answer, self.control.captions
-        self._tasks: list[asyncio.Task[None]] = []
-        self.rest_port = 0
-        """Port of the REST interface; 0 until the venue has started."""
-        self.fix_port = 0
-        """Port of the FIX interface; 0 until the venue has started."""
-        self.server.on_failed = self._fail
-        self.archive.on_failed = self.server.fail
-        self.server.add_listener(self.fix.published)
-        self.server.add_listener(self._count_fills)
-        self.server.on_unlinked = self.fix.on_unlinked = self._unlinked
+            self.control = Control(self.api, self.market, self.server, self.rest, skewed, credentials.api_key)
+            self.rest.control, self.api.active_faults = self.control.answer, self.control.captions
         if TRADER not in self.exchange.accounts:
-            cash = round(settings.starting_cash / float(scale.quantum.step))
-            self.exchange.open_account(TRADER, cash, base_lots=settings.starting_lots, now_ms=self._clock_ms())
-            for asset, amount_e8 in settings.credits:
-                self.exchange.credit(TRADER, asset, amount_e8, self._clock_ms())
-            if tape is not None:
-                self._make_history(tape, settings.older_trades)
+            self._open_account(tape)
         if self.exchange.step < 0:
             self.advance_to(first_step)
         else:
             prices.advance_to(self.exchange.step)
         self.server.publish()
+
+    def _make_servers(self, credentials: Credentials) -> None:
+        """Create the WebSocket, FIX and REST servers. They share one journal, which the WebSocket server writes."""
+        settings, keys = self.settings, {credentials.api_key: (credentials, TRADER)}
+        advance_to = self.advance_to if self.market is None and self._live is None else None
+        captions = settings.captions(self._prices.recorded_book is not None)
+        limits = None if settings.limits is None else RateLimits(settings.limits)
+        api = self.api = SpotApi(self.exchange, keys, captions, advance_to, self.market, limits)
+        api.histories.lag_ms = settings.injection.history_lag_ms
+        self.faults = FaultSource(settings.injection)
+        self.server = VenueServer(api, self.journal, self.faults, self.now_ms, settings.connections, self.market)
+        self.fix = FixServer(
+            self.exchange,
+            keys,
+            settings.directory / "fix",
+            self.server.publish,
+            self.faults,
+            api.times,
+            advance_to,
+            settings.fix_comp_id,
+            self._clock_ms,
+        )
+        self.rest = RestServer(api, self.server.publish, self.faults, self.now_ms)
+        self.server.on_failed = self._fail
+        self.archive.on_failed = self.server.fail
+        self.server.add_listener(self.fix.published)
+        self.server.add_listener(self._count_fills)
+        self.server.on_unlinked = self.fix.on_unlinked = self._unlinked
+
+    def _open_account(self, tape: Tape | None) -> None:
+        settings = self.settings
+        cash = round(settings.starting_cash / float(self.exchange.scale.quantum.step))
+        self.exchange.open_account(TRADER, cash, base_lots=settings.starting_lots, now_ms=self._clock_ms())
+        for asset, amount_e8 in settings.credits:
+            self.exchange.credit(TRADER, asset, amount_e8, self._clock_ms())
+        if tape is not None:
+            self._make_history(tape, settings.older_trades)
 
     def _make_history(self, tape: Tape, count: int) -> None:
         """Add `count` past trades, one second apart, that cycle through the instruments; each buy is sold at cost."""
@@ -233,33 +234,21 @@ class Venue:
             self._tasks = [asyncio.create_task(self._beat()), asyncio.create_task(self._shut_down_now_and_then())]
             return self.rest_port
         if self._live is not None:
-            self._tasks = [
-                asyncio.create_task(self._follow(self._live)),
-                asyncio.create_task(self._live.books.follow()),
-            ]
+            self._tasks = [asyncio.create_task(self._beat()), asyncio.create_task(self._live.books.follow())]
         self.rest_port = await self.rest.start(self.settings.host, self.settings.rest_port)
         self.fix_port = await self.fix.start(self.settings.host, self.settings.fix_port)
         return await self.server.start(self.settings.host, self.settings.port)
 
     async def _beat(self) -> None:
-        """Advance the market and update its streams at every tenth of a second on the clock."""
+        """Advance the market, requote any live books and update the streams at every tenth of a second on the clock."""
         with contextlib.suppress(JournalError):  # `serve_until` raises it
             while True:
                 await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
                 now_ms = self.now_ms()
-                self.server.publish()
-                self.server.streams.beat(now_ms)
-                self.server.publish()
-
-    async def _follow(self, live: LivePrices) -> None:
-        """Requote the live books as they change, and advance the step with the clock."""
-        with contextlib.suppress(JournalError):  # `serve_until` raises it
-            while True:
-                await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
-                now_ms = self._clock_ms()
-                self.advance_to(live.market.step_at(now_ms))
-                if live.has_changed:
-                    self.exchange.reprice(tuple(live.advance_to(self.exchange.step)), now_ms)
+                if self._live is not None:
+                    self.advance_to(self._live.market.step_at(now_ms))
+                    if self._live.has_changed:
+                        self.exchange.reprice(tuple(self._live.advance_to(self.exchange.step)), now_ms)
                 self.server.publish()
                 self.server.streams.beat(now_ms)
                 self.server.publish()

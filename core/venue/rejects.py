@@ -55,6 +55,10 @@ def filter_failure(name: str) -> VenueReject:
     return VenueReject(FILTER, f"Filter failure: {name}")
 
 
+def invalid_symbol() -> VenueReject:
+    return VenueReject(SYMBOL, "Invalid symbol.")
+
+
 def duplicate_order() -> VenueReject:
     return VenueReject(NEW_ORDER, "Duplicate order sent.")
 

@@ -6,6 +6,7 @@ from the archive, so no query result depends on their age. Without an archive (a
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import chain, islice
@@ -89,10 +90,7 @@ class ExchangeState:
         from_id = max(0, min(from_id, self._next_trade_id))
         found = self._archive.trades(owner, instrument, from_id, limit) if self._archive is not None else []
         rows = self._trades[instrument]
-        low, high = 0, len(rows)
-        while low < high:
-            middle = (low + high) // 2
-            low, high = (middle + 1, high) if rows[middle][1].trade_id < from_id else (low, middle)
+        low = bisect_left(rows, from_id, key=lambda row: row[1].trade_id)
         while low < len(rows) and len(found) < limit:
             if rows[low][0] == owner:
                 found.append(rows[low][1])

@@ -191,10 +191,9 @@ class SpotApi:
             session.omits_responded = not self.exchange.settings.as_documented and flag(params, "omitResponded", False)
             session.subscribed = owner
             return {"subscriptionId": 0}
-        if method in ("userDataStream.unsubscribe", "session.subscriptions"):
-            active = [] if session.subscribed is None else [{"subscriptionId": 0}]
-            if method == "session.subscriptions":
-                return active
+        if method == "session.subscriptions":
+            return [] if session.subscribed is None else [{"subscriptionId": 0}]
+        if method == "userDataStream.unsubscribe":
             session.subscribed = None
             return {}
         raise VenueReject(rejects.UNSUPPORTED, "This operation is not supported.")
@@ -282,12 +281,9 @@ class SpotApi:
         if not flag(params, "computeCommissionRates", False):
             return {}
         rates = self.answers.commission_rates(new.instrument)
-        found = {
-            f"{name}ForOrder": rates[name] for name in ("standardCommission", "specialCommission", "taxCommission")
-        }
-        return {name: {side: rate[side] for side in ("maker", "taker")} for name, rate in found.items()} | {
-            "discount": rates["discount"]
-        }
+        names = ("standardCommission", "specialCommission", "taxCommission")
+        found = {f"{name}ForOrder": {side: rates[name][side] for side in ("maker", "taker")} for name in names}
+        return found | {"discount": rates["discount"]}
 
     def _new_order(self, params: Params, now_ms: int) -> NewOrder:
         scale = self.exchange.scale
@@ -295,9 +291,7 @@ class SpotApi:
         side = _SIDES.get(_text(params, "side"))
         if side is None:
             raise VenueReject(rejects.SIDE, "Invalid side.")
-        client_order_id = params.get("newClientOrderId") or f"auto-{self.exchange.events_total + 1}"
-        if not is_client_order_id(client_order_id):
-            raise rejects.illegal_parameter("newClientOrderId")
+        client_order_id = self._client_id(params, "auto")
         kind = _text(params, "type")
         if kind in _CONDITIONAL:
             raise rejects.unsupported_order(kind)
@@ -320,6 +314,13 @@ class SpotApi:
         if in_force is None:
             raise VenueReject(rejects.TIME_IN_FORCE, "Invalid timeInForce.")
         return NewOrder(client_order_id, instrument, side, price, quantity, in_force)
+
+    def _client_id(self, params: Params, prefix: str) -> str:
+        """Return the `newClientOrderId` of a request, or an unused id that starts with `prefix`."""
+        name: str = params.get("newClientOrderId") or f"{prefix}-{self.exchange.events_total + 1}"
+        if not is_client_order_id(name):
+            raise rejects.illegal_parameter("newClientOrderId")
+        return name
 
     def _lots_worth(self, params: Params, instrument: int, side: int, now_ms: int) -> int:
         """Convert `quoteOrderQty` to the number of lots that it buys or sells in the current book."""
@@ -344,8 +345,9 @@ class SpotApi:
         found = []
         for order in orders:
             cancel_id = f"cancel-{self.exchange.events_total + 1}"
-            found.append((self.exchange.cancel(owner, order.order_id, None, cancel_id, now_ms), cancel_id))
-        return [self.answers.cancelled(order, cancel_id) for order, cancel_id in found]
+            cancelled = self.exchange.cancel(owner, order.order_id, None, cancel_id, now_ms)
+            found.append(self.answers.cancelled(cancelled, cancel_id))
+        return found
 
     def _cancel(self, params: Params, owner: int, now_ms: int) -> Any:
         order_id, client_order_id = self._named(params)
@@ -355,17 +357,13 @@ class SpotApi:
                 raise VenueReject(rejects.CANCEL_RESTRICTIONS, "Invalid cancelRestrictions")
             if self._order(params, owner).status != restriction.removeprefix("ONLY_"):
                 raise VenueReject(rejects.CANCEL, "Order was not canceled due to cancel restrictions.")
-        cancel_id = params.get("newClientOrderId") or f"cancel-{self.exchange.events_total + 1}"
-        if not is_client_order_id(cancel_id):
-            raise rejects.illegal_parameter("newClientOrderId")
+        cancel_id = self._client_id(params, "cancel")
         order = self.exchange.cancel(owner, order_id, client_order_id, cancel_id, now_ms)
         return self.answers.cancelled(order, cancel_id)
 
     def _amend(self, params: Params, owner: int, now_ms: int) -> Any:
         order = self._order(params, owner)
-        new_id = params.get("newClientOrderId") or f"amend-{self.exchange.events_total + 1}"
-        if not is_client_order_id(new_id):
-            raise rejects.illegal_parameter("newClientOrderId")
+        new_id = self._client_id(params, "amend")
         quantity = _count(params, "newQty", self.exchange.scale.lots[order.instrument], "LOT_SIZE")
         if quantity >= order.quantity_lots:
             raise rejects.amend_rejected("the new quantity must be lower than the order's quantity")
@@ -423,7 +421,7 @@ class SpotApi:
         halted = [name for i, name in enumerate(exchange.scale.instruments) if exchange.is_halted(i)]
         names = [_text(params, "symbol")] if "symbol" in params else texts(params, "symbols")
         if names is not None and not set(names) <= exchange.scale.index.keys():
-            raise VenueReject(rejects.SYMBOL, "Invalid symbol.")
+            raise rejects.invalid_symbol()
         status = params.get("symbolStatus")
         if status is not None and names is not None:
             raise VenueReject(rejects.BAD_COMBINATION, "Combination of optional parameters invalid.")

@@ -19,6 +19,7 @@ from core.market.intervals import (
     zone_offset_ms,
 )
 from core.venue import rejects
+from core.venue.binance.responses import Answers
 from core.venue.exchange import Exchange
 from core.venue.instrument_rules import InstrumentRules, Status
 from core.venue.parameters import Params, instrument, integer, limit, moment_ms, text, texts
@@ -39,6 +40,7 @@ class PublicMarket:
         self.exchange = exchange
         self.tape = tape
         self.lag_ms = history_lag_ms
+        self._answers = Answers(exchange.scale, exchange.settings)
         self.late_ms: dict[int, int] = {}
         """Injected delay of each instrument's klines, in streams and in responses."""
         self._breaks: dict[int, list[tuple[int, int]]] = {}
@@ -336,14 +338,7 @@ class PublicMarket:
 
     def book_ticker(self, at: int, now_ms: int) -> dict[str, Any]:
         """Return the best bid and ask, with zeros for an empty side."""
-        (bid, bid_lots), (ask, ask_lots) = ((side or [(0, 0)])[0] for side in self.exchange.depth(at, 1, now_ms))
-        return {
-            "symbol": self.symbol(at),
-            "bidPrice": self.price(at, bid),
-            "bidQty": self.quantity(at, bid_lots),
-            "askPrice": self.price(at, ask),
-            "askQty": self.quantity(at, ask_lots),
-        }
+        return self._answers.book_ticker(at, *self.exchange.depth(at, 1, now_ms))
 
     def _book_ticker(self, params: Params, now_ms: int) -> Any:
         return self._each(params, lambda at: self.book_ticker(at, now_ms))

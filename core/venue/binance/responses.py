@@ -24,6 +24,7 @@ from core.venue.order_book import BUY
 from core.venue.settings import Commission, ExchangeSettings
 
 _PREVENTION_NONE = "NONE"
+_NO_RATES: Final = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
 _EVERY_PERMISSION: Final = "every permission"
 _PERMISSIONS: Final = msgspec.json.encode([["SPOT", "MARGIN", *(f"TRD_GRP_{number:03d}" for number in range(2, 320))]])
 """A per-symbol permission list of the same length as Binance's; it makes up most of an exchangeInfo response."""
@@ -117,7 +118,7 @@ class Answers:
 
     def _commission(self, trade: Traded) -> tuple[str, str]:
         if trade.commission_e8:
-            return _e8_text(trade.commission_e8), self._asset(trade.commission_asset)
+            return f"{Decimal(trade.commission_e8).scaleb(-8):.8f}", self._asset(trade.commission_asset)
         return self.scale.quantum.text(trade.fee_quanta), self.scale.quote_asset
 
     def status(self, order: VenueOrder) -> dict[str, Any]:
@@ -138,16 +139,17 @@ class Answers:
             "transactTime": order.update_ms,
         }
 
+    def _standard_rates(self) -> dict[str, str]:
+        fees = self._settings.fees
+        return _NO_RATES | {"maker": f"{fees.maker_ppm / 1e6:.8f}", "taker": f"{fees.taker_ppm / 1e6:.8f}"}
+
     def commission_rates(self, instrument: int) -> dict[str, Any]:
         """Return the result of account.commission."""
-        fees = self._settings.fees
-        none = dict.fromkeys(("maker", "taker", "buyer", "seller"), "0.00000000")
-        standard = none | {"maker": f"{fees.maker_ppm / 1e6:.8f}", "taker": f"{fees.taker_ppm / 1e6:.8f}"}
         return {
             "symbol": self.scale.instruments[instrument],
-            "standardCommission": standard,
-            "specialCommission": none,
-            "taxCommission": none,
+            "standardCommission": self._standard_rates(),
+            "specialCommission": dict(_NO_RATES),
+            "taxCommission": dict(_NO_RATES),
             "discount": {
                 "enabledForAccount": self._settings.commission is Commission.BNB,
                 "enabledForSymbol": True,
@@ -229,16 +231,13 @@ class Answers:
         settings = self._settings
         everything = [*range(len(account.base)), *(at for at in account.extra_e8 if at == len(account.base))]
         held = [at for at in everything if at in account.extra_e8 or account.base[at] or account.locked_base(at)]
-        balances = [_balance(*row) for row in self.balances(account, held if omit_zero else everything)]
+        rows = self.balances(account, held if omit_zero else everything)
+        more: dict[str, Any] = {}
         if settings.as_documented:
-            rates = {
-                name: f"{ppm / 1e6:.8f}"
-                for name, ppm in (("maker", settings.fees.maker_ppm), ("taker", settings.fees.taker_ppm))
-            }
             more = {
                 "buyerCommission": 0,
                 "sellerCommission": 0,
-                "commissionRates": rates | {"buyer": "0.00000000", "seller": "0.00000000"},
+                "commissionRates": self._standard_rates(),
                 "canWithdraw": False,
                 "canDeposit": False,
                 "brokered": False,
@@ -247,15 +246,13 @@ class Answers:
                 "permissions": ["SPOT"],
                 "uid": account.owner,
             }
-        else:
-            more = {}
         return more | {
             "makerCommission": settings.fees.maker_ppm // 100,
             "takerCommission": settings.fees.taker_ppm // 100,
             "canTrade": True,
             "updateTime": now_ms,
             "accountType": str(settings.account).upper(),
-            "balances": balances,
+            "balances": [{"asset": asset, "free": free, "locked": locked} for asset, free, locked in rows],
         }
 
     def exchange_info(
@@ -424,11 +421,3 @@ def execution_type(event: VenueEvent, order: VenueOrder) -> str:
     if isinstance(event, OrderReplaced):
         return "REPLACED"
     return "CANCELED" if order.status is OrderStatus.CANCELED else "EXPIRED"
-
-
-def _balance(asset: str, free: str, locked: str) -> dict[str, Any]:
-    return {"asset": asset, "free": free, "locked": locked}
-
-
-def _e8_text(amount_e8: int) -> str:
-    return f"{Decimal(amount_e8).scaleb(-8):.8f}"

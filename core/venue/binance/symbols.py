@@ -38,7 +38,7 @@ def check_symbols(params: Params, exchange: Exchange) -> None:
         if at is None and not _NAME.fullmatch(name):
             raise _illegal(parameter, f"^{_RANGE}$")
         if at is not None and exchange.rules[at].is_removed:
-            raise VenueReject(rejects.SYMBOL, "Invalid symbol.")
+            raise rejects.invalid_symbol()
 
 
 def filter_by_status(method: str, params: Params, result: Any, exchange: Exchange) -> Any:

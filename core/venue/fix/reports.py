@@ -13,8 +13,9 @@ from typing import Final
 from core.model.orders import TimeInForce
 from core.model.scale import MarketScale
 from core.protocols.fix.message import LOT_STEP, PRICE_STEP, Pairs, timestamp
+from core.venue import rejects
 from core.venue.account import Account, VenueOrder
-from core.venue.events import OrderAccepted, OrderEnded, OrderReplaced, OrderStatus, Traded, VenueEvent
+from core.venue.events import OrderAccepted, OrderEnded, OrderReplaced, OrderStatus, Traded
 from core.venue.exchange import Happened
 from core.venue.order_book import BUY
 from core.venue.rejects import VenueReject
@@ -34,9 +35,17 @@ _STATUS: Final = {
     OrderStatus.EXPIRED_IN_MATCH: "C",
 }
 
+_EXECUTION_TYPES: Final[dict[type, str]] = {Traded: "F", OrderAccepted: "0", OrderReplaced: "5"}
+"""ExecType (150) by event. For an order that has ended, it equals the order's status."""
 _TIME_IN_FORCE: Final = {"GTC": "1", "IOC": "3", "FOK": "4", "POST_ONLY": "1"}
 
-_REJECT_REASONS: Final = (("Duplicate order", 6), ("Invalid symbol", 1), ("insufficient", 3), ("closed", 2))
+_REJECT_REASONS: Final = {
+    rejects.invalid_symbol().message: 1,
+    rejects.market_closed().message: 2,
+    rejects.insufficient_balance().message: 3,
+    rejects.duplicate_order().message: 6,
+}
+"""OrdRejReason (103) by rejection. The error code cannot be the key: Binance uses -2010 for three of these."""
 
 
 class FixReports:
@@ -49,7 +58,8 @@ class FixReports:
         event, order = item.event, item.order
         if order is None:
             return None
-        pairs: Pairs = [(17, str(event.number)), (150, _execution_type(event, order)), *self._order(order)]
+        kind = _EXECUTION_TYPES.get(type(event)) or _STATUS[order.status]
+        pairs: Pairs = [(17, str(event.number)), (150, kind), *self._order(order)]
         if isinstance(event, Traded):
             pairs += self._fill(order.instrument, event)
         if isinstance(event, OrderEnded) and event.cancel_client_order_id:
@@ -79,7 +89,7 @@ class FixReports:
 
     def rejected(self, client_order_id: str, symbol: str, side: str, reject: VenueReject, now_ms: int) -> Pairs:
         """Return the ExecutionReport that rejects a NewOrderSingle."""
-        reason = next((code for text, code in _REJECT_REASONS if text in reject.message), 99)
+        reason = _REJECT_REASONS.get(reject.message, 99)
         return [
             (37, "NONE"), (11, client_order_id), (17, f"R{next(self._refusals)}"), (150, "8"), (39, "8"),
             (55, symbol), (54, side),
@@ -91,11 +101,10 @@ class FixReports:
         self, client_order_id: str, original_id: str, order: VenueOrder | None, is_replace: bool, reject: VenueReject
     ) -> Pairs:
         """Return the OrderCancelReject for an OrderCancelRequest or OrderCancelReplaceRequest."""
-        unknown = order is None
         return [
             (37, "NONE" if order is None else str(order.order_id)), (11, client_order_id), (41, original_id),
             (39, "8" if order is None else _STATUS[order.status]), (434, "2" if is_replace else "1"),
-            (102, 1 if unknown else 0 if reject.message.startswith("Unknown order") else 99),
+            (102, 1 if order is None else 0 if reject.code == rejects.CANCEL else 99),
             (58, f"{reject.code} {reject.message}"),
         ]  # fmt: skip
 
@@ -160,16 +169,6 @@ class FixReports:
             (12, scale.quantum.text(trade.fee_quanta)),
             (13, "3"),
         ]
-
-
-def _execution_type(event: VenueEvent, order: VenueOrder) -> str:
-    if isinstance(event, Traded):
-        return "F"
-    if isinstance(event, OrderAccepted):
-        return "0"
-    if isinstance(event, OrderReplaced):
-        return "5"
-    return "4" if order.status is OrderStatus.CANCELED else "C"
 
 
 def _renamed(pairs: Pairs, client_order_id: str, original_id: str) -> Pairs:

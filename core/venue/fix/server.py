@@ -11,6 +11,7 @@ own UAD, which advances a replaying venue to the step in tag 5001.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hmac
 import re
 import sqlite3
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from core.model.orders import TimeInForce, is_client_order_id
+from core.model.scale import DecimalScale
 from core.protocols.credentials import Credentials
 from core.protocols.fix.connection import FixConnection
 from core.protocols.fix.message import FixMessage, Pairs, TagError
@@ -241,7 +243,8 @@ class FixServer:
         except TagError as error:
             connection.reject(message, error)
         except _Business as refusal:
-            self._refuse(connection, message, refusal.reason, str(refusal))
+            pairs: Pairs = [(45, message.sequence), (372, message.kind), (380, refusal.reason), (58, str(refusal))]
+            connection.send(BUSINESS_REJECT, pairs)
         self._publish()
 
     def drained(self, connection: FixConnection) -> None:
@@ -259,13 +262,9 @@ class FixServer:
 
     # Application messages
 
-    def _refuse(self, connection: FixConnection, message: FixMessage, reason: int, text: str) -> None:
-        pairs: Pairs = [(45, message.sequence), (372, message.kind), (380, reason), (58, text)]
-        connection.send(BUSINESS_REJECT, pairs)
-
     def _new_order(self, connection: FixConnection, owner: int, message: FixMessage) -> None:
         name, now_ms = message.text(11), self._now_ms()
-        if message.get(97) == "Y" and self._holds(owner, name):
+        if message.get(97) == "Y" and self._find(owner, name) is not None:
             return  # PossResend of an order that has already arrived
         try:
             new = self._new(message, name)
@@ -278,12 +277,11 @@ class FixServer:
         if is_duplicate:
             connection.send(EXECUTION_REPORT, self._reports.status(order, []))
 
-    def _holds(self, owner: int, name: str) -> bool:
+    def _find(self, owner: int, name: str) -> VenueOrder | None:
         try:
-            self._exchange.order(owner, None, name)
+            return self._exchange.order(owner, None, name)
         except VenueReject:
-            return False
-        return True
+            return None
 
     def _new(self, message: FixMessage, name: str) -> NewOrder:
         if not is_client_order_id(name):
@@ -330,10 +328,7 @@ class FixServer:
         self, connection: FixConnection, owner: int, message: FixMessage, reject: VenueReject, is_replace: bool
     ) -> None:
         name, original = message.text(11), message.text(41)
-        try:
-            order: VenueOrder | None = self._exchange.order(owner, None, original)
-        except VenueReject:
-            order = None
+        order = self._find(owner, original)
         connection.send(CANCEL_REJECT, self._reports.cancel_rejected(name, original, order, is_replace, reject))
 
     def _status(self, connection: FixConnection, owner: int, message: FixMessage) -> None:
@@ -403,20 +398,14 @@ class FixServer:
     def _instrument(self, message: FixMessage) -> int:
         instrument = self._exchange.scale.index.get(message.text(55))
         if instrument is None:
-            raise VenueReject(rejects.SYMBOL, "Invalid symbol.")
+            raise rejects.invalid_symbol()
         return instrument
 
     def _lots(self, message: FixMessage, instrument: int) -> int:
-        try:
-            return self._exchange.scale.lots[instrument].count(_decimal(message.text(38)))
-        except ValueError:
-            raise rejects.filter_failure("LOT_SIZE") from None
+        return _count(message, 38, self._exchange.scale.lots[instrument], "LOT_SIZE")
 
     def _ticks(self, message: FixMessage, instrument: int) -> int:
-        try:
-            ticks = self._exchange.scale.ticks[instrument].count(_decimal(message.text(44)))
-        except ValueError:
-            raise rejects.filter_failure("PRICE_FILTER") from None
+        ticks = _count(message, 44, self._exchange.scale.ticks[instrument], "PRICE_FILTER")
         if ticks < 1:
             raise rejects.filter_failure("PRICE_FILTER")
         return ticks
@@ -434,7 +423,9 @@ def _check(message: FixMessage) -> None:
     check(message, agreed={STEP_TAG})
 
 
-def _decimal(text: str) -> str:
-    if len(text) > 40:
-        raise ValueError(f"{text[:40]}… is not a price or quantity")
-    return text
+def _count(message: FixMessage, tag: int, unit: DecimalScale, filter_name: str) -> int:
+    """Return a price in ticks or a quantity in lots. A missing or invalid value fails the named filter."""
+    with contextlib.suppress(ValueError):
+        if len(text := message.text(tag)) <= 40:
+            return unit.count(text)
+    raise rejects.filter_failure(filter_name)

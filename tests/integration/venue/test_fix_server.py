@@ -112,3 +112,18 @@ def test_who_does_not_log_on_is_not_kept(tmp_path: Path, monkeypatch: pytest.Mon
             writer.close()
 
     asyncio.run(work())
+
+
+def test_refusals_carry_the_standard_reason_codes(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with client_of(tmp_path) as (client, _):
+            assert (await client.ask("D", ORDER)).get(150) == "0"
+            for change, reason in (({55: "NOPE"}, "1"), ({38: "999999999"}, "3"), ({38: "0.001"}, "99")):
+                assert (await client.ask("D", ORDER | {11: "b"} | change)).get(103) == reason
+            assert (await client.ask("D", ORDER | {38: "6"})).get(103) == "6"
+            cancel = {11: "c", 41: "a", 55: "S0", 54: "1"}
+            assert (await client.ask("F", cancel)).get(150) == "4"
+            assert (await client.ask("F", cancel | {11: "d"})).get(102) == "0"
+            assert (await client.ask("F", cancel | {11: "e", 41: "unknown"})).get(102) == "1"
+
+    asyncio.run(work())
