@@ -125,7 +125,7 @@ def verify_signature(public_key: bytes, data: bytes, signature: bytes) -> bool:
 QH3_SERIES: Final = "2.1."
 """The qh3 versions (extra `fast`) whose private API this module and `net/transport/qh3_connection.py` support."""
 
-_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
+PUBLIC_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
 _SEED_HEAD: Final = bytes.fromhex("302e020100300506032b657004220420")
 """The DER prefixes that precede the 32 bytes of a public key and of a private key (RFC 8410)."""
 _ED25519: Final = 0x0807
@@ -152,7 +152,7 @@ def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
     if library is None or not (_is_beyond_doubt(signature[:32]) and _is_beyond_doubt(public_key)):
         return False
     try:
-        library.verify_with_public_key(_KEY_HEAD + public_key, _ED25519, data, signature)
+        library.verify_with_public_key(PUBLIC_KEY_HEAD + public_key, _ED25519, data, signature)
     except (library.CryptoError, library.SignatureError):
         return False
     return True

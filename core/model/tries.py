@@ -51,10 +51,6 @@ class TryResult:
     """Why the new function cannot be tried at all, such as a name that does not exist."""
 
     @property
-    def calls_not_compared(self) -> int:
-        return sum(count for _, count in self.not_compared)
-
-    @property
     def speed(self) -> Speed:
         if self.ratio_lo is None or self.ratio_hi is None:
             return "unknown"

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from net.identity import Identity, self_signed_certificate
 from net.transport.http import HTTP3_ALPN
-from net.transport.settings import TransportSettings
+from net.transport.settings import UNEXPLAINED, TransportSettings
 from net.transport.udp import Address, is_loopback
 
 SUPPORTED_AIOQUIC: Final = ("1.7.2", "1.8.0", "1.9.1", "1.9.2", "1.9.3")
@@ -164,9 +164,7 @@ class LinkConnection(QuicConnection):
         aioquic itself reports a close only after the draining period, three probe timeouts later.
         """
         event = self._close_event
-        if event is None:
-            return None
-        return event.reason_phrase or f"error {event.error_code:#x}"
+        return None if event is None else event.reason_phrase or f"{UNEXPLAINED}{event.error_code:x}"
 
 
 @dataclass(frozen=True, slots=True)

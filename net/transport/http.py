@@ -96,8 +96,7 @@ def origin_form(target: str) -> str:
     scheme, found, rest = target.partition("://")
     if not found or scheme.lower() not in ("http", "https"):
         return target
-    host = re.match(r"[^/?]*", rest)
-    path = rest[host.end() :] if host is not None else rest
+    path = re.sub(r"^[^/?]*", "", rest)
     return path if path.startswith("/") else f"/{path}"
 
 

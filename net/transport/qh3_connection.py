@@ -21,7 +21,7 @@ from qh3 import CipherSuite, QuicConfiguration, QuicConnection, SessionTicket
 from qh3 import quic_events as qh3_events
 from qh3.tls import Direction, Epoch, SignatureAlgorithm
 
-from net.identity import Identity, self_signed_certificate
+from net.identity import PUBLIC_KEY_HEAD, Identity, self_signed_certificate
 from net.transport.connection import (
     DATAGRAM_OVERHEAD_BYTES,
     DATAGRAMS_WAITING_MAX,
@@ -31,11 +31,9 @@ from net.transport.connection import (
     connection_options,
     dialler_options,
 )
-from net.transport.settings import TransportSettings
+from net.transport.settings import UNEXPLAINED, TransportSettings
 from net.transport.udp import Address, is_loopback
 
-_ED25519_KEY_HEAD: Final = bytes.fromhex("302a300506032b6570032100")
-"""The DER prefix that precedes the 32 bytes of an Ed25519 public key in a certificate (RFC 8410)."""
 _HASHES: Final[dict[int, hashes.HashAlgorithm]] = {256: hashes.SHA256(), 384: hashes.SHA384()}
 _HANDSHAKE_HAS_DETAILS: Final = "cipher_suite" in events.HandshakeCompleted.__dataclass_fields__
 """Whether aioquic's HandshakeCompleted has the two fields, added in 1.8, that qh3's lacks."""
@@ -112,7 +110,7 @@ class Qh3Connection(QuicConnection):
         """See `LinkConnection.peer_public_key`. qh3 also verifies that the peer owns the key."""
         certificate = self.get_peercert()
         key = b"" if certificate is None else certificate.public_key()
-        return key.removeprefix(_ED25519_KEY_HEAD) if key.startswith(_ED25519_KEY_HEAD) else None
+        return key.removeprefix(PUBLIC_KEY_HEAD) if key.startswith(PUBLIC_KEY_HEAD) else None
 
     def renew_keys(self) -> None:
         """See `LinkConnection.renew_keys`."""
@@ -162,7 +160,7 @@ class Qh3Connection(QuicConnection):
     def closing_reason(self) -> str | None:
         """See `LinkConnection.closing_reason`."""
         event = self._close_event
-        return None if event is None else event.reason_phrase or f"error {event.error_code:#x}"
+        return None if event is None else event.reason_phrase or f"{UNEXPLAINED}{event.error_code:x}"
 
     # Sending
 

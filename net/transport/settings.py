@@ -94,6 +94,8 @@ class PeerEvent:
 
 LEAVING: Final = "the peer is leaving"
 """The reason with which an endpoint closes its links when it ends. It is sent to peers, which compare it."""
+UNEXPLAINED: Final = "error 0x"
+"""Starts the reason of a close that came with only an error code, which follows in hexadecimal."""
 
 
 def is_refusal(event: PeerEvent) -> bool:
@@ -101,7 +103,7 @@ def is_refusal(event: PeerEvent) -> bool:
 
     A close with only an error code does not count: it comes from a dialler that gave up and will dial again.
     """
-    return event.kind is PeerEventKind.REFUSED and not event.reason.startswith("error 0x")
+    return event.kind is PeerEventKind.REFUSED and not event.reason.startswith(UNEXPLAINED)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from termios import FIONREAD
 from types import MappingProxyType
 from typing import Any, Final, Protocol
 
-from net.transport.loopback import host_port
+from net.transport.loopback import family_of, host_port
 
 Address = Any
 """An address as the socket module returns it: (host, port), or (host, port, flow, scope) for IPv6."""
@@ -60,8 +60,7 @@ class UdpSocket:
 
     def __init__(self, host: str, port: int, buffer_bytes: int, read_bytes: int) -> None:
         """Bind the socket; raise OSError if the address is in use or not local."""
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        self._socket = socket.socket(family, socket.SOCK_DGRAM)
+        self._socket = socket.socket(family_of(host), socket.SOCK_DGRAM)
         try:
             self._socket.setblocking(False)
             for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):

@@ -178,27 +178,15 @@ def move(order: Order, new: S, reason: str = "", venue_order_id: int = 0) -> Ord
     old = order.state
     if new not in TRANSITIONS[old]:
         raise RefusedTransition(order.request.client_order_id, old, new)
+    problem = ""
     if new is S.FILLED:
-        raise RefusedTransition(
-            order.request.client_order_id,
-            old,
-            new,
-            "invalid change of order state: only a fill report can fill an order",
-        )
-    if new is S.PARTIALLY_FILLED and not order.cumulative_quantity:
-        raise RefusedTransition(
-            order.request.client_order_id,
-            old,
-            new,
-            "invalid change of order state: the order has no fills, so it cannot be partially filled",
-        )
-    if new is S.ACCEPTED and order.cumulative_quantity:
-        raise RefusedTransition(
-            order.request.client_order_id,
-            old,
-            new,
-            "invalid change of order state: the order is already partially filled",
-        )
+        problem = "only a fill report can fill an order"
+    elif new is S.PARTIALLY_FILLED and not order.cumulative_quantity:
+        problem = "the order has no fills, so it cannot be partially filled"
+    elif new is S.ACCEPTED and order.cumulative_quantity:
+        problem = "the order is already partially filled"
+    if problem:
+        raise RefusedTransition(order.request.client_order_id, old, new, f"invalid change of order state: {problem}")
     filled = (order.cumulative_quantity, order.value_quanta, order.fee_quanta, order.trade_ids)
     return Order(order.request, new, *filled, venue_order_id or order.venue_order_id, reason)
 

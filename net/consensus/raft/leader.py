@@ -11,6 +11,7 @@ from net.consensus.raft.progress import Progress, ProgressState, Rounds, quorum_
 from net.consensus.raft.reads import PendingRead, RaftReads
 from net.consensus.raft.state import RaftState
 from net.consensus.settings import ConsensusSettings
+from net.consensus.submissions import Content as Content
 from net.messages import (
     AppendEntries,
     AppendEntriesReply,
@@ -26,8 +27,6 @@ MESSAGE_PAYLOAD_BYTES = 512 * 1024
 
 IDLE_GAP_BATCHES = 4
 """A pause between appends counts as at most this many times `spare_batch_s`."""
-
-Content = tuple[EntryKind, bytes]
 
 
 @dataclass(slots=True)

@@ -271,8 +271,6 @@ class ReplicaShell:
             elif isinstance(effect, Commit):
                 for entry in effect.entries:
                     self._observer.committed(entry, entry.entry.index in effect.denied, effect.recovered)
-            elif isinstance(effect, LeaderChanged):
-                self._observer.leader_changed(effect.leader, effect.term)
             elif isinstance(effect, TakeCheckpoint):
                 # The checkpoint's effects are applied after all other effects of this turn.
                 state = self._observer.checkpoint(effect.index)

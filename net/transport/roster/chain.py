@@ -143,7 +143,8 @@ class RosterChain:
             return False
         if self._folder is not None:
             try:
-                _store(_file(self._folder, self.revision), msgspec.msgpack.encode(self.changes[-1]))
+                self._folder.mkdir(exist_ok=True)
+                replace_shared_file(_file(self._folder, self.revision), msgspec.msgpack.encode(self.changes[-1]))
             except OSError as error:
                 self.on_unstored(error)
         return True
@@ -160,8 +161,3 @@ class RosterChain:
 
 def _file(folder: Path, revision: int) -> Path:
     return folder / f"{revision:06}"
-
-
-def _store(path: Path, data: bytes) -> None:
-    path.parent.mkdir(exist_ok=True)
-    replace_shared_file(path, data)  # another process may store the same change right now

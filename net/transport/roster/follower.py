@@ -10,6 +10,7 @@ from typing import Final
 
 from net.identity import Identity, Roster
 from net.transport.endpoint import Endpoint
+from net.transport.loopback import family_of
 from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.exchange import RosterExchange
 from net.transport.udp import Address, numeric_address
@@ -81,17 +82,16 @@ async def member_addresses(roster: Roster, without: int | None = None) -> list[A
 async def fetch_changes(chain: RosterChain, quiet_s: float) -> None:
     """Ask the members for the changes that `chain` lacks, until none has arrived for `quiet_s`. Needs no key."""
     loop, advanced = asyncio.get_running_loop(), asyncio.Event()
-    sockets: dict[bool, socket.socket] = {}
+    sockets: dict[socket.AddressFamily, socket.socket] = {}
 
     def send(data: bytes, address: Address) -> None:
-        is_ipv6 = ":" in address[0]
+        family = family_of(address[0])
         with contextlib.suppress(OSError):
-            if is_ipv6 not in sockets:
-                udp = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_DGRAM)
+            if family not in sockets:
+                udp = sockets[family] = socket.socket(family, socket.SOCK_DGRAM)
                 udp.setblocking(False)
-                sockets[is_ipv6] = udp
                 loop.add_reader(udp.fileno(), read, udp)
-            sockets[is_ipv6].sendto(data, address)
+            sockets[family].sendto(data, address)
 
     def read(udp: socket.socket) -> None:
         with contextlib.suppress(OSError):

@@ -121,7 +121,7 @@ def orders_received(folder, seed):
         with pytest.raises(BlockingIOError):  # noqa: PT012
             while True:
                 orders.append(venue.recv(10))
-    assert (tally.result().calls_not_compared, tally.result().equal) == (3, None)
+    assert (sum(dict(tally.result().not_compared).values()), tally.result().equal) == (3, None)
     return orders
 
 

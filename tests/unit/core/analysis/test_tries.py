@@ -19,7 +19,7 @@ def timed(old_ms, new_ms):
 
 def test_nothing_compared_is_unknown():
     result = tally_of(*[{"not_compared": "the old function uses the network"}] * 2)
-    assert (result.calls, result.equal, result.ratio, result.calls_not_compared) == (0, None, None, 2)
+    assert (result.calls, result.equal, result.ratio, sum(dict(result.not_compared).values())) == (0, None, None, 2)
     assert result.lines() == [
         "equality unknown: no call was compared",
         "speed unknown: no call was timed",
@@ -83,7 +83,7 @@ def test_malformed_reports_are_ignored():
 
 def test_texts_are_bounded_and_printable():
     result = tally_of(*({"not_compared": f"\x1b[2J{index}" + "x" * 9999} for index in range(100)))
-    assert (len(result.not_compared), result.calls_not_compared) == (REASONS_MAX + 1, 100)
+    assert (len(result.not_compared), sum(dict(result.not_compared).values())) == (REASONS_MAX + 1, 100)
     assert all(line.isprintable() and len(line) < 700 for line in result.lines())
 
 
