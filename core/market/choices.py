@@ -40,7 +40,6 @@ class Choices:
     unit: float = 1.0
     """Factor by which prices are multiplied."""
     without: tuple[str, ...] = ()
-    """Instruments to leave out."""
     start: datetime | None = None
     stop: datetime | None = None
     """Only rows with `start <= time < stop` are read."""

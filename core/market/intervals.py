@@ -40,14 +40,12 @@ def opening_ms(interval: str, time_ms: int, offset_ms: int = 0) -> int:
 
 
 def next_opening_ms(interval: str, opening: int, offset_ms: int = 0) -> int:
-    """Return the opening time of the kline that follows the one opened at `opening`."""
     if interval == "1M":
         return opening_ms(interval, opening + 32 * _MS["d"], offset_ms)
     return opening + length_ms(interval)
 
 
 def earlier_opening_ms(interval: str, opening: int, count: int, offset_ms: int = 0) -> int:
-    """Return the opening time of the kline `count` intervals before the one opened at `opening`."""
     if interval == "1M":
         for _ in range(count):
             opening = opening_ms(interval, opening - 1, offset_ms)

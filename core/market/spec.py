@@ -106,7 +106,6 @@ class MarketSpec:
 
 @lru_cache(maxsize=8)
 def _product(tick_size: float, lot_size: float) -> float:
-    """Multiply the sizes as decimals, and return the float nearest to the exact product."""
     return float(Decimal(str(tick_size)) * Decimal(str(lot_size)))
 
 
@@ -141,7 +140,6 @@ def _divisors_and_factors(units: tuple[float, ...]) -> tuple[NDArray[np.float64]
 
 @lru_cache(maxsize=64)
 def _inverse(unit: float) -> int | None:
-    """Return `1 / unit` if that is an integer, otherwise None."""
     # 2640 * 0.0001 is not 0.264, but 2640 / 10000 is, so callers divide if the inverse is an integer.
     inverse = round(1.0 / unit)
     return inverse if inverse >= 1 and abs(inverse * unit - 1.0) < 1e-12 else None

@@ -24,7 +24,6 @@ _QUOTED_OR_TABLE: Final = re.compile(r"""'[^']*'|"[^"]*"|\{\}""")
 
 
 def identifier(name: str) -> str:
-    """Quote a column or table name."""
     return '"' + name.replace('"', '""') + '"'
 
 
@@ -44,7 +43,6 @@ def file_pattern(path: Path) -> str:
 
 
 def input_file(path: Path) -> str:
-    """Return `file_pattern` as a literal."""
     return literal(file_pattern(path))
 
 
@@ -114,7 +112,6 @@ def _list(texts: Iterable[str]) -> str:
 
 
 def index_in(text: str, names: Sequence[str]) -> str:
-    """Return SQL for the index of `text` in `names`."""
     return (
         f"enum_code(TRY_CAST({text} AS ENUM({', '.join(map(literal, names))})))" if names else "CAST(NULL AS INTEGER)"
     )

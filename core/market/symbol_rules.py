@@ -31,7 +31,6 @@ class Range:
         return cls(*(Decimal(str(row.get(name, 0))) for name in (least, most, step)))
 
     def holds(self, value: Decimal) -> bool:
-        """Return whether `value` is within the bounds and a multiple of the step."""
         too_much = self.most and value > self.most
         return not (value < self.least or too_much or (self.step and value % self.step))
 

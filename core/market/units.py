@@ -126,6 +126,5 @@ def chosen_lots(symbols: Sequence[str], wanted: Wanted) -> dict[int, float]:
 
 
 def _common_part(one: Decimal, other: Decimal) -> Decimal:
-    """Return the greatest common divisor of two decimals."""
     places = max(0, *(-int(each.as_tuple().exponent) for each in (one, other)))
     return Decimal(math.gcd(int(one.scaleb(places)), int(other.scaleb(places)))).scaleb(-places)

@@ -14,7 +14,6 @@ class Cut(IntEnum):
     """
 
     POSITION_LIMIT = 1
-    """The target exceeds the limit `position_notional_max`."""
     ORDER_LIMIT = 2
     """The order exceeds the limit `order_notional_max`; the remainder is traded at later steps."""
     EXPOSURE_LIMIT = 3

@@ -101,7 +101,6 @@ class SpanTree:
 
     @cached_property
     def names(self) -> tuple[str, ...]:
-        """The span names, by index."""
         return tuple(span.name for span in self.spans)
 
     @cached_property
@@ -161,7 +160,6 @@ class Loop:
 
     @property
     def noun(self) -> str:
-        """The word for the source in messages."""
         return "swarm" if self.is_swarm else "program"
 
     def in_words(self, toggles: Toggles) -> str:
@@ -176,5 +174,4 @@ _SWARM: Final = Loop("swarm", SWARM_SPANS, is_swarm=True)
 
 
 def swarm_loop(switches: tuple[OwnSwitch, ...] = ()) -> Loop:
-    """Return the swarm's loop, with the switches of the user's strategy."""
     return replace(_SWARM, switches=switches) if switches else _SWARM

@@ -238,7 +238,6 @@ def epoch_from_dict(values: dict[str, Any]) -> Epoch:
 
 
 def pack(values: Any) -> bytes:
-    """Encode plain values as MessagePack."""
     return bytes(msgpack.packb(values))
 
 

@@ -80,7 +80,6 @@ class PeerNews:
     step: int
     applied_index: int
     lessons: int
-    """Number of lessons in the node's trade memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +91,6 @@ class LogEnd:
 
 
 def mode_name(mode: Mode) -> str:
-    """Return the name of a consensus mode for screens and events."""
     return {Mode.BFT: "Byzantine", Mode.RAFT: "Raft", Mode.AUTO: "auto"}[mode]
 
 
@@ -108,7 +106,6 @@ class Duty(StrEnum):
 
 
 def done(cycles: int) -> str:
-    """Return the activity text of a leader that has traded all the requested cycles."""
     return f"{Duty.DONE}: {cycles} cycles"
 
 
@@ -153,7 +150,6 @@ class MarketStatus:
     clock_skew_ms: int = 0
     """How far the clock of this node's machine is ahead of the exchange's; 0 if too little to measure."""
     is_clock_skewed: bool = False
-    """Whether the skew calls for an alert."""
     refusal_status: int = 0
     """The HTTP status with which the exchange recently refused a request of this node's host; 0 if none or unknown."""
     refusal_pause_s: float = 0.0
@@ -189,7 +185,6 @@ class NodeStatus:
     """`strict`, or `none` if votes are not synced to disk."""
     accusations: tuple[Accusation, ...] = ()
     news: tuple[PeerNews, ...] = ()
-    """The latest gossip about each peer."""
     disagreements: tuple[tuple[int, int], ...] = ()
     """Pairs of (peer, log index) for which the peer reports a different state after that entry than this node has."""
     turned_away: tuple[tuple[str, int], ...] = ()
@@ -223,13 +218,11 @@ class NodeStatus:
 
 
 def own_switches(nodes: Sequence[NodeStatus]) -> tuple[OwnSwitch, ...]:
-    """Return the switches of the strategies that the nodes run."""
     told = (tuple(switch for each in node.strategies for switch in each.switches) for node in nodes)
     return next((switches for switches in told if switches), ())
 
 
 def own_parameters(nodes: Sequence[NodeStatus]) -> tuple[OwnParameter, ...]:
-    """Return the parameters of the strategies that the nodes run."""
     told = (tuple(parameter for each in node.strategies for parameter in each.parameters) for node in nodes)
     return next((parameters for parameters in told if parameters), ())
 

@@ -25,10 +25,8 @@ class RunState(StrEnum):
 
     @classmethod
     def of(cls, phase: str) -> RunState:
-        """Return the state with which a phase text begins."""
         return next((state for state in cls if phase.startswith(state)), cls.UNKNOWN)
 
 
 def is_compiling(phase: str) -> bool:
-    """Return whether a phase text has the note that kernels are being compiled."""
     return COMPILING in phase

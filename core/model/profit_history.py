@@ -43,7 +43,6 @@ class ProfitSampler(msgspec.Struct):
     stride: int = 1
     packed: bytes = b""
     high: float = 0.0
-    """Highest equity so far."""
     drawdown: float = 0.0
     """Deepest drawdown since the last point."""
 

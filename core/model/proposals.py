@@ -201,7 +201,6 @@ def tally(
 
 
 def _aligned(proposals: NDArray[Any], opinions: NDArray[Any]) -> bool:
-    """Return whether proposals and opinions have the same step and instrument in every row."""
     return bool(
         (proposals["step"] == opinions["step"]).all() and (proposals["instrument"] == opinions["instrument"]).all()
     )

@@ -219,7 +219,6 @@ class InControl:
 
     operator: int
     name: str
-    """The operator's name in the roster."""
     label: str
     """The name that the operator gave itself."""
     claimed_ns: int
@@ -342,7 +341,6 @@ class SwarmSnapshot:
 
     @property
     def loop(self) -> Loop:
-        """The description of the swarm or program that runs the cycles."""
         return swarm_loop(own_switches(self.nodes)) if self.program is None else self.program.loop
 
     @property

@@ -45,7 +45,6 @@ class Resolution:
         return replace(self, signature=sign(self._signed_bytes()))
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether the signer is in `keys` (roster id to public key) and signed this resolution."""
         key = keys.get(self.signer)
         return key is not None and verify_signature(key, self._signed_bytes(), self.signature)
 

@@ -111,7 +111,6 @@ class MarketScale:
         object.__setattr__(self, "order_lots", self.order_lots or (1,) * count)
 
     def order_step(self, instrument: int) -> Decimal:
-        """Return the quantity step of the instrument's orders."""
         return self.lots[instrument].step * self.order_lots[instrument]
 
     @classmethod

@@ -109,7 +109,6 @@ class ChangeCount:
         return f"{self.count:,} {self.kind} ({self.reason}){meaning}{setting}"
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the count with its explanation, for JSON."""
         return {name: getattr(self, name) for name in ("kind", "reason", "count", "meaning", "setting")}
 
 
@@ -125,7 +124,6 @@ class TradeChanges:
         self._counts[kind, reason] += count
 
     def add_cuts(self, codes: Iterable[int], times: int = 1) -> None:
-        """Count each of the `Cut` codes `times` times."""
         for code in codes:
             self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += times
 
@@ -153,7 +151,6 @@ def kind_of_veto(reason: str) -> str:
 
 
 def totals_by_kind(counts: Iterable[ChangeCount]) -> dict[str, int]:
-    """Return the sum of the counts for each of `KINDS`."""
     totals = dict.fromkeys(KINDS, 0)
     for each in counts:
         totals[each.kind] = totals.get(each.kind, 0) + each.count

@@ -143,7 +143,6 @@ def _key(text: str) -> Ed25519PrivateKey | HMAC:
 
 
 def is_signed(secret: str, params: Mapping[str, object]) -> bool:
-    """Return whether `params["signature"]` is the valid signature of the other parameters."""
     given = params.get("signature")
     return isinstance(given, str) and is_signature(secret, _signed_text(params), given)
 

@@ -30,7 +30,6 @@ except ImportError:  # websockets was installed without its C extension
     from websockets.utils import apply_mask
 
 REQUEST_BYTES_MAX: Final = 1 << 20
-"""Size limit for a message to a server."""
 
 ANSWER_BYTES_MAX: Final = 16 << 20
 """Size limit for a message to a client. The largest response lists 10,000 open orders of about 500 bytes."""
@@ -212,7 +211,6 @@ class WebSocketConnection(asyncio.Protocol):
             self._flush()
 
     def close(self, reason: str) -> None:
-        """Send a close frame, and close the connection."""
         self._reason = self._reason or reason
         if self.is_open:
             # A close frame has room for 123 bytes, not characters.

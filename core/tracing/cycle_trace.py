@@ -103,7 +103,6 @@ class OrderInterval:
     error_type: str = ""
     """The kind of failure, as named by the venue or by our code; empty on success."""
     problem: str = ""
-    """A readable description of the failure."""
 
 
 @dataclass(frozen=True, slots=True)

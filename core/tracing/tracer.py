@@ -122,7 +122,6 @@ class CycleTracer:
         return self._began_ns
 
     def span(self, name: str) -> Span:
-        """Open a span by name."""
         return Span(self, INDEX[name]) if self.timing else _UNTIMED
 
     def timed(self, name: str, start_ns: int, count: int = 1) -> int:

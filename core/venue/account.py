@@ -114,7 +114,6 @@ class Account:
         self._changed.add(instrument)
 
     def locked_base(self, instrument: int) -> int:
-        """Return the lots reserved by open sell orders."""
         return self._open_lots[SELL][instrument]
 
     def locked_cash(self, settings: ExchangeSettings) -> int:

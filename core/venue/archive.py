@@ -137,7 +137,6 @@ class OrderArchive:
         self._db.close()
 
     def checkpoint(self) -> Checkpoint | None:
-        """Return the latest checkpoint, or None if the archive is new."""
         found = self._one("SELECT end, checksum, state FROM checkpoint")
         return None if found is None else Checkpoint(Position(found[0], found[1]), found[2])
 
@@ -163,7 +162,6 @@ class OrderArchive:
         return next(iter(self._orders("SELECT row FROM orders WHERE order_id = ?", order_id)), None)
 
     def order_id(self, owner: int, client_order_id: str) -> int | None:
-        """Return the id of the order for which `owner` has used this client order id, or None."""
         if not client_order_id.isascii():
             return None  # no accepted order has such an id, and SQLite may be unable to encode it
         query = "SELECT order_id FROM names WHERE owner = ? AND client_order_id = ?"

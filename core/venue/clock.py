@@ -23,7 +23,6 @@ class SkewedClock:
 
     @property
     def ahead_ms(self) -> int:
-        """The current offset from this machine's clock."""
         return self._ahead_ms(unix_ms())
 
     def move(self, ahead_ms: int, over_ms: int = 0) -> None:

@@ -240,7 +240,6 @@ class Exchange(ExchangeState):
         return self._orders[order.order_id]
 
     def is_halted(self, instrument: int) -> bool:
-        """Return whether a configured halt covers the instrument at the current step."""
         halts = self.settings.halts
         return any(halt.instrument == instrument and halt.first <= self.step <= halt.last for halt in halts)
 
@@ -314,7 +313,6 @@ class Exchange(ExchangeState):
             self._house_quotes[instrument] = []
 
     def resting_instruments(self) -> list[int]:
-        """Return the instruments in which any account has a resting order."""
         return [instrument for instrument, resting in enumerate(self._resting) if resting]
 
     @property
@@ -363,7 +361,6 @@ class Exchange(ExchangeState):
         self.open_books()
 
     def open_books(self) -> None:
-        """Put the open orders back into their queues."""
         for order in self._orders.values():
             if order.is_open:
                 self._books[order.instrument].submit(

@@ -20,11 +20,8 @@ class Fate:
     """The injected outcome of one request."""
 
     acts: bool = True
-    """Whether the venue processes the request."""
     answers: bool = True
-    """Whether the response is sent."""
     cuts: bool = False
-    """Whether the connection is dropped."""
 
 
 UNHARMED: Final = Fate()
@@ -65,7 +62,6 @@ class FaultSource:
         return DelayedWriter(self.delay_s, send, overflow)
 
     def is_late(self) -> bool:
-        """Choose whether the next order is processed late."""
         return self._draw(self.injection.late_rate)
 
     def _draw(self, rate: float) -> bool:
@@ -108,7 +104,6 @@ class DelayedWriter:
             self._timer = loop.call_at(self._delayed[0][0], self._release)
 
     def stop(self) -> None:
-        """Discard the queued writes."""
         if self._timer is not None:
             self._timer.cancel()
         self._delayed.clear()

@@ -21,7 +21,6 @@ class LiquiditySettings:
     spread_bps: float = 2.0
     """Distance between best bid and best ask; both are rounded outward to ticks."""
     levels: int = 5
-    """Price levels on each side."""
     level_spacing_bps: float = 1.0
     """Distance from one level to the next, at least one tick."""
     depth_per_level: float = 250_000.0

@@ -119,7 +119,6 @@ class OrderBook:
         return len(self._orders)
 
     def best(self, side: int) -> int | None:
-        """Return the best price of a side in ticks, or None if the side is empty."""
         book_side = self._sides[side]
         return book_side.prices[book_side.best_at] if book_side.prices else None
 

@@ -17,7 +17,6 @@ _MICROSECONDS_FROM: Final = 10**14
 
 
 def text(params: Params, name: str) -> str:
-    """Return a required, non-empty string parameter."""
     value = params.get(name)
     if not isinstance(value, str) or not value:
         raise rejects.missing_parameter(name)
@@ -92,7 +91,6 @@ def limit(params: Params, default: int = 500, most: int = 1_000) -> int:
 
 
 def instrument(params: Params, scale: MarketScale) -> int:
-    """Return the index of the instrument that the `symbol` parameter names."""
     symbol = params.get("symbol")
     found = scale.index.get(symbol) if isinstance(symbol, str) else None
     if found is None:

@@ -54,7 +54,6 @@ TRADER: Final = 1
 
 JOURNAL_NAME: Final = "venue.journal"
 BOOK_LEVELS: Final = 20
-"""Levels per side of a live market's order book."""
 
 
 class PriceSource(Protocol):
@@ -335,7 +334,6 @@ def _last_port(file: Path) -> int:
 
 
 def write_port(file: Path, port: int) -> None:
-    """Write a port to the file from which the gateway reads it."""
     replace_file(file, str(port).encode())
 
 

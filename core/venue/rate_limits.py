@@ -61,7 +61,6 @@ class LimitSettings:
     """Limits on an account's unfilled orders."""
     requests: tuple[RateLimit, ...] = (RateLimit(61_000, 5, "m"),)
     connections: tuple[RateLimit, ...] = (RateLimit(300, 5, "m"),)
-    """Limits on new WebSocket connections."""
     refusals_max: int = 10
     """A client with more refused requests than this in one interval is banned."""
     ban_ms: int = 120_000
@@ -192,7 +191,6 @@ class RateLimits:
             count.add(more, now_ms)
 
     def order_rows(self, now_ms: int) -> list[dict[str, Any]]:
-        """Return the order counts as entries of `rateLimits`."""
         return [count.limit.row("ORDERS") | {"count": count.used(now_ms)} for count in self._orders]
 
     def used(self, with_orders: bool, now_ms: int) -> list[dict[str, Any]]:

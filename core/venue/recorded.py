@@ -35,7 +35,6 @@ def exchange_settings(settings: Settings, scale: MarketScale) -> ExchangeSetting
 
 
 def fee_schedule(settings: Settings, default: FeeSchedule) -> FeeSchedule:
-    """Return the fees from the settings, or `default` if they set none."""
     ppm = round(settings.venue_fee_bps * 100)
     return default if settings.venue_fee_bps < 0 else FeeSchedule(ppm, ppm)
 

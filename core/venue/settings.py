@@ -49,7 +49,6 @@ class Commission(StrEnum):
     """The asset in which a trade's fee is paid."""
 
     QUOTE = "quote"
-    """Always the quote currency."""
     RECEIVED = "received"
     """The asset that the trade received: the bought asset, or the quote currency (Binance Spot)."""
     BNB = "bnb"
@@ -135,7 +134,6 @@ class ExchangeSettings:
     open_orders_max: int = 10_000
     """Maximum number of open orders per account; per account and symbol with `as_documented`."""
     halts: tuple[Halt, ...] = ()
-    """The periods during which an instrument is halted."""
     as_documented: bool = False
     """Whether client order ids, defaults and histories follow Binance Spot's documentation: an id can be reused once
     its order has ended, and a cancelled order takes its cancel's id. If False, an id identifies one order forever,
@@ -154,7 +152,6 @@ class ConnectionRules:
     """Limits on WebSocket connections, regardless of their requests. 0 turns a limit off."""
 
     connections_max: int = 32
-    """Maximum number of simultaneous connections."""
     life_s: float = 0.0
     """A connection is closed at this age."""
     ping_s: float = 0.0
@@ -209,7 +206,6 @@ class VenueSettings:
     """The account's holdings at the first start, by instrument; empty if it holds only cash."""
 
     def captions(self, has_depth: bool) -> tuple[str, ...]:
-        """Return the captions to show with every result of this venue."""
         found = [] if has_depth else ["modelled liquidity"]
         found += self.injection.captions()
         if self.cancel_on_disconnect:

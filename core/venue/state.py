@@ -61,7 +61,6 @@ class ExchangeState:
         return order
 
     def orders_of(self, owner: int) -> list[VenueOrder]:
-        """Return every order of `owner` that was ever accepted."""
         archived = self._archive.orders(owner) if self._archive is not None else []
         return archived + [order for order in self._orders.values() if order.owner == owner]
 

@@ -85,7 +85,6 @@ class Batcher(Generic[T]):
         return ready
 
     def poll(self, now: float) -> list[Batch[T]]:
-        """Return the waiting batch if its timeout has expired."""
         deadline = self.next_deadline()
         return [self._take(Cause.TIMER)] if deadline is not None and now >= deadline else []
 

@@ -121,7 +121,6 @@ class Verifier:
         return node in self._keys
 
     def verifies(self, node: int, message: bytes, signature: bytes) -> bool:
-        """Return whether `signature` is a valid signature of `message` by `node`."""
         key = self._keys.get(node)
         return key is not None and verify_signature(key, message, signature)
 

@@ -83,7 +83,6 @@ def with_fast_path(epoch: Epoch) -> Epoch:
 
 
 def first_epoch(mode: Mode, leader_hint: int | None, membership: Membership, rules: int = FIRST_RULES) -> Epoch:
-    """Return the epoch that an empty log starts in."""
     return make_epoch(1, mode, 0, GENESIS_DIGEST, leader_hint, membership, rules)
 
 

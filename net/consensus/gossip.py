@@ -56,7 +56,6 @@ class GossipSend:
 
 
 def gossip_bytes(origin: int, key: int, version: int, value: bytes) -> bytes:
-    """Return the bytes that an origin signs for one version of a value."""
     return _LABEL + _SIGNED.pack(origin, key, version) + sha256(value).digest()
 
 
@@ -115,7 +114,6 @@ class Gossip:
         self._entries[self._node, key] = GossipEntry(self._node, key, self._version, value, signature)
 
     def value(self, origin: int, key: int) -> bytes | None:
-        """Return the newest known value of `origin` for `key`, or None."""
         entry = self._entries.get((origin, key))
         return entry.value if entry is not None else None
 

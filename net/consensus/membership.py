@@ -106,7 +106,6 @@ def all_voters(roster: Mapping[int, bytes]) -> Membership:
 
 
 def encode_membership(membership: Membership) -> bytes:
-    """Serialise `membership` for a MEMBERSHIP entry or a checkpoint."""
     rows = [(each.node, each.public_key, each.voter, each.incarnation) for each in membership.members]
     packed: bytes = msgpack.packb((1, rows) if membership.roster is None else (2, rows, astuple(membership.roster)))
     return packed
@@ -147,7 +146,6 @@ def decode_membership(payload: bytes) -> Membership:
 
 
 def majority(n: int) -> int:
-    """Return the size of a Raft quorum among `n` nodes."""
     return n // 2 + 1
 
 

@@ -25,7 +25,6 @@ class Outbox:
         self._effects.append(Send(to, message))
 
     def send_all(self, messages: Iterable[ConsensusMessage]) -> None:
-        """Send each of `messages` to every peer."""
         for message in messages:
             self._effects.extend([Send(peer, message) for peer in self._peers])
 

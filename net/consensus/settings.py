@@ -13,7 +13,6 @@ class ConsensusSettings:
     """Timeouts (in seconds) and limits of the Raft and Byzantine protocols."""
 
     heartbeat_interval_s: float = 0.1
-    """Interval between an idle leader's heartbeats."""
     election_timeout_min_s: float = 0.4
     """Raft: a follower starts an election after a random time without a leader; this is the shortest such time."""
     election_timeout_max_s: float = 0.8
@@ -23,7 +22,6 @@ class ConsensusSettings:
     window_entries: int = 1024
     """Raft: maximum number of entries per follower that are sent but not yet acknowledged."""
     message_entries: int = 256
-    """Maximum number of entries in one AppendEntries or CommittedEntries message."""
     relay_votes: bool = True
     """Byzantine: votes go to the view's leader, which distributes the resulting certificate; they are broadcast only if
     that takes too long. False: every vote is broadcast at once, which saves one message delay and more than doubles the

@@ -63,7 +63,6 @@ class Submissions:
         return next(iter(self._counts), None)
 
     def settle(self, content: Content) -> bool:
-        """Remove one copy of `content`, and return whether it was pending."""
         count = self._counts.get(content)
         if count is None:
             return False
@@ -139,7 +138,6 @@ class Decided:
         return _digest(content) in self._digests
 
     def add(self, contents: Iterable[Content]) -> None:
-        """Record `contents` as committed."""
         for content in contents:
             digest = _digest(content)
             self._digests[digest] = None

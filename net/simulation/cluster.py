@@ -148,7 +148,6 @@ class Cluster(Truth):
     # -- nodes -----------------------------------------------------------------------------------------------------
 
     def boot(self, node_id: int) -> None:
-        """Start a node from its disk."""
         for node in self._everybody():
             if node.id == node_id:
                 self._boot(node)
@@ -224,7 +223,6 @@ class Cluster(Truth):
         node.disk.keep(self.random.randint(node.disk.written, len(node.disk.records)))
 
     def wipe(self, node_id: int) -> None:
-        """Crash a node and replace its disk with an empty one."""
         self.crash(node_id)
         self.nodes[node_id].disk = Disk(used=True)
         self.counts["lost disk"] += 1
@@ -317,7 +315,6 @@ class Cluster(Truth):
                     self._cut.add((right, left))
 
     def rejoin(self) -> None:
-        """End every partition."""
         self._cut.clear()
 
     def heal(self) -> None:

@@ -92,7 +92,6 @@ class Tally:
     violations: list[Violation] = field(default_factory=list)
 
     def add(self, other: Tally) -> None:
-        """Add the results of another range of seeds."""
         self.events_min = min(self.events_min or other.events_min, other.events_min or self.events_min)
         self.seeds += other.seeds
         self.events += other.events
@@ -103,7 +102,6 @@ class Tally:
 
 
 def run_seeds(name: str, first: int, count: int, events: int, trace_lines: int = 40) -> Tally:
-    """Run seeds `first` to `first + count - 1` of kind `name`, at least `events` events each."""
     tally, began = Tally(), time.perf_counter()
     for seed in range(first, first + count):
         scenario = Scenario(seed, KINDS[name])

@@ -36,7 +36,6 @@ class Disk:
     """Whether the log believes that it has unsynced records; if not, `sync` does nothing."""
 
     def write(self) -> None:
-        """Write all records to the page cache."""
         self.dirty = self.dirty or self.written != len(self.records)
         self.written = len(self.records)
 
@@ -158,7 +157,6 @@ class Truth:
             )
 
     def switch_signed(self, epoch: int, mode: Mode) -> None:
-        """Record that the operator signed a switch from `epoch` to `mode`."""
         self._switches.add((epoch, mode))
 
     def check_epoch(self, node: SimulatedNode, started: EpochStarted) -> None:

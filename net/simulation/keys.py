@@ -17,7 +17,6 @@ OPERATOR_KEY = 15
 
 
 def signer(node: int) -> Callable[[bytes], bytes]:
-    """Return a function that signs a message with the Ed25519 key of `node`."""
 
     def sign(message: bytes) -> bytes:
         return _KEYS[node].sign(message).signature

@@ -60,7 +60,6 @@ class Kind:
     members: bool = False
     twins: int = 0
     fast: bool = False
-    """Whether the fast path is on."""
     censors: bool = False
     """Whether the lying nodes only censor certain payloads."""
     spares: int = 0
@@ -92,7 +91,6 @@ def is_critical(payload: bytes, applied: int) -> bool:
 
 
 def random_faults(random: Random) -> Faults:
-    """Return random fault probabilities and delays for one phase of a scenario."""
     return Faults(
         loss=random.choice((0.0, 0.02, 0.1, 0.3)),
         duplicate=random.choice((0.0, 0.05, 0.2)),
@@ -356,7 +354,6 @@ class Scenario:
     # -- members that are replaced one after another ---------------------------------------------------------------
 
     def _newest(self) -> Replica:
-        """Return the live replica with the newest epoch and commit index."""
         replicas = [node.replica for node in self.cluster.nodes if node.replica is not None]
         return max(replicas, key=lambda replica: (replica.epoch, replica.commit_index))
 

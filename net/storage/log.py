@@ -387,7 +387,6 @@ class DurableLog:
             raise self._failed(f"cannot sync the log to disk: {error.strerror}; the node must stop") from error
 
     def _sync_name(self) -> None:
-        """Sync the log's directory entry."""
         try:
             sync_folder(self.path.parent)
         except OSError as error:

@@ -22,12 +22,10 @@ _NOTE_BYTES_MAX: Final = 1_000
 
 
 def older(path: Path, number: int = 1) -> Path:
-    """Return the name that a file has after `number` rotations."""
     return path.with_name(f"{path.name}.{number}")
 
 
 def rotation_note(path: Path, bytes_max: int) -> str:
-    """Return the text that starts the file after a rotation."""
     return ROTATED.format(name=path.name, mb=bytes_max / 1e6, kept=FILES_KEPT)
 
 

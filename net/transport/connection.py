@@ -175,7 +175,6 @@ class Exporter:
     algorithm: hashes.HashAlgorithm
 
     def derive(self, label: bytes, context: bytes, length: int) -> bytes:
-        """Return `length` bytes of keying material for `label` and `context`."""
         algorithm = self.algorithm
         derived = tls.hkdf_expand_label(algorithm, self.master, label, _digest(algorithm, b""), algorithm.digest_size)
         return tls.hkdf_expand_label(algorithm, derived, b"exporter", _digest(algorithm, context), length)
@@ -259,7 +258,6 @@ class Configurations:
         return known
 
     def dialler(self, address: Address, peer: int, ticket: tls.SessionTicket | None) -> QuicConfiguration:
-        """Return the client configuration for dialling `peer` at `address`, resuming with `ticket` if given."""
         return replace(self._common(address, is_client=True), session_ticket=ticket, **dialler_options(peer))
 
     def _common(self, address: Address, *, is_client: bool) -> QuicConfiguration:

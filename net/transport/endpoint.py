@@ -121,7 +121,6 @@ class Endpoint(PeerLinks):
         await asyncio.sleep(0)
 
     def set_codec(self, kind: CodecKind) -> None:
-        """Set the codec for all further outgoing messages."""
         self._codec = kind
         self.settings = replace(self.settings, codec=kind)
 
@@ -171,7 +170,6 @@ class Endpoint(PeerLinks):
             return Peer(RosterEntry(peer_id, "", "node", b"")) if self.roster_may_lag else super()._peer(peer_id)
 
     def linked_addresses(self) -> list[Address]:
-        """Return the addresses of the peers that have an authenticated link."""
         return [peer.link.address for peer in self._peers.values() if peer.link is not None]
 
     def send_datagram(self, data: bytes, address: Address) -> None:
@@ -199,7 +197,6 @@ class Endpoint(PeerLinks):
 
     @property
     def strangers_shed(self) -> int:
-        """Number of incoming connections that admission control dropped."""
         return self._admission.strangers_shed
 
     @property
@@ -445,7 +442,6 @@ class Endpoint(PeerLinks):
         return True
 
     def serve_http(self, quic: Connection) -> Http3Server | None:
-        """Return an HTTP/3 server for a connection that negotiated HTTP/3, or None if this endpoint serves none."""
         return None if self.http_answer is None else Http3Server(quic, self.http_answer)
 
     def _hand_up(self, peer: int, message: Message) -> None:

@@ -25,12 +25,10 @@ PLAIN_LIBRARIES: Final = "TRADETUI_PLAIN_LIBRARIES"
 
 
 def fast_path() -> bool:
-    """Return whether new aioquic connections use the fast path."""
     return aioquic.__version__ in SUPPORTED_AIOQUIC and "aioquic" not in os.environ.get(PLAIN_LIBRARIES, "").split(",")
 
 
 def connection_type(quic: QuicLibrary = "aioquic") -> Callable[..., Connection]:
-    """Return the connection class for a new link that uses the library `quic`."""
     if quic == "qh3":
         from net.transport.qh3_connection import Qh3Connection
 

@@ -56,7 +56,6 @@ class Framer:
 
     @property
     def pending_bytes(self) -> int:
-        """Number of buffered bytes of an incomplete frame."""
         return len(self._buffer)
 
 
@@ -105,12 +104,10 @@ def signed_bytes(claim: bytes, exporter: bytes) -> bytes:
 
 
 def frame(body: bytes) -> bytes:
-    """Return `body` prefixed with its length."""
     return LENGTH.pack(len(body)) + body
 
 
 def proof_frame(proof: Proof) -> bytes:
-    """Return `proof` as a PROOF frame."""
     role = ROLE_NUMBER[proof.role]
     return frame(_PROOF.pack(LinkFrame.PROOF, role, proof.dialler, proof.acceptor, proof.signature))
 
@@ -134,7 +131,6 @@ def clock_frame(kind: LinkFrame, sent_s: float) -> bytes:
 
 
 def hello_frame(sent_s: float, message: bytes = b"") -> bytes:
-    """Return a HELLO frame with a timestamp and an optional encoded message."""
     return frame(_CLOCK.pack(LinkFrame.HELLO, sent_s) + message)
 
 

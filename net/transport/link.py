@@ -63,7 +63,6 @@ _CONSENSUS: Final = StreamKind.CONSENSUS
 
 
 def stream_kind(message: Message) -> StreamKind:
-    """Return the kind of stream that carries `message`."""
     if type(message) is Application:
         return _KIND_OF_CHANNEL[message.channel]
     return _KIND_OF_MESSAGE.get(type(message), _CONSENSUS)
@@ -243,7 +242,6 @@ class Link:
     # Events of the connection
 
     def handle_events(self) -> None:
-        """Handle all pending events of the QUIC connection."""
         newest = self.quic.newest_packet_received()
         if newest != self._newest_packet:
             # Even a bare acknowledgement shows that the peer is alive; under one-way load nothing else arrives.

@@ -35,7 +35,6 @@ def any_address_for(hosts: Sequence[str]) -> str:
 
 
 def has_address(host: str) -> bool:
-    """Return whether a socket can be bound to the IP address `host`."""
     try:
         with socket.socket(family_of(host), socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))

@@ -175,7 +175,6 @@ class PeerLinks:
         return sum(row[0] for row in each), sum(row[1] for row in each), sum(row[2] for row in each)
 
     def connected(self, peer_id: int) -> bool:
-        """Return whether an authenticated link to `peer_id` is up."""
         return self._peer(peer_id).link is not None
 
     def _peer(self, peer_id: int) -> Peer:
@@ -253,11 +252,9 @@ class PeerLinks:
         self.mark_dirty(link)
 
     def add_route(self, connection_id: bytes, link: Link) -> None:
-        """Route packets for a newly issued connection id to `link`."""
         self._routes[connection_id] = link
 
     def remove_route(self, connection_id: bytes) -> None:
-        """Stop routing a connection id that the peer has retired."""
         self._routes.pop(connection_id, None)
 
     def _handle_events(self, link: Link) -> None:
@@ -438,7 +435,6 @@ class Peer:
         self.datagrams_sent = self.datagrams_received = self.bytes_sent = self.bytes_received = 0
 
     def absorb(self, link: Link) -> None:
-        """Add the counters of a closed link to this peer's totals."""
         self.datagrams_sent += link.datagrams_sent
         self.datagrams_received += link.datagrams_received
         self.bytes_sent += link.bytes_sent
@@ -468,7 +464,6 @@ class Peer:
         return self.address is not None and tuple(self.address[:2]) == place
 
     def status(self) -> LinkStatus:
-        """Return the state and counters of this peer's link, for display."""
         link = self.link
         return LinkStatus(
             peer=self.entry.id,

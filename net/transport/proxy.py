@@ -36,7 +36,6 @@ class Proxy:
     """An HTTP proxy. `str` describes it for messages."""
 
     variable: str
-    """The environment variable that configured this proxy."""
     scheme: str
     """`https` if the connection to the proxy itself uses TLS, otherwise `http`."""
     host: str

@@ -101,7 +101,6 @@ class Qh3Connection(QuicConnection):
         return bridge
 
     def export_keying_material(self, label: bytes, context: bytes, length: int) -> bytes:
-        """See `LinkConnection.export_keying_material`."""
         if self._exporter is None:
             raise RuntimeError(NO_EXPORTER_YET)
         return self._exporter.derive(label, context, length)
@@ -113,7 +112,6 @@ class Qh3Connection(QuicConnection):
         return key.removeprefix(PUBLIC_KEY_HEAD) if key.startswith(PUBLIC_KEY_HEAD) else None
 
     def renew_keys(self) -> None:
-        """See `LinkConnection.renew_keys`."""
         phase = self._require_core().send_key_phase
         if phase != self._key_phase:
             self._key_phase, self._key_began_at = phase, self._packets_sent
@@ -158,7 +156,6 @@ class Qh3Connection(QuicConnection):
         return self._packets_heard
 
     def closing_reason(self) -> str | None:
-        """See `LinkConnection.closing_reason`."""
         event = self._close_event
         return None if event is None else event.reason_phrase or f"{UNEXPLAINED}{event.error_code:x}"
 
@@ -252,7 +249,6 @@ class Qh3Connection(QuicConnection):
         return waiting + self.get_send_buffer_size() + in_flight
 
     def takes_datagram(self, size: int) -> bool:
-        """See `LinkConnection.takes_datagram`."""
         packet_bytes = self._require_core().active_path[5]
         room = min(packet_bytes - DATAGRAM_OVERHEAD_BYTES, self._remote_max_datagram_frame_size or 0)
         return size <= room and self._datagrams_waiting < DATAGRAMS_WAITING_MAX

@@ -88,14 +88,12 @@ class TicketStore:
         self._write(f"{_HELD}{acceptor}", acceptor, ticket)
 
     def take(self, acceptor: int) -> tls.SessionTicket | None:
-        """Remove and return the ticket for the next dial to `acceptor`, if there is one."""
         ticket = self._held.pop(acceptor, None)
         if ticket is not None:
             self._remove(f"{_HELD}{acceptor}")
         return ticket
 
     def holds(self, acceptor: int) -> bool:
-        """Return whether there is a ticket with which to resume the next dial to `acceptor`."""
         return acceptor in self._held
 
     # Files

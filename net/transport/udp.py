@@ -76,7 +76,6 @@ class UdpSocket:
 
     @property
     def bound(self) -> tuple[str, int]:
-        """Host and port that the socket listens on."""
         host, port = self._socket.getsockname()[:2]
         return host, port
 
@@ -160,7 +159,6 @@ def numeric_address(address: tuple[str, int]) -> Address | None:
 
 
 def is_loopback(address: Address) -> bool:
-    """Return whether a socket address is a loopback address."""
     return ipaddress.ip_address(address[0].partition("%")[0]).is_loopback
 
 

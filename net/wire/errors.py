@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 MESSAGE_BYTES_MAX: Final = 16 << 20
-"""Maximum size of an encoded message."""
 COUNT_MAX: Final = 16_384
 """Maximum number of elements in one list or map of a message, including a record array's rows in the map codec."""
 UINT64_MAX: Final = 2**64 - 1

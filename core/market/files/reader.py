@@ -319,7 +319,6 @@ class _Reader:
         return Prices(Kind.WIDE, table, time, "instrument", "close", None, symbols, tuple(self._said))
 
     def _columns(self, time: str, places: Sequence[int], comma: bool | None) -> list[Any]:
-        """Fetch the times and the values at `places`, as masked arrays."""
         if self._form.kind is not Kind.WIDE:
             return self._sheet.fetch([time, *(self._value(place, comma) for place in places)])
         cells = self._sheet.fetch([_number("cell", comma)], self._cells(places))[0].reshape(-1, len(places))

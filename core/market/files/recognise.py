@@ -99,12 +99,10 @@ def plain_name(name: str) -> str:
 
 
 def instrument_name(text: object) -> str:
-    """Strip surrounding whitespace from a name, and normalise its accents to Unicode NFC."""
     return unicodedata.normalize("NFC", str(text)).strip()
 
 
 def is_value(text: str) -> bool:
-    """Return whether `text` is a number or a date rather than a column name."""
     return bool(_NUMBER.fullmatch(text.strip())) or is_date(text.strip())
 
 

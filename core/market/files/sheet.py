@@ -71,7 +71,6 @@ class Sheet:
     beyond: str | None = None
     """Identifier of an extra column that catches values beyond the header's columns."""
     separator: str = ""
-    """Column separator, for a text file."""
     form: Form | None = None
     """The column roles, if a multi-row header already determines them."""
     letters_known: bool = True
@@ -104,7 +103,6 @@ class Sheet:
         return [found[f"v{place}"] for place in range(len(expressions))]
 
     def texts(self, place: int) -> list[str]:
-        """Return the sample's non-empty values in column `place`."""
         return [text.strip() for row in self.sample if place < len(row) and (text := row[place])]
 
 
@@ -119,7 +117,6 @@ def _suffix(path: Path) -> str:
 
 
 def stem(path: Path) -> str:
-    """Return the file name without its format suffix and compression suffix."""
     return Path(path.stem).stem if path.suffix.lower() in PACKED else path.stem
 
 

@@ -120,7 +120,6 @@ class Table:
 
 
 def first_true(mask: NDArray[np.bool_]) -> int | None:
-    """Return the index of the first True in `mask` (bool [n]), or None."""
     if not mask.size:
         return None
     index = int(np.argmax(mask))
@@ -174,7 +173,6 @@ class Source:
     path: Path
     scan: str
     columns: dict[str, str]
-    """Maps each column name in the file to its SQL identifier."""
     beyond: str | None
     """Identifier of an extra column that catches CSV values beyond the header's columns."""
 

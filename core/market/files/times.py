@@ -134,7 +134,6 @@ class TimeColumn:
     def in_utc(
         self, times: NDArray[np.int64], instrument: NDArray[Any] | None, rows: NDArray[np.int64] | None
     ) -> NDArray[np.int64]:
-        """Convert the times to UTC if the file or the user names a time zone."""
         if not self.has_zones:
             if self._choices.timezone is not None:
                 self._said.append("timezone= is ignored: the times are plain dates or absolute times")
@@ -176,7 +175,6 @@ class TimeColumn:
 
     @cached_property
     def _time_text(self) -> str:
-        """SQL for the time as it is written in the file."""
         places = (place for place in (self._form.time, self._form.clock) if place is not None)
         texts = [f"CAST({self._sheet.identifiers[place]} AS VARCHAR)" for place in places]
         return texts[0] if len(texts) == 1 else f"concat({texts[0]}, ' ', {texts[1]})"

@@ -60,7 +60,6 @@ class Gap:
     complete: int = 0
     """Before this step, every bar has arrived or is covered by `examined`."""
     due_ms: int = 0
-    """The earliest time for the next request."""
     stalled_ms: int | None = None
     """The time since which requests have returned no bars; None if they are not stalled."""
     begun: int = -1
@@ -178,7 +177,6 @@ class BarFeed:
         return self._source
 
     def now_ms(self) -> int:
-        """Return the current estimate of the exchange's time."""
         return self._source.clock.now_ms()
 
     def is_far_ahead(self, step: int) -> bool:
@@ -186,7 +184,6 @@ class BarFeed:
         return step > self.newest_closed() + STEPS_AWAITED_MAX
 
     def newest_closed(self) -> int:
-        """Return the latest step whose bar has closed."""
         return self._market.step_at(self.now_ms()) - 1
 
     @property
@@ -275,7 +272,6 @@ class BarFeed:
         return step < self._gaps[instrument].complete and not self._bars.lacks(self._bars.first + step, instrument)
 
     def has(self, step: int) -> bool:
-        """Return whether every instrument is ready at a step."""
         return all(self.is_ready(step, instrument) for instrument in self._instruments)
 
     def is_settled(self, step: int, also: Collection[int] = ()) -> bool:

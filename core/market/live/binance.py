@@ -42,7 +42,6 @@ from core.market.symbol_rules import TRADING, SymbolRules
 FEE_PPM: Final = 1_000
 """Maker and taker fee without discounts. An account's actual rates are not available without its API key."""
 PAGE: Final = 1_000
-"""Maximum number of klines in one response."""
 SETTLED_MS: Final = 1_500
 """A response's last bar counts as final this long after its end, on exchanges that omit bars without trades."""
 KLINE_SETTLED_MS: Final = 10_000
@@ -126,7 +125,6 @@ class BinanceMarket:
         return symbols[0]
 
     async def clock_ms(self) -> int:
-        """Request the exchange's time, and update `clock` with it."""
         asked_s = time.monotonic()
         result = await self.get("time", {})
         with reading("time"):

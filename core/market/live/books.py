@@ -59,7 +59,6 @@ class LiveBooks:
         return bool(self._heard_s) and time.monotonic() - self._heard_s <= self._fresh_s
 
     def is_usable(self, instrument: int) -> bool:
-        """Return whether an instrument's book is fresh, and its symbol is not halted."""
         if self.listings is not None and self.listings.obstacles[instrument]:
             return False
         return self.is_fresh and (self._silence_s is None or self._silence_s(instrument) <= HEARTBEAT_S_MAX)
@@ -74,7 +73,6 @@ class LiveBooks:
         return (bids[0][0] + asks[0][0]) / 2 if bids and asks else None
 
     async def follow(self) -> None:
-        """Follow the order book stream until cancelled."""
         tasks = []
         if self.listings is not None:
             tasks = [asyncio.create_task(self.listings.run()), asyncio.create_task(self._doubt_forever(self.listings))]

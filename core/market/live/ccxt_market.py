@@ -230,7 +230,6 @@ class CcxtMarket:
         return self.clock.now_ms()
 
     def _names(self) -> list[str]:
-        """Return ccxt's symbols for the traded instruments."""
         return [market["symbol"] for market in self.facts["markets"]]
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:

@@ -31,7 +31,6 @@ class ExchangeAddress:
 
     @property
     def exchange(self) -> str:
-        """The name of the exchange that serves the requests."""
         return _exchange_of(self.requests)
 
     def is_secure_link_to(self, exchange: str) -> bool:

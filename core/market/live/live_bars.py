@@ -125,7 +125,6 @@ class LiveBars:
         return row >= self.first and not (self._rows[slot] == row and self._known[slot, instrument])
 
     def is_whole(self, row: int) -> bool:
-        """Return whether every instrument has its bar in this row."""
         slot = row % ROWS_KEPT
         return row < self.first or bool(self._rows[slot] == row and self._known[slot].all())
 

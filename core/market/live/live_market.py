@@ -86,7 +86,6 @@ class LiveMarket:
     notional_min: float
     """Minimum value of an order, in the quote currency."""
     facts: dict[str, Any] = field(default_factory=dict)
-    """See `core.market.live.source.MarketSource.facts`."""
 
     @property
     def step_ms(self) -> int:
@@ -100,7 +99,6 @@ class LiveMarket:
         return self.opening_ms(step + 1)
 
     def step_at(self, time_ms: int) -> int:
-        """Return the step whose bar contains `time_ms`."""
         return (time_ms - self.start_ms) // self.step_ms
 
     def save(self, folder: Path, history: NDArray[np.int64]) -> None:

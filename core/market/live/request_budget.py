@@ -132,14 +132,12 @@ class RequestBudget:
 
     @property
     def has_limits(self) -> bool:
-        """Whether the exchange has announced any limit or pause."""
         return bool(self._intervals or self._paused_until_ms)
 
     def limits(self, kind: Counted) -> list[Limit]:
         return [Limit(kind, each.length_ms, each.limit) for (of, _), each in self._intervals.items() if of == kind]
 
     def used(self, limit: Limit, now_ms: int) -> int:
-        """Return the usage of a limit in its current interval."""
         return self._intervals[limit.kind, limit.length_ms].used_at(now_ms)
 
     def raise_used(self, limit: Limit, used: int, now_ms: int) -> None:
@@ -147,7 +145,6 @@ class RequestBudget:
         self._intervals[limit.kind, limit.length_ms].used = max(used, self.used(limit, now_ms))
 
     def spend(self, kind: Counted, amount: int, now_ms: int) -> None:
-        """Add `amount` to the usage of every limit of this kind."""
         for (counted, _), interval in self._intervals.items():
             if counted == kind:
                 interval.used = interval.used_at(now_ms) + amount
@@ -167,6 +164,5 @@ class RequestBudget:
         self._paused_until_ms[kind] = max(self._paused_until_ms.get(kind, 0), until_ms)
 
     def paused_ms(self, now_ms: int, kind: Counted | None = None) -> int:
-        """Return the remaining time of the pause for requests of `kind`, or 0 if there is none."""
         paused = self._paused_until_ms
         return max(0, paused.get(None, 0) - now_ms, paused.get(kind, 0) - now_ms) if paused else 0

@@ -83,12 +83,10 @@ def time_ms_of(value: Any) -> int:
 
 
 def retry_after_s(header: str, default_s: float) -> float:
-    """Return the seconds in a Retry-After header, or `default_s` if it has none."""
     return min(float(header), PAUSE_S_MAX) if header.isdecimal() else default_s
 
 
 def symbol_rules_of(row: Mapping[str, Any]) -> SymbolRules:
-    """Return the rules in a row of exchangeInfo, with every name and number checked."""
     rules = SymbolRules.of(row)
     names, bounds = (values := dataclasses.astuple(rules))[:4], values[4:]
     if not all(isinstance(name, str) for name in names):

@@ -47,7 +47,6 @@ class Listing:
 
     symbol: str
     quote: str
-    """The currency in which the symbol is priced."""
     obstacle: str
     """Why the symbol is not trading at present; empty if it is."""
     tick_size: float

@@ -58,7 +58,6 @@ class Order:
     request: OrderRequest
     state: OrderState
     cumulative_quantity: int = 0
-    """Lots filled so far."""
     value_quanta: int = 0
     """Exact value of the fills in cash quanta: the sum of lots times ticks."""
     fee_quanta: int = 0
@@ -70,7 +69,6 @@ class Order:
 
     @property
     def leaves_quantity(self) -> int:
-        """Lots not yet filled."""
         return self.request.quantity_lots - self.cumulative_quantity
 
 
@@ -121,7 +119,6 @@ TRANSITIONS: Final[dict[S, frozenset[S]]] = {
     S.REJECTED: frozenset(),
     S.DENIED: frozenset(),
 }
-"""The states that may follow each state."""
 
 FINAL: Final = frozenset({S.FILLED, S.CANCELLED, S.REJECTED, S.EXPIRED, S.DENIED})
 """States in which an order has ended. A late fill may still follow CANCELLED or EXPIRED."""
@@ -259,5 +256,4 @@ def client_order_id(epoch: int, index: int, position: int, digest: bytes) -> str
 
 
 def is_client_order_id(text: object) -> bool:
-    """Return whether the venue would accept `text` as a client order id."""
     return isinstance(text, str) and CLIENT_ORDER_ID.fullmatch(text) is not None

@@ -83,7 +83,6 @@ class OrderHistory:
     """The order's state changes, oldest first."""
     decision: Decision | None = None
     decision_note: str = ""
-    """Why `decision` is None."""
 
     def to_dict(self) -> dict[str, Any]:
         return asdict(self)

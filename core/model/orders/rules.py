@@ -30,7 +30,6 @@ class InstrumentRules:
     lot_size: Decimal
     quantity_min: Decimal
     value_min: Decimal
-    """Minimum order value in the quote currency."""
     status: str = ""
     """The venue's reason for taking no orders; empty while it takes them."""
 
@@ -95,5 +94,4 @@ def differences(before: InstrumentRules, after: InstrumentRules) -> list[str]:
 
 
 def plain(number: Decimal) -> str:
-    """Format a number without an exponent or trailing zeros."""
     return f"{number.normalize():f}"

@@ -52,7 +52,6 @@ class FixMessage:
     pairs: tuple[tuple[int, bytes], ...]
 
     def get(self, tag: int, default: str | None = None) -> str | None:
-        """Return the first value of a tag as text, or `default`."""
         return next((_text(value) for found, value in self.pairs if found == tag), default)
 
     def text(self, tag: int) -> str:
@@ -187,7 +186,6 @@ def encode(
 
 
 def body_of(message: FixMessage) -> list[tuple[int, str]]:
-    """Return the message's fields without the header and trailer."""
     return [(tag, _text(value)) for tag, value in message.pairs if tag not in _HEADER]
 
 

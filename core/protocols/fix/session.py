@@ -273,7 +273,6 @@ class FixSession:
     # Internals
 
     def _count(self, sequence: int) -> None:
-        """Count a message as received if it is next in sequence."""
         if sequence == self._store.next_in:
             self._store.received(sequence + 1)
 
@@ -417,7 +416,6 @@ class FixSession:
 
     @property
     def is_resending(self) -> bool:
-        """Whether a resend is in progress and has slices left to send."""
         return self._resending is not None
 
     def resend_more(self, now: float) -> list[Effect]:

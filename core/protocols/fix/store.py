@@ -101,7 +101,6 @@ class MessageStore:
         ]
 
     def reset(self) -> None:
-        """Reset both sequence numbers to 1, and delete the stored messages."""
         self._db.execute("BEGIN")
         self._db.execute("DELETE FROM sent")
         self._db.execute("DELETE FROM numbers")

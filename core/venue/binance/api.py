@@ -75,7 +75,6 @@ class ApiSession:
     """Whether responses include rate limit usage by default; a request can override this."""
     opened_ms: int = 0
     api_key: str | None = None
-    """The API key that the connection logged on with, if any."""
     authorized_ms: int | None = None
     omits_responded: bool = False
     responded: dict[int, int] = field(default_factory=dict)
@@ -384,7 +383,6 @@ class SpotApi:
         return [self.answers.public_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 
     def _aggregate_trades(self, params: Params, now_ms: int) -> Any:
-        """Return `trades.recent` in the aggregate format, with one aggregate per trade."""
         instrument = self._instrument(params)
         return [self.answers.aggregate_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 
@@ -491,7 +489,6 @@ def timed_out(text: bytes) -> bytes:
 
 
 def error_of(reject: VenueReject, now_ms: int) -> dict[str, Any]:
-    """Return the `error` object of a WebSocket API response for a rejection."""
     error: dict[str, Any] = {"code": reject.code, "msg": reject.message}
     if reject.retry_at_ms is not None:
         error["data"] = {"serverTime": now_ms, "retryAfter": reject.retry_at_ms}

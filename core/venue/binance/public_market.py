@@ -156,7 +156,6 @@ class PublicMarket:
         }
 
     def _aggregate(self, params: Params, now_ms: int) -> Any:
-        """Return aggregate trades, with one aggregate per trade."""
         at, count = instrument(params, self.exchange.scale), limit(params)
         stop = self.tape.count(at, now_ms - self.lag_ms)
         if "endTime" in params:

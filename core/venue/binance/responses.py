@@ -144,7 +144,6 @@ class Answers:
         return _NO_RATES | {"maker": f"{fees.maker_ppm / 1e6:.8f}", "taker": f"{fees.taker_ppm / 1e6:.8f}"}
 
     def commission_rates(self, instrument: int) -> dict[str, Any]:
-        """Return the result of account.commission."""
         return {
             "symbol": self.scale.instruments[instrument],
             "standardCommission": self._standard_rates(),
@@ -159,7 +158,6 @@ class Answers:
         }
 
     def amended(self, order: VenueOrder, events_total: int) -> dict[str, Any]:
-        """Return the result of order.amend.keepPriority."""
         return {"transactTime": order.update_ms, "executionId": events_total, "amendedOrder": self.order(order)}
 
     def trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
@@ -227,7 +225,6 @@ class Answers:
         return found
 
     def account(self, account: Account, now_ms: int, omit_zero: bool = True) -> dict[str, Any]:
-        """Return the result of account.status."""
         settings = self._settings
         everything = [*range(len(account.base)), *(at for at in account.extra_e8 if at == len(account.base))]
         held = [at for at in everything if at in account.extra_e8 or account.base[at] or account.locked_base(at)]

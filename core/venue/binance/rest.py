@@ -187,7 +187,6 @@ def _parameters(sent: str) -> dict[str, str]:
 
 
 def _is_signed(secret: str, sent: tuple[str, str], params: Mapping[str, str]) -> bool:
-    """Return whether the `signature` parameter is valid for the query string and body as sent."""
     payload = "".join("&".join(pair for pair in part.split("&") if not pair.startswith("signature=")) for part in sent)
     return is_signature(secret, payload.encode("latin-1"), params.get("signature", ""))
 
@@ -281,7 +280,6 @@ class HttpParser:
 
 
 def response(status: int, body: bytes, headers: Mapping[str, str] | None = None, *, close: bool = False) -> bytes:
-    """Serialise an HTTP response with a JSON body."""
     reason = _REASONS.get(status, "Error")
     end = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
     end += "Connection: close\r\n" if close else ""
@@ -329,7 +327,6 @@ class HttpConnection(asyncio.Protocol):
     def _go_on(
         self, transport: asyncio.Transport, upgrade: Callable[[str], asyncio.Protocol | HttpAnswer], data: bytes
     ) -> None:
-        """Upgrade the connection from HTTP to WebSocket."""
         path = data.split(b" ", 2)[1].decode("latin-1").partition("?")[0]
         protocol = upgrade(path)
         if isinstance(protocol, tuple):

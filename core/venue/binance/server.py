@@ -110,13 +110,11 @@ class VenueServer:
             connection.close("the server was shut down")
 
     def cut_streams(self) -> None:
-        """Close the market streams, and leave the connections for orders open."""
         for connection in list(self._clients):
             if connection.requested_path != PATH:
                 connection.close("market streams are refused")
 
     def announce_shutdown(self) -> None:
-        """Send a `serverShutdown` event on every connection."""
         now_ms = self._clock_ms()
         self.streams.announce_shutdown(now_ms)
         told = msgspec.json.encode({"event": {"e": "serverShutdown", "E": now_ms}})

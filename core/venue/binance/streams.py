@@ -99,7 +99,6 @@ class MarketStreams:
 
     @property
     def followed(self) -> frozenset[Stream]:
-        """The streams that have at least one subscriber."""
         return frozenset(self._followed)
 
     # Connections
@@ -117,7 +116,6 @@ class MarketStreams:
                 self._follow(subscriber, name, stream)
 
     def message(self, subscriber: Subscriber, data: bytes) -> bytes:
-        """Handle a connection's request, and return the JSON response."""
         request_id: Any = None
         try:
             request = _request(data)
@@ -178,7 +176,6 @@ class MarketStreams:
             del self._listeners[subscriber]
 
     def announce_shutdown(self, now_ms: int) -> None:
-        """Send a `serverShutdown` event on every connection."""
         event = {"e": "serverShutdown", "E": now_ms}
         for subscriber, listener in self._listeners.items():
             subscriber.send(_json({"stream": "!serverShutdown", "data": event} if listener.combined else event))
@@ -376,7 +373,6 @@ class MarketStreams:
 
 
 def _statistics(market: PublicMarket, at: int, stream: Stream, now_ms: int) -> dict[str, Any]:
-    """Return the event for a ticker or average price stream."""
     if stream.kind == "avgPrice":
         ticks, time_ms = market.average(at, now_ms)
         told = {"i": "5m", "w": market.price(at, ticks), "T": time_ms}

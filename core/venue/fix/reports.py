@@ -71,7 +71,6 @@ class FixReports:
         return [(17, "0"), (150, "I"), *self._order(order), (60, timestamp(order.update_ms / 1e3)), *extra]
 
     def securities(self, request_id: str) -> Pairs:
-        """Return a SecurityList with every instrument's price step and quantity step."""
         scale = self._scale
         pairs: Pairs = [(320, request_id), (322, request_id), (560, 0), (146, len(scale.instruments))]
         for instrument, name in enumerate(scale.instruments):
@@ -88,7 +87,6 @@ class FixReports:
         ]  # fmt: skip
 
     def rejected(self, client_order_id: str, symbol: str, side: str, reject: VenueReject, now_ms: int) -> Pairs:
-        """Return the ExecutionReport that rejects a NewOrderSingle."""
         reason = _REJECT_REASONS.get(reject.message, 99)
         return [
             (37, "NONE"), (11, client_order_id), (17, f"R{next(self._refusals)}"), (150, "8"), (39, "8"),
@@ -100,7 +98,6 @@ class FixReports:
     def cancel_rejected(
         self, client_order_id: str, original_id: str, order: VenueOrder | None, is_replace: bool, reject: VenueReject
     ) -> Pairs:
-        """Return the OrderCancelReject for an OrderCancelRequest or OrderCancelReplaceRequest."""
         return [
             (37, "NONE" if order is None else str(order.order_id)), (11, client_order_id), (41, original_id),
             (39, "8" if order is None else _STATUS[order.status]), (434, "2" if is_replace else "1"),
@@ -109,7 +106,6 @@ class FixReports:
         ]  # fmt: skip
 
     def trade(self, order: VenueOrder, trade: Traded, request_id: str, total: int, last: bool) -> Pairs:
-        """Return a TradeCaptureReport."""
         scale = self._scale
         tick, lot = scale.ticks[order.instrument], scale.lots[order.instrument]
         value = scale.quantum.text(trade.fee_quanta)

@@ -149,7 +149,6 @@ class FixServer:
         return self._now_ms() / 1e3
 
     async def stop(self) -> None:
-        """Log every session out and close the port."""
         if self._server is not None:
             self._server.close()
         for connection in list(self._owners):

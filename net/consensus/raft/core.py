@@ -140,7 +140,6 @@ class RaftCore:
 
     @property
     def transferring_to(self) -> int | None:
-        """The target of the leadership transfer in progress, if any."""
         return self._leader.transferring_to
 
     @property
@@ -290,7 +289,6 @@ class RaftCore:
         self.state.restore_entries(first_index, entries)
 
     def restore_commit_index(self, commit_index: int) -> tuple[Committed, ...]:
-        """Restore the commit index from the durable log, and return the entries that this commits."""
         return self.state.restore_commit_index(commit_index)
 
     def live_records(self, above: int = 0) -> tuple[bytes, ...]:

@@ -184,6 +184,5 @@ class RaftElection:
             self._out.add(LeaderChanged(leader, state.term))
 
     def hear_leader(self, now: float) -> None:
-        """Record a message from the leader and reset the election timer."""
         self._leader_heard_at = now
         self._reset_timer(now)

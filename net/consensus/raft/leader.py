@@ -90,7 +90,6 @@ class RaftLeader:
 
     @property
     def transferring_to(self) -> int | None:
-        """The target of the leadership transfer in progress, if any."""
         return None if self._transfer is None else self._transfer.to
 
     @property
@@ -284,7 +283,6 @@ class RaftLeader:
     # -- time ------------------------------------------------------------------------------------------------------
 
     def push_commit(self, now: float) -> None:
-        """Send the commit index to every follower now."""
         for progress in self._progress.values():
             self._send_append(progress, now, even_if_empty=True, push=True)
 

@@ -73,7 +73,6 @@ class ForwardedReads:
         self._deadlines[request_id] = deadline
 
     def settle(self, request_id: int) -> bool:
-        """Remove the read, and return whether it was pending."""
         return self._deadlines.pop(request_id, None) is not None
 
     def next_deadline(self) -> float | None:
@@ -81,7 +80,6 @@ class ForwardedReads:
         return next(iter(self._deadlines.values()), None)
 
     def take_due(self, now: float) -> list[int]:
-        """Remove the reads whose deadline has passed at `now`, and return their ids."""
         due = [request_id for request_id, deadline in self._deadlines.items() if deadline <= now]
         for request_id in due:
             del self._deadlines[request_id]
@@ -126,7 +124,6 @@ class RaftReads:
         self._out.send(state.leader, ReadIndex(state.epoch.number, request_id))
 
     def on_reply(self, sender: int, reply: ReadIndexReply) -> None:
-        """Handle the leader's response to a forwarded read."""
         if sender == self._state.leader and self._forwarded.settle(reply.request_id):
             self._out.add(ReadReady(reply.request_id, reply.index if reply.granted else None))
 
@@ -136,5 +133,4 @@ class RaftReads:
             self._out.add(ReadReady(request_id, None))
 
     def next_deadline(self) -> float | None:
-        """Return the earliest deadline of a forwarded read, if any."""
         return self._forwarded.next_deadline()

@@ -56,7 +56,6 @@ class RaftState:
         self.log.put(first_index, entries)
 
     def restore_commit_index(self, commit_index: int) -> tuple[Committed, ...]:
-        """Restore the commit index from the durable log, and return the entries that this commits."""
         first = self.commit_index + 1
         self.commit_index = max(self.commit_index, min(commit_index, self.log.last_index))
         self._hinted_commit = self.commit_index

@@ -217,7 +217,6 @@ class ReplicaCatchUp:
             self._send_chunk(peer, 0, 0, now)
 
     def on_fetch_snapshot(self, sender: int, message: FetchSnapshot, now: float) -> None:
-        """Send `sender` the checkpoint chunk that it requests."""
         self._send_chunk(sender, message.index, message.offset, now)
 
     def _send_chunk(self, peer: int, index: int, offset: int, now: float) -> None:

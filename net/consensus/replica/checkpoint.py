@@ -94,7 +94,6 @@ class Checkpoint:
         return sha256(_LABEL + sha256(self._facts).digest() + sha256(self.state).digest()).digest()
 
     def encode(self) -> bytes:
-        """Serialise the checkpoint for transfer to a peer and for the durable log."""
         packed: bytes = msgpack.packb((self._facts, self.state))
         return packed
 
@@ -125,12 +124,10 @@ def decode_checkpoint(data: bytes) -> Checkpoint:
 
 
 def checkpoint_bytes(index: int, statement: bytes) -> bytes:
-    """Return the bytes that a checkpoint vote signs."""
     return _LABEL + _SIGNED.pack(index) + statement
 
 
 def sign_checkpoint(checkpoint: Checkpoint, node: int, sign: Callable[[bytes], bytes]) -> CheckpointVote:
-    """Return the signed vote of `node` for `checkpoint`."""
     statement = checkpoint.statement
     signature = sign(checkpoint_bytes(checkpoint.index, statement))
     return CheckpointVote(checkpoint.epoch.number, checkpoint.index, statement, node, signature)

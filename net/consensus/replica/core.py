@@ -245,12 +245,10 @@ class Replica:
 
     @property
     def membership(self) -> Membership:
-        """The voters and learners of the running epoch."""
         return self.log.membership
 
     @property
     def nodes(self) -> tuple[int, ...]:
-        """The ids of the running epoch's voters and learners."""
         return self.log.nodes
 
     @property

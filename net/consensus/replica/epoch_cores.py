@@ -209,7 +209,6 @@ class EpochCores:
     # -- epochs ----------------------------------------------------------------------------------------------------
 
     def _switch(self, epoch: Epoch, now: float) -> None:
-        """Stop the current epoch's cores and start those of `epoch`."""
         if self._log.raft is not None:
             # Followers learn that the epoch has ended from this core's commit index, so send it before the core goes.
             self._out.extend(self._log.raft.push_commit(now))
@@ -232,7 +231,6 @@ class EpochCores:
         self._early.epoch_begins()
 
     def start(self, now: float) -> None:
-        """Emit `EpochStarted` and start the epoch's cores."""
         log, epoch = self._log, self._log.running_epoch
         self._out.append(EpochStarted(epoch.number, epoch.mode, epoch.base_index, epoch.membership))
         if log.bft is not None:

@@ -109,7 +109,6 @@ class Fetches:
         return turn
 
     def ask(self, peer: int, now: float) -> None:
-        """Record that a fetch request is sent to `peer` at `now`."""
         self._ahead.discard(peer)
         self._questions += 1
         self._asked[peer] = self._questions

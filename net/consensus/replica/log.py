@@ -99,7 +99,6 @@ class ReplicaLog:
 
     @property
     def membership(self) -> Membership:
-        """The voters and learners of the running epoch."""
         return self.running_epoch.membership
 
     @property
@@ -155,7 +154,6 @@ class ReplicaLog:
 
     @property
     def cores(self) -> tuple[RaftCore | BftCore, ...]:
-        """The protocol cores that run in this epoch."""
         return tuple(core for core in (self.raft, self.bft) if core is not None)
 
     # -- epochs ----------------------------------------------------------------------------------------------------

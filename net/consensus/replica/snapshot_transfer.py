@@ -90,7 +90,6 @@ class SnapshotReceiver:
 
     @property
     def offset(self) -> int:
-        """The offset at which the next chunk should begin."""
         return len(self._data)
 
     def knows(self, certificate: CheckpointCertificate) -> bool:
@@ -167,7 +166,6 @@ class SnapshotReceiver:
         self._patience_s = min(2 * self._patience_s, self._patience_max_s)
 
     def give_up(self) -> None:
-        """Abort the transfer and discard the chunks received so far."""
         self._source = self._certificate = None
         self._data = bytearray()
         self._total_bytes = 0

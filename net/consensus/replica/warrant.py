@@ -90,7 +90,6 @@ class Warrants:
         )
 
     def vouch_for(self, sender: int, epoch: int) -> bool:
-        """Return whether a warrant from `sender` lists it as a member of an epoch after `epoch`."""
         return any(
             warrant.epoch >= epoch and members.member(sender) is not None
             for warrant, members in self._shown.get(sender, ())

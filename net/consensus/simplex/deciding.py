@@ -122,7 +122,6 @@ class BftDeciding:
             digest = block.parent
 
     def _decide(self, committed: Committed, block: Block | None) -> None:
-        """Commit the entry at the next height."""
         state = self._state
         self._out.add(Commit((committed,)))
         for content in contents_of(committed.entry.kind, committed.entry.payload) if state.wanted else ():
@@ -197,7 +196,6 @@ class BftDeciding:
             self._on_passed_on(sender, certificate, now)
 
     def check_finalizations(self, now: float) -> None:
-        """Verify and process the finalizations that `on_notice` deferred."""
         self.check_at = None
         unchecked, self._unchecked = self._unchecked, []
         for sender, certificate in unchecked:

@@ -31,7 +31,6 @@ class Proofs:
         self._out.send_all([notice])
 
     def on_notice(self, sender: int, notice: EvidenceNotice) -> None:
-        """Verify and record a proof that a peer relayed."""
         state = self._state
         if state.vote_phase is Phase.FAST and notice.first.phase is not notice.second.phase:
             # On the fast path a FINALIZE vote only confirms a decision (F3), so it is valid even in an abandoned view.

@@ -114,7 +114,6 @@ class BftState:
 
     @property
     def nullified(self) -> bool:
-        """Whether this node gave up the current view."""
         return self.nullifications.of(self.view, self.node) is not None
 
     @property
@@ -129,7 +128,6 @@ class BftState:
         return any(slot.view == self.view and self._is_under_way(slot) for slot in self.slots.values())
 
     def enter_view(self, view: int) -> None:
-        """Advance to the later `view`."""
         self.restore_view(view)
         self.elections += 1
         # Submitters resend their contents once the new view has committed an entry.

@@ -92,7 +92,6 @@ class BftViews:
         return self._leader_heard_at + timeout
 
     def heard_leader(self, now: float) -> None:
-        """Record a message from the leader."""
         self._leader_heard_at = now
 
     def decided(self) -> None:
@@ -165,7 +164,6 @@ class BftViews:
         self._check_nullified(now)
 
     def _report(self) -> tuple[int, bytes]:
-        """Return the height and digest for this node's NULLIFY vote in the current view."""
         return self._state.finalize_top + 1, NO_DIGEST
 
     def _cast_nullify(self, view: int, height: int, digest: bytes) -> None:

@@ -31,7 +31,6 @@ class Tally:
     accused: set[int] = field(default_factory=set)
 
     def add(self, voter: int, digest: bytes, signature: bytes) -> int:
-        """Count a vote, and return the number of votes for `digest`."""
         self.digest_of[voter] = digest
         votes = self.signatures.setdefault(digest, {})
         votes[voter] = signature
@@ -58,7 +57,6 @@ class Slot:
     """Each voter's first vote that arrived after the quorum, unverified. It is kept to detect equivocation."""
 
     def tally(self, phase: Phase) -> Tally:
-        """Return the tally for `phase`: NOTARIZE, FINALIZE or FAST."""
         if phase is Phase.NOTARIZE:
             return self.notarize
         return self.finalize if phase is Phase.FINALIZE else self.fast
@@ -115,7 +113,6 @@ class Nullifications:
         return [vote for view in self._votes for vote in self.every(view) if any(vote.digest)]
 
     def all_of(self, voter: int) -> list[Vote]:
-        """Return the votes of `voter` in all retained views."""
         return [votes[voter] for votes in self._votes.values() if voter in votes]
 
     def count(self, view: int) -> int:
@@ -167,7 +164,6 @@ class Contradiction:
 
     @property
     def reason(self) -> str:
-        """A human-readable description of the contradiction."""
         first = self.first
         if first.phase is Phase.NULLIFY:
             return f"signed two NULLIFY votes in view {first.view}"
@@ -194,7 +190,6 @@ class Contradiction:
                 raise EvidenceError(f"invalid evidence of double voting: a vote is not signed by node {vote.voter}")
 
     def encode(self) -> bytes:
-        """Serialise the proof for storage."""
         packed: bytes = msgpack.packb((1, self.context, _fields(self.first), _fields(self.second)))
         return packed
 

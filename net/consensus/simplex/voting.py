@@ -236,7 +236,6 @@ class BftVoting:
             self.relay_at = now + self._settings.commit_push_delay_s
 
     def relay_held_back(self) -> None:
-        """Broadcast the held certificates."""
         state = self._state
         self.relay_at = None
         held, self._held_back = self._held_back, []

@@ -87,7 +87,6 @@ class ReadingConnection(LinkConnection):
         self._one_rtt = OneRtt(self)
 
     def newest_packet_received(self) -> int:
-        """See `LinkConnection.newest_packet_received`."""
         if self._one_rtt is not None:
             return int(self._one_rtt.space.largest_received_packet)
         return super().newest_packet_received()

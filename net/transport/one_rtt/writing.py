@@ -128,7 +128,6 @@ class SteadyConnection(ReadingConnection):
             space.ack_at = now
 
     def get_timer(self) -> float | None:
-        """Return the time at which `handle_timer` is due."""
         steady = self._one_rtt
         if steady is None or self._state is not CONNECTED or not self._network_paths[0].is_validated:
             return super().get_timer()

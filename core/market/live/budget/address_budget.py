@@ -54,7 +54,6 @@ class AddressBudget:
 
     @classmethod
     def of(cls, exchange: str, *, is_gateway: bool = False) -> AddressBudget:
-        """Return a view of this user's budget for `exchange`, a name from `core.market.live.budget.names`."""
         return cls(SharedCounters(budget_file(exchange)), is_gateway=is_gateway)
 
     # Pauses
