@@ -6,7 +6,6 @@ cases equally. The results give the median repetition and the spread.
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import os
 import statistics
@@ -33,6 +32,7 @@ PEER_NODES = 4
 PEER_LOADS = (1, 16)
 """Loads at which other consensus systems are compared: our payloads per batch, and their requests in flight."""
 FAILOVER_LOAD = 4
+FAILOVER_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,12 +320,12 @@ async def _fail_over(cluster: ConsensusCluster, first_id: int) -> float:
     killed_at = time.monotonic()
     await cluster.kill(leader)
     await cluster.ask(client, do="propose", ids=list(range(first_id + 1, first_id + 1 + FAILOVER_LOAD)))
-    decided = 0.0
-    while not decided:
-        for status in (await cluster.statuses()).values():
-            if status["last_commit_s"] > killed_at:
-                decided = max(decided, status["last_commit_s"])
-        await asyncio.sleep(0.005)
+
+    def last_commit_s(statuses: dict[int, dict[str, Any]]) -> float:
+        return float(max(status["last_commit_s"] for status in statuses.values()))
+
+    what = "a decision after the leader was killed"
+    decided = last_commit_s(await cluster.until(lambda each: last_commit_s(each) > killed_at, FAILOVER_TIMEOUT_S, what))
     await cluster.start(leader)
     return decided - killed_at
 

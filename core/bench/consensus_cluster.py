@@ -80,14 +80,16 @@ class ConsensusCluster(Cluster):
         await self.until(one, timeout_s, "a node leads")
         return found[0]
 
-    async def until(self, holds: Callable[[dict[int, dict[str, Any]]], bool], timeout_s: float, what: str) -> float:
-        """Wait until `holds(statuses)` is true and return the seconds waited. Raises ClusterError after `timeout_s`."""
+    async def until(
+        self, holds: Callable[[dict[int, dict[str, Any]]], bool], timeout_s: float, what: str
+    ) -> dict[int, dict[str, Any]]:
+        """Wait until `holds(statuses)` is true and return those statuses. Raises ClusterError after `timeout_s`."""
         began = time.monotonic()
         while not holds(statuses := await self.statuses()):
             if time.monotonic() - began > timeout_s:
                 raise ClusterError(f"{what}: timed out after {timeout_s:g} s; node statuses: {statuses}")
             await asyncio.sleep(0.02)
-        return time.monotonic() - began
+        return statuses
 
     async def close(self) -> None:
         """Kill every running process."""
