@@ -63,10 +63,11 @@ compare: $(READY)
 	$(BIN)/tradetui compare $(BASELINE) $(SCRATCH) --print-only
 	@rm -rf $(SCRATCH)
 
-# Every figure of docs/bench.md, from one run on a quiet machine: hours, or make bench FORM=--short for some 18 minutes.
-bench: $(TESTS_READY)
-	$(BIN)/tradetui bench all $(FORM) --json docs/bench.json
-	$(BIN)/tradetui bench table docs/bench.json --md docs/bench.md --readme README.md
+# Every figure of docs/bench.md, from one run on a quiet machine: hours, or at most 20 minutes with FORM=--short.
+# If a task fails, the page is still written, and names that task.
+bench: $(TESTS_READY) kernels
+	$(BIN)/tradetui bench all $(FORM) --json docs/bench.json; status=$$?; \
+		$(BIN)/tradetui bench table docs/bench.json --md docs/bench.md --readme README.md && exit $$status
 
 # Measures the baseline again. Run it on a quiet machine.
 baseline: $(READY)

@@ -6,19 +6,23 @@ The output is only for measuring speed and says nothing about markets; results o
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.market import sql
 from core.market.load import load_market
+from core.runtime.settings import load_settings
 from kernels.dtw import z_normalise
 
 BLOCK_STEPS = 20
 SOURCE = "us-stocks"
 STEPS = 2_000
 """Steps in a resampled market: enough for the pattern library's 40 %, the history, and all that a benchmark trades."""
+SEED = 1
 _CHUNK = 50_000
 
 
@@ -35,6 +39,18 @@ def _drawn(returns: NDArray[np.float64], rows: int, steps: int, random: np.rando
     starts = random.integers(0, returns.shape[1], size=(rows, blocks, 1))
     index = ((starts + np.arange(BLOCK_STEPS)) % returns.shape[1]).reshape(rows, -1)[:, :steps]
     return np.asarray(returns[instrument[:, None], index])
+
+
+def with_resampled(settings: Mapping[str, Any], folder: Path, instruments: int, patterns: int) -> dict[str, Any]:
+    """Write a market and a pattern library to `folder`, and return `settings` with their paths. Size 0 skips one."""
+    values = dict(settings)
+    if instruments:
+        values["data"] = str(folder / "resampled.parquet")
+        write_market(Path(values["data"]), instruments, SEED)
+    if patterns:
+        values["patterns"] = str(folder / "resampled.npz")
+        write_library(Path(values["patterns"]), patterns, load_settings(**settings).window_steps, SEED)
+    return values
 
 
 def write_market(path: Path, instruments: int, seed: int) -> None:

@@ -1,26 +1,19 @@
-"""The result rows of every `tradetui bench`: our value against a baseline, both interleaved in one run.
+"""The result rows of every `tradetui bench`: our value against a baseline that was measured in the same rounds.
 
-Each round runs both sides once, in alternating order, so that a temporary slowdown of the machine affects them equally.
 A row shows the median of the rounds' ratios with a distribution-free 95 % confidence interval.
 """
 
 from __future__ import annotations
 
-import gc
-import json
 import math
 import statistics
-import time
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass
-from pathlib import Path
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 from rich.table import Table
-
-from core.runtime.session import machine
 
 ROUNDS_MIN = 6
 """Fewest rounds for which order statistics give a 95 % confidence interval."""
@@ -48,15 +41,18 @@ def row_of_pairs(
     name: str,
     unit: str,
     ours: Sequence[float],
-    against: str,
-    theirs: Sequence[float],
+    against: str = "",
+    theirs: Sequence[float] = (),
     *,
     higher_is_better: bool = False,
 ) -> Row:
     """Return the row for paired measurements: ours[i] and theirs[i] were taken in the same round.
 
-    Raises ValueError on unequal counts, fewer than `ROUNDS_MIN` rounds, or a figure that is not positive.
+    If `theirs` is empty, the row has only our median. Otherwise raises ValueError on unequal counts, fewer than
+    `ROUNDS_MIN` rounds, or a figure that is not positive.
     """
+    if not theirs:
+        return Row(name, unit, statistics.median(ours))
     if len(ours) != len(theirs) or len(ours) < ROUNDS_MIN:
         raise ValueError(
             f"benchmark {name}: the two compared sides have {len(ours)} and {len(theirs)} rounds; both sides need the "
@@ -68,6 +64,24 @@ def row_of_pairs(
     low, high = median_interval(ratios)
     middle = statistics.median
     return Row(name, unit, middle(ours), against, middle(theirs), middle(ratios), low, high)
+
+
+Samples = Sequence[Mapping[str, Any]]
+"""One side's measurements: for each round, its figures by key."""
+
+
+@dataclass(frozen=True, slots=True)
+class Figure:
+    """One of several figures that a side measures in each round."""
+
+    key: str
+    unit: str
+    higher_is_better: bool = False
+
+    def row(self, name: str, ours: Samples, against: str = "", theirs: Samples = ()) -> Row:
+        """Return the `row_of_pairs` of this figure."""
+        mine, other = ([float(sample[self.key]) for sample in side] for side in (ours, theirs))
+        return row_of_pairs(name, self.unit, mine, against, other, higher_is_better=self.higher_is_better)
 
 
 def median_interval(values: Sequence[float]) -> tuple[float, float]:
@@ -88,34 +102,6 @@ def median_interval(values: Sequence[float]) -> tuple[float, float]:
     return ordered[below - 1], ordered[n - below]
 
 
-def interleaved(
-    sides: Mapping[str, Callable[[], object]], rounds: int, clock: Callable[[], float] = time.perf_counter
-) -> dict[str, list[float]]:
-    """Return the seconds that each side took in each round, after one warm-up run. The order rotates each round.
-
-    The garbage collector is disabled during the rounds. Pass `time.thread_time` as `clock` to count only this thread's
-    CPU time.
-    """
-    names = list(sides)
-    for run in sides.values():
-        run()
-    seconds: dict[str, list[float]] = {name: [] for name in names}
-    collecting = gc.isenabled()
-    gc.disable()
-    try:
-        for turn in range(rounds):
-            start = turn % len(names)
-            for name in names[start:] + names[:start]:
-                run = sides[name]
-                began = clock()
-                run()
-                seconds[name].append(clock() - began)
-    finally:
-        if collecting:
-            gc.enable()
-    return seconds
-
-
 class DisagreementError(RuntimeError):
     """Two implementations that should compute the same results do not."""
 
@@ -128,13 +114,6 @@ def agree(what: str, found: NDArray[Any], expected: NDArray[Any], tolerance: flo
         raise DisagreementError(
             f"{what}: the results of the two implementations differ by {worst:.2g}, relative to the largest value"
         )
-
-
-def write_rows(path: Path, settings: Mapping[str, object], rows: Sequence[Row]) -> None:
-    """Write the `--json` document: the machine, the settings with a timestamp, and the rows. Raises OSError."""
-    taken = {"taken": time.strftime("%Y-%m-%dT%H:%M:%S%z")}
-    document = {"machine": machine(), "settings": taken | dict(settings), "rows": [asdict(row) for row in rows]}
-    path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
 
 def table_of(title: str, rows: Sequence[Row]) -> Table:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
@@ -12,6 +12,7 @@ from typing import Final
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
 from core.model.phase import RunState
+from core.runtime.process_care import processor_s
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import Settings
@@ -26,11 +27,10 @@ async def trading_swarm(
     *,
     first_cycles: int = 20,
     push_interval_s: float = PUSH_INTERVAL_S,
-    say: Callable[[str], None] = lambda doing: None,
 ) -> AsyncIterator[tuple[Session, SwarmClient]]:
     """Start a swarm, yield its session and client after `first_cycles` cycles, and stop it on exit.
 
-    `say` is called with the swarm's phase during start-up. Raises SessionError if the swarm does not start trading.
+    Raises SessionError if the swarm does not start trading.
     """
     session = create_session(settings, directory)
     started = start_swarm(settings, owned=True, session=session)
@@ -45,9 +45,21 @@ async def trading_swarm(
                 raise SessionError(
                     "; ".join([f"the swarm has not completed its first {first_cycles} cycles: {said}", *last])
                 )
-            say(client.phase or "starting")
             await asyncio.sleep(0.1)
         yield session, client
     finally:
         await client.close()
         await started.stop()
+
+
+def process_ids(session: Session) -> dict[str, int]:
+    """Return the id of each of the swarm's processes, keyed by name. Raises SessionError if the swarm has ended."""
+    state = session.running()
+    if state is None:
+        raise SessionError(f"session {session.directory} is no longer running")
+    return {process.name: process.pid for process in state.processes if process.pid}
+
+
+def cpu_by_process(session: Session) -> dict[str, float]:
+    """Return the CPU seconds that each of the swarm's processes has used so far, keyed by name."""
+    return {name: processor_s(pid) for name, pid in process_ids(session).items()}

@@ -6,7 +6,6 @@ product does not use, is included to show that the gain comes from the layout, n
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
@@ -15,12 +14,10 @@ import capnp
 import msgpack
 import numpy as np
 from numpy.typing import NDArray
-from rich.console import Console
-from rich.progress import Progress
 
-from core.bench.rows import Row, interleaved, row_of_pairs, table_of, write_rows
+from core.bench.harness import Rows, Run, Side, alternate, timed
+from core.bench.rows import Row, row_of_pairs
 from core.model.proposals import PROPOSAL_DTYPE
-from core.runtime.consoles import remarks
 from core.state.entries import PROPOSAL_LAYOUT
 from net.messages import (
     AppendEntries,
@@ -40,7 +37,7 @@ from net.wire.layouts import decode_records, encode_records
 
 SIZES: Final = (1, 16, 256, 4_096)
 READ_COLUMNS: Final = ("instrument", "side", "limit_price")
-SLICE_S: Final = 0.004
+SLICE_US: Final = 4_000
 """Approximate run time of each side in each round."""
 MAPS: Final = "MessagePack maps"
 
@@ -78,41 +75,25 @@ def messages(entry_counts: tuple[int, ...] = (1, 16, 256)) -> dict[str, Message]
     return found
 
 
-def bench_wire(rounds: int, json_file: Path | None, console: Console) -> list[Row]:
-    """Measure every codec, print the table and write `json_file`. Raises OSError if the file cannot be written."""
-    rows: list[Row] = []
-    named = messages()
-    with Progress(console=remarks(console), transient=True) as progress:
-        task = progress.add_task("codecs", total=len(SIZES) + len(named))
-        for size in SIZES:
-            rows += _array_rows(size, rounds)
-            progress.advance(task)
-        for name, message in named.items():
-            rows += _message_rows(name, message, rounds)
-            progress.advance(task)
-    console.print(table_of("encoding and decoding time of each codec, in µs per call", rows))
-    if json_file is not None:
-        settings = {"rounds": rounds, "record_bytes": PROPOSAL_DTYPE.itemsize, "read_columns": READ_COLUMNS}
-        write_rows(json_file, settings, rows)
-    return rows
-
-
-def _array_rows(size: int, rounds: int) -> list[Row]:
-    array = proposals(size)
-    rows: list[Row] = []
-    maps = _record_calls(array, CodecKind.MSGPACK)
-    candidates = {
-        "columns": (_record_calls(array, CodecKind.CAPNP), MAPS, maps),
-        "msgpack_columns": (_record_calls(array, CodecKind.MSGPACK_COLUMNS), MAPS, maps),
-        "capnp_rows": (_capnp_row_calls(array), MAPS, maps),
-        # The baseline without validation: the cost for a program that trusts its peers.
-        "bare_maps": (_bare_map_calls(array), MAPS, maps),
-    }
-    for codec, (ours, against, theirs) in candidates.items():
-        for step in ("", ".encode", ".decode", ".read"):
-            name = f"codec.{codec}.{size}{step}"
-            rows.append(compare(name, ours[step], against, theirs[step], rounds))
-    return rows
+async def bench_wire(run: Run, rounds: int) -> Rows:
+    run.title = "encoding and decoding time of each codec, in µs per call"
+    run.settings = {"rounds": rounds, "record_bytes": PROPOSAL_DTYPE.itemsize, "read_columns": READ_COLUMNS}
+    for size in SIZES:
+        run.say(f"measuring arrays of {size:,} records")
+        array = proposals(size)
+        candidates = {
+            "columns": _record_calls(array, CodecKind.CAPNP),
+            "msgpack_columns": _record_calls(array, CodecKind.MSGPACK_COLUMNS),
+            "capnp_rows": _capnp_row_calls(array),
+            # The baseline without validation: the cost for a program that trusts its peers.
+            "bare_maps": _bare_map_calls(array),
+        }
+        for label, calls in candidates.items():
+            yield await _compare(f"codec.{label}.{size}", calls, _record_calls(array, CodecKind.MSGPACK), rounds)
+    for name, message in messages().items():
+        for codec, label in ((CodecKind.CAPNP, "capnp"), (CodecKind.MSGPACK_COLUMNS, "msgpack_columns")):
+            ours, maps = _message_calls(message, codec), _message_calls(message, CodecKind.MSGPACK)
+            yield await _compare(f"message.{label}.{name}", ours, maps, rounds)
 
 
 def _record_calls(array: NDArray[np.void], codec: CodecKind) -> dict[str, Call]:
@@ -177,16 +158,6 @@ def _capnp_row_calls(array: NDArray[np.void]) -> dict[str, Call]:
     return {"": lambda: parse(write()), ".encode": write, ".decode": lambda: parse(data), ".read": read}
 
 
-def _message_rows(name: str, message: Message, rounds: int) -> list[Row]:
-    rows = []
-    for codec, label in ((CodecKind.CAPNP, "capnp"), (CodecKind.MSGPACK_COLUMNS, "msgpack_columns")):
-        ours, theirs = _message_calls(message, codec), _message_calls(message, CodecKind.MSGPACK)
-        for step in ours:
-            row_name = f"message.{label}.{name}{step}"
-            rows.append(compare(row_name, ours[step], MAPS, theirs[step], rounds))
-    return rows
-
-
 def _message_calls(message: Message, codec: CodecKind) -> dict[str, Call]:
     data = encode(message, codec)
     return {
@@ -196,33 +167,19 @@ def _message_calls(message: Message, codec: CodecKind) -> dict[str, Call]:
     }
 
 
-def compare(name: str, ours: Call, against: str, theirs: Call, rounds: int) -> Row:
-    """Return a row in µs per call. Each round repeats the calls often enough that clock resolution does not matter."""
-    counts = {"ours": _count(ours), "theirs": _count(theirs)}
-
-    def repeated(call: Call, count: int) -> Call:
-        def run() -> None:
-            for _ in range(count):
-                call()
-
-        return run
-
-    sides = {"ours": repeated(ours, counts["ours"]), "theirs": repeated(theirs, counts["theirs"])}
-    # Codecs never wait, so use this thread's CPU time, which other processes do not affect.
-    seconds = interleaved(sides, rounds, time.thread_time)
-    microseconds = {side: [1e6 * took / counts[side] for took in took_s] for side, took_s in seconds.items()}
-    return row_of_pairs(name, "µs", microseconds["ours"], against, microseconds["theirs"])
+async def _compare(name: str, ours: dict[str, Call], maps: dict[str, Call], rounds: int) -> list[Row]:
+    """Return a row in µs per call for each step, such as `.encode`."""
+    rows = []
+    for step, call in ours.items():
+        us = await alternate({"ours": await _sliced(call), MAPS: await _sliced(maps[step])}, rounds)
+        rows.append(row_of_pairs(name + step, "µs", us["ours"], MAPS, us[MAPS]))
+    return rows
 
 
-def _count(call: Call) -> int:
-    """Return how many calls of `call` take about `SLICE_S`."""
+async def _sliced(call: Call) -> Side[float]:
+    """Return a side that repeats `call` for about `SLICE_US`, so that the clock's resolution does not matter."""
     call()
     count = 1
-    while True:
-        began = time.perf_counter()
-        for _ in range(count):
-            call()
-        took_s = time.perf_counter() - began
-        if took_s >= SLICE_S / 4:
-            return max(1, round(count * SLICE_S / took_s))
+    while (us := await timed(call, count)()) * count < SLICE_US / 4:
         count *= 4
+    return timed(call, max(1, round(SLICE_US / us)))

@@ -13,7 +13,7 @@ INVALID_INPUT: Final = (
     *("ConfigError", "IdentityError", "MarketDataError", "OSError"),
     *("PublishError", "RecordingError", "SessionError", "StrategyError"),
 )
-FAILED_RUN: Final = ("ClusterError", "DisagreementError", "LogBenchError", "PeerError")
+FAILED_RUN: Final = ("ClusterError", "DisagreementError")
 EXIT_CODES: Final = dict.fromkeys(FAILED_RUN, 1) | dict.fromkeys(INVALID_INPUT, 2)
 """Exit code by the name of an exception's class. Importing the classes would load numpy, DuckDB and QUIC."""
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 
-from core.bench.order_streams import random_messages, run_plain
+from core.bench.orders.streams import random_messages, run_plain
 from core.venue.settings import FeeSchedule
 from kernels import order_book as kernel
 

@@ -14,8 +14,8 @@ import numpy as np
 import pytest
 
 from core.analysis import experiment_log
-from core.bench.all import BenchStore
-from core.bench.published import PublishError, read_document
+from core.bench.published.all import BenchStore
+from core.bench.published.document import PublishError, read_document
 from core.client.place import LocalPlace
 from core.launch.sweep_run import read_spec
 from core.protocols.credentials import CredentialsError, load_credentials

@@ -3,60 +3,57 @@
 from __future__ import annotations
 
 import json
-import statistics
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-import psutil
-from rich.console import Console
-
 from core.backtest.engine import Backtester
 from core.backtest.outcome import FillRule, Outcome
 from core.bench.backtest.peer import PeerResult, frames_of, run_peer
 from core.bench.backtest.workload import SIZE, Cross, RebalancedCross, settings_for, write_minute_bars
-from core.bench.rows import DisagreementError, Row, interleaved, row_of_pairs, table_of, write_rows
+from core.bench.harness import Rows, Run, alternate, scratch, timed
+from core.bench.rows import ROUNDS_MIN, DisagreementError, Row, row_of_pairs
+from core.bench.worker import run_watched
 from core.market.layout import HISTORY
-from core.runtime.consoles import remarks
 from core.runtime.module_command import module_command
-from core.runtime.session import SessionError
+from core.runtime.settings import ConfigError
 from net.extras import install_command
 
 INSTRUMENTS: Final = (1, 20)
 MINUTES_PER_YEAR: Final = 525_600
 PEER: Final = "backtesting.py"
-_MEMORY_POLL_S: Final = 0.02
 
 
-def bench_backtest(bars: int, rounds: int, years: Sequence[float], json_file: Path | None, console: Console) -> None:
-    """Print and write the rows. `rounds` 0 skips the comparison. Raises DisagreementError and SessionError."""
-    say = partial(remarks(console).print, style="dim", highlight=False)
+async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float]) -> Rows:
+    """Yield the comparison, unless `rounds` is 0, and then the long backtests."""
+    if rounds and rounds < ROUNDS_MIN:
+        raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN}, or 0 to skip the comparison")
+    run.title = "backtest speed: a moving-average strategy on generated minute bars"
+    run.settings = {"bars": bars, "rounds": rounds, "years": list(years)}
     has_peer = find_spec("backtesting") is not None
     if rounds and not has_peer:
-        say(f"{PEER} is not installed, so there is no comparison: {install_command('peers')}")
-    rows: list[Row] = []
-    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
-        file = Path(folder) / "minutes.parquet"
+        run.say(f"{PEER} is not installed, so there is no comparison: {install_command('peers')}")
+    with scratch() as folder:
+        file = folder / "minutes.parquet"
         for instruments in INSTRUMENTS if rounds else ():
-            say(f"{instruments} × {bars:,} bars, {rounds} rounds")
+            run.say(f"{instruments} × {bars:,} bars, {rounds} rounds")
             write_minute_bars(file, HISTORY + bars, instruments)
-            rows += _compared(file, rounds, has_peer)
+            yield await _compared(file, rounds, has_peer)
         for length in years:
-            say(f"{length:g} × {MINUTES_PER_YEAR:,} minute bars")
+            run.say(f"{length:g} × {MINUTES_PER_YEAR:,} minute bars")
             write_minute_bars(file, HISTORY + round(length * MINUTES_PER_YEAR))
-            rows += _long_run(file, f"backtest.years.{length:g}")
-    console.print(table_of("backtest speed: a moving-average strategy on generated minute bars", rows))
-    if json_file is not None:
-        write_rows(json_file, {"bars": bars, "rounds": rounds, "years": list(years)}, rows)
+            name = f"backtest.years.{length:g}"
+            command = module_command(__name__, str(file))
+            output, peak_mb, _ = run_watched(f"{name} (if memory ran out, use fewer --years)", command)
+            figures = (*json.loads(output.splitlines()[-1]), ("peak_memory", "MB", peak_mb))
+            yield [Row(f"{name}.{part}", unit, value) for part, unit, value in figures]
 
 
-def _compared(file: Path, rounds: int, has_peer: bool) -> Iterator[Row]:
+async def _compared(file: Path, rounds: int, has_peer: bool) -> list[Row]:
     settings = settings_for(file)
     cross = Backtester(settings, FillRule.NEXT_OPEN, Cross)
     rebalanced = Backtester(settings, FillRule.NEXT_OPEN, RebalancedCross, cross.data)
@@ -71,13 +68,11 @@ def _compared(file: Path, rounds: int, has_peer: bool) -> Iterator[Row]:
 
         _check_agreement(ours["cross"](), peer())
         sides[PEER] = peer
-    seconds = interleaved(sides, rounds, time.process_time)
-    for name in ours:
-        row = f"backtest.{name}.instruments.{instruments}", "CPU s"
-        if has_peer:
-            yield row_of_pairs(*row, seconds[name], f"{PEER}, once per instrument", seconds[PEER])
-        else:
-            yield Row(*row, statistics.median(seconds[name]))
+    seconds = await alternate({k: timed(v, per=1e6, clock=time.process_time) for k, v in sides.items()}, rounds)
+    peer_s = f"{PEER}, once per instrument", seconds.get(PEER, [])
+    return [
+        row_of_pairs(f"backtest.{name}.instruments.{instruments}", "CPU s", seconds[name], *peer_s) for name in ours
+    ]
 
 
 def _quantity(equity: float, close: float) -> int:
@@ -90,26 +85,6 @@ def _check_agreement(ours: Outcome, theirs: Sequence[PeerResult]) -> None:
     for at, result in enumerate(theirs):
         if ours.orders["step"][ours.orders["instrument"] == at].tolist() != [step for step, _ in result.orders]:
             raise DisagreementError(f"the backtest and {PEER} trade {ours.data.spec.symbols[at]} at different bars")
-
-
-def _long_run(file: Path, name: str) -> Iterator[Row]:
-    peak_bytes = 0
-    with subprocess.Popen(module_command(__name__, str(file)), stdout=subprocess.PIPE) as child:
-        process = psutil.Process(child.pid)
-        try:
-            while child.poll() is None:
-                peak_bytes = max(peak_bytes, process.memory_info().rss)
-                time.sleep(_MEMORY_POLL_S)
-        except psutil.NoSuchProcess:
-            pass  # The child ended between the poll and the reading.
-        except BaseException:
-            child.kill()
-            raise
-        printed = child.communicate()[0]
-    if child.returncode:
-        raise SessionError(f"{name} ended with exit code {child.returncode}; if memory ran out, use fewer --years")
-    for part, unit, value in (*json.loads(printed), ("peak_memory", "MB", peak_bytes / 1e6)):
-        yield Row(f"{name}.{part}", unit, value)
 
 
 def _main() -> None:

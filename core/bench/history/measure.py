@@ -7,30 +7,25 @@ and has reconciled with the venue. Its processor time is shown too, because othe
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import signal
 import statistics
-import subprocess
-import tempfile
 import time
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Final
 
-from rich.console import Console
-
+from core.bench.harness import Rows, Run, scratch
 from core.bench.history.past import write_past
-from core.bench.rows import Row, table_of, write_rows
+from core.bench.rows import Row
+from core.bench.worker import run_watched
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
 from core.model.phase import RunState
 from core.model.records import VenueState
-from core.runtime.consoles import remarks
 from core.runtime.module_command import module_command
 from core.runtime.process_care import processor_s, resident_bytes
 from core.runtime.session import Session, SessionError, create_session
-from core.runtime.settings import Settings
+from core.runtime.settings import load_settings
 
 STARTS: Final = 3
 """Restarts of the gateway per session; the medians are shown."""
@@ -40,44 +35,23 @@ POLL_S: Final = 0.02
 _FOLDERS: Final = {"gateway": "gateway", "venue": "venue", "one_node": "node-0/history"}
 
 
-def bench_history(settings: Settings, sizes: Sequence[int], json_file: Path | None, console: Console) -> None:
-    """Print and write the rows for each number of past orders. Raises SessionError if a session does not work."""
-    rows: list[Row] = []
-    for orders in sizes:
-        with tempfile.TemporaryDirectory(prefix="tradetui-history-") as folder:
-            remarks(console).print(
-                f"creating a session with {orders:,} past orders, then measuring their cost", highlight=False
-            )
-            session = create_session(settings, Path(folder) / "session")
-            write_past(session, orders)
-            found = [
-                *((f"disk.{name}", "bytes/order", _bytes(session, path) / orders) for name, path in _FOLDERS.items()),
-                *_measure_verify(session),
-                *asyncio.run(_measure_gateway(session)),
-            ]
-        rows += [Row(f"history.{orders}.{name}", unit, value) for name, unit, value in found]
-    console.print(table_of("cost of past orders", rows))
-    if json_file is not None:
-        write_rows(json_file, settings.model_dump(), rows)
+async def bench_history(run: Run, orders: Sequence[int]) -> Rows:
+    settings = load_settings(toggles="optimised", pace="1/s")
+    run.title, run.settings = "cost of past orders", settings.model_dump()
+    for count in orders:
+        run.say(f"creating a session with {count:,} past orders, then measuring their cost")
+        with scratch() as folder:
+            session = create_session(settings, folder / "session")
+            write_past(session, count)
+            found = [(f"disk.{name}", "bytes/order", _bytes(session, path) / count) for name, path in _FOLDERS.items()]
+            verify = module_command("tui.cli.commands", "verify", str(session.directory))
+            _, peak_mb, used_s = run_watched("`tradetui verify`", verify)
+            found += [("verify.memory", "MB", peak_mb), ("verify.cpu", "s", used_s), *await _measure_gateway(session)]
+        yield [Row(f"history.{count}.{name}", unit, value) for name, unit, value in found]
 
 
 def _bytes(session: Session, folder: str) -> int:
     return sum(path.stat().st_size for path in (session.directory / folder).rglob("*") if path.is_file())
-
-
-def _measure_verify(session: Session) -> list[tuple[str, str, float]]:
-    command = module_command("tui.cli.commands", "verify", str(session.directory))
-    peak_bytes, used_s = 0, 0.0
-    with tempfile.TemporaryFile("w+", encoding="utf-8") as output:
-        with subprocess.Popen(command, stdout=output, stderr=output) as process:
-            while process.poll() is None:
-                with contextlib.suppress(OSError):
-                    peak_bytes, used_s = max(peak_bytes, resident_bytes(process.pid)), processor_s(process.pid)
-                time.sleep(POLL_S)
-        if process.returncode:
-            output.seek(0)
-            raise SessionError(f"`tradetui verify` failed on the benchmark's session: {output.read()[-1_000:]}")
-    return [("verify.memory", "MB", peak_bytes / 1e6), ("verify.cpu", "s", used_s)]
 
 
 async def _measure_gateway(session: Session) -> list[tuple[str, str, float]]:

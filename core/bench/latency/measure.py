@@ -11,18 +11,21 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import tempfile
+import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
 from typing import Final
 
 import numpy as np
 
+from core.bench.harness import Rows, Run, alternate, scratch
 from core.bench.rows import ROUNDS_MIN, Row, median_interval
-from core.bench.speed.installation import Installation
+from core.bench.speed.installation import Installation, python_of
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import KEY_VARIABLES
 from core.runtime.session import SessionError
@@ -36,6 +39,9 @@ FIRST_ORDER_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 20.0
 
 _HERE: Final = Path(__file__).parent
+
+OpenVenue = Callable[[Path, bool], Venue]
+"""Creates an exchange in a folder; the second argument asks for an Ed25519 API key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,10 +119,9 @@ def _client_environment() -> dict[str, str]:
     return {k: v for k, v in os.environ.items() if k not in KEY_VARIABLES and not k.lower().endswith("_proxy")}
 
 
-async def measure_block(client: Client, bars: int, open_venue: Callable[[Path, bool], Venue]) -> None:
+async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> None:
     """Run `client` at a new exchange for `bars` bars, and keep its latencies. Raises SessionError if it fails."""
-    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as name:
-        folder = Path(name)
+    with scratch() as folder:
         venue = open_venue(folder / "exchange", client.ed25519)
         address = host_port(venue.settings.host, await venue.start())
         try:
@@ -188,3 +193,29 @@ def rows_of(clients: Sequence[Client]) -> list[Row]:
             ratio = (median(ratios), *interval) if name == "p50" else ()
             rows.append(Row(f"latency.{name}", unit, figures[0][name], other.name, theirs[name], *ratio))
     return rows
+
+
+async def bench_latency(
+    run: Run, open_venue: OpenVenue, rounds: int, bars: int, against: str | None, name: str, nautilus: str | None
+) -> Rows:
+    run.title = "From the close of a bar to the first order at the exchange (ratio above 1: this tradetui is faster)"
+    run.settings = {"rounds": rounds, "bars": bars}
+    installations = [Installation(), *([] if against is None else [Installation(name, python_of(against))])]
+    clients = [swarm_client(installation) for installation in installations]
+    if find_spec("ccxt") is None:
+        run.say("ccxt.pro is not measured: install tradetui's extra `ccxt`")
+    else:
+        clients.append(script_client("ccxt.pro loop", sys.executable, "ccxt_client.py"))
+    if nautilus is not None:
+        clients.append(script_client("NautilusTrader", python_of(nautilus), "nautilus_client.py", ed25519=True))
+    for installation in installations:
+        installation.compile_kernels()
+
+    async def block(client: Client) -> None:
+        run.say(f"round {len(client.blocks_ms) + 1} of {rounds}: {client.name}")
+        await measure_block(client, bars, open_venue)
+
+    try:
+        await alternate({at: partial(block, client) for at, client in enumerate(clients)}, rounds, warm_up=False)
+    finally:
+        yield rows_of(clients)  # After a failure, these are the rounds that all clients completed.

@@ -6,19 +6,20 @@ run is a new process, because two processes with the same code can differ by mor
 
 from __future__ import annotations
 
+import asyncio
 import os
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from importlib.metadata import PackageNotFoundError, version
-from pathlib import Path
 
+from core.bench.harness import Rows, Run, alternate, scratch
 from core.bench.probe import workload
-from core.bench.rows import Row, row_of_pairs
+from core.bench.rows import Figure, Row, row_of_pairs
 from core.profiling.wire import Config, Cycles, Listener
 from core.runtime.session import SessionError
 
@@ -35,7 +36,7 @@ SPANS_PER_FAST_CYCLE = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class Job:
     """The arguments of `workload.py`, and the probe's configuration or None."""
 
     style: str
@@ -46,12 +47,6 @@ class Run:
     config: Config | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Times:
-    wall_s: float
-    cpu_s: float
-
-
 def has_otel() -> bool:
     try:
         return bool(version("opentelemetry-sdk"))
@@ -59,19 +54,13 @@ def has_otel() -> bool:
         return False
 
 
-def measure(run: Run) -> Times:
-    """Return the times per cycle. Raises SessionError unless the probe reported all the cycles and calls."""
-    # -P keeps the workload's folder off sys.path.
-    argv = [
-        sys.executable,
-        "-P",
-        workload.__file__,
-        run.style,
-        *map(str, (run.spans, run.work, run.warm_up, run.cycles)),
-    ]
-    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as folder:
-        listener = Listener(Path(folder), run.config or Config())
-        environment = listener.environment(os.environ) if run.config else None
+def measure(job: Job) -> dict[str, float]:
+    """Return wall and CPU time per cycle. Raises SessionError unless the probe reported all cycles and calls."""
+    numbers = map(str, (job.spans, job.work, job.warm_up, job.cycles))
+    argv = [sys.executable, "-P", workload.__file__, job.style, *numbers]  # -P keeps its folder off sys.path.
+    with scratch() as folder:
+        listener = Listener(folder, job.config or Config())
+        environment = listener.environment(os.environ) if job.config else None
         total, complete = 0, True
         with subprocess.Popen(argv, env=environment, stdout=subprocess.PIPE, text=True) as process:
             try:
@@ -80,84 +69,86 @@ def measure(run: Run) -> Times:
                     for _, message in listener.poll():
                         if isinstance(message, Cycles):
                             total = message.total - message.dropped
-                            complete &= all(len(cycle.intervals) >= run.spans for cycle in message.cycles)
-                            complete &= not message.skipped or run.spans == SPANS_PER_FAST_CYCLE
+                            complete &= all(len(cycle.intervals) >= job.spans for cycle in message.cycles)
+                            complete &= not message.skipped or job.spans == SPANS_PER_FAST_CYCLE
             finally:
                 process.kill()
                 listener.close()
             output = process.communicate()[0]
-    if process.returncode or (run.config and not (complete and total == run.warm_up + run.cycles)):
-        raise SessionError(f"the benchmark's program ({run.style}) failed, or the probe did not time all of it")
-    return Times(*map(float, output.split()))
+    if process.returncode or (job.config and not (complete and total == job.warm_up + job.cycles)):
+        raise SessionError(f"the benchmark's program ({job.style}) failed, or the probe did not time all of it")
+    wall_s, cpu_s = map(float, output.split())
+    return {"wall_ms": wall_s * 1e3, "wall_us": wall_s * 1e6, "cpu_s": cpu_s}
 
 
-def _alternating(runs: Mapping[str, Run], rounds: int) -> dict[str, list[Times]]:
-    times: dict[str, list[Times]] = {name: [] for name in runs}
-    for turn in range(rounds):
-        for name in list(runs)[:: -1 if turn % 2 else 1]:
-            times[name].append(measure(runs[name]))
-    return times
+async def _alternating(jobs: Mapping[str, Job], rounds: int) -> dict[str, list[dict[str, float]]]:
+    sides = {name: partial(asyncio.to_thread, measure, job) for name, job in jobs.items()}
+    return await alternate(sides, rounds, warm_up=False)  # Each process warms up by itself.
 
 
-def span_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
+async def span_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
     """Measure the CPU time that one span adds, in cycles that consist of empty spans."""
     spans, cycles = SPANS_PER_LONG_CYCLE, max(round(100 * seconds), 1)
-    runs = {
-        PLAIN: Run("functions", spans, 0, 1, cycles),
-        "function": Run("functions", spans, 0, 1, cycles, NAMED),
-        "plain_coroutine": Run("coroutines", spans, 0, 1, cycles),
-        "coroutine": Run("coroutines", spans, 0, 1, cycles, AWAITED),
-        "mark": Run("marks", spans, 0, 1, cycles, Config(find=False)),
-        "idle_mark": Run("marks", spans, 0, 1, cycles),
-    } | ({OTEL: Run("otel", spans, 0, 1, max(cycles // 30, 1))} if otel else {})
-    times = _alternating(runs, rounds)
+    jobs = {
+        PLAIN: Job("functions", spans, 0, 1, cycles),
+        "function": Job("functions", spans, 0, 1, cycles, NAMED),
+        "plain_coroutine": Job("coroutines", spans, 0, 1, cycles),
+        "coroutine": Job("coroutines", spans, 0, 1, cycles, AWAITED),
+        "mark": Job("marks", spans, 0, 1, cycles, Config(find=False)),
+        "idle_mark": Job("marks", spans, 0, 1, cycles),
+    } | ({OTEL: Job("otel", spans, 0, 1, max(cycles // 30, 1))} if otel else {})
+    times = await _alternating(jobs, rounds)
     added = {}
     for name, values in times.items():
         pairs = zip(values, times["plain_coroutine" if name == "coroutine" else PLAIN], strict=True)
-        added[name] = [(each.cpu_s - plain.cpu_s) * 1e6 / spans for each, plain in pairs]
-    rows = []
-    for name in ("function", "coroutine", "mark", "idle_mark"):
-        if otel and name != "idle_mark":
-            rows.append(row_of_pairs(f"probe.span.{name}", "µs per span", added[name], OTEL, added[OTEL]))
-        else:
-            rows.append(Row(f"probe.span.{name}", "µs per span", statistics.median(added[name])))
-    return rows
+        added[name] = [(each["cpu_s"] - plain["cpu_s"]) * 1e6 / spans for each, plain in pairs]
+    peer = {name: added.get(OTEL, []) for name in ("function", "coroutine", "mark")} | {"idle_mark": []}
+    return [row_of_pairs(f"probe.span.{name}", "µs per span", added[name], OTEL, peer[name]) for name in peer]
 
 
 def _work_for(cycle_s: float, spans: int) -> int:
     """Return the iterations per stage that make a cycle last about `cycle_s` on this machine."""
     work = 1_000
     for _ in range(2):
-        cpu_s = measure(Run("functions", spans, work, 3, max(200_000 // (spans * work), 5))).cpu_s
+        cpu_s = measure(Job("functions", spans, work, 3, max(200_000 // (spans * work), 5)))["cpu_s"]
         work = max(round(work * cycle_s / cpu_s), 1)
     return work
 
 
-def cycle_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
+async def cycle_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
     """Measure a cycle of 10 ms with 20 spans."""
     shape = (SPANS_PER_CYCLE, _work_for(0.01, SPANS_PER_CYCLE), 3, max(round(100 * seconds), 1))
-    runs = {
-        PLAIN: Run("functions", *shape),
-        "probe": Run("functions", *shape, NAMED),
-        "searching": Run("functions", *shape[:3], min(shape[3], 150), SEARCHING),
-    } | ({OTEL: Run("otel", *shape)} if otel else {})
-    times = _alternating(runs, rounds)
-    wall = {name: [each.wall_s * 1e3 for each in values] for name, values in times.items()}
-    added = statistics.median(100 * (ours / plain - 1) for ours, plain in zip(wall["probe"], wall[PLAIN], strict=True))
+    jobs = {
+        PLAIN: Job("functions", *shape),
+        "probe": Job("functions", *shape, NAMED),
+        "searching": Job("functions", *shape[:3], min(shape[3], 150), SEARCHING),
+    } | ({OTEL: Job("otel", *shape)} if otel else {})
+    times = await _alternating(jobs, rounds)
+    wall, pairs = Figure("wall_ms", "ms per cycle"), zip(times["probe"], times[PLAIN], strict=True)
+    added = statistics.median(100 * (ours[wall.key] / plain[wall.key] - 1) for ours, plain in pairs)
     rows = [
-        row_of_pairs("probe.cycle", "ms per cycle", wall["probe"], PLAIN, wall[PLAIN]),
+        wall.row("probe.cycle", times["probe"], PLAIN, times[PLAIN]),
         Row("probe.cycle.added", "%", added),
-        row_of_pairs("probe.cycle.searching", "ms per cycle", wall["searching"], PLAIN, wall[PLAIN]),
+        wall.row("probe.cycle.searching", times["searching"], PLAIN, times[PLAIN]),
     ]
-    return rows + ([row_of_pairs("probe.cycle.otel", "ms per cycle", wall["probe"], OTEL, wall[OTEL])] if otel else [])
+    return rows + ([wall.row("probe.cycle.otel", times["probe"], OTEL, times[OTEL])] if otel else [])
 
 
-def fast_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
+async def fast_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
     """Measure a cycle of 10 µs with 4 spans, which the probe times in bursts."""
     shape = (SPANS_PER_FAST_CYCLE, _work_for(1e-5, SPANS_PER_FAST_CYCLE), 5_000, max(round(100_000 * seconds), 1))
-    times = _alternating({PLAIN: Run("functions", *shape), "probe": Run("functions", *shape, NAMED)}, rounds)
-    wall = {name: [each.wall_s * 1e6 for each in values] for name, values in times.items()}
-    return [row_of_pairs("probe.fast_cycle", "µs per cycle", wall["probe"], PLAIN, wall[PLAIN])]
+    times = await _alternating({PLAIN: Job("functions", *shape), "probe": Job("functions", *shape, NAMED)}, rounds)
+    return [Figure("wall_us", "µs per cycle").row("probe.fast_cycle", times["probe"], PLAIN, times[PLAIN])]
 
 
-CASES: dict[str, Callable[[int, float, bool], list[Row]]] = {"span": span_rows, "cycle": cycle_rows, "fast": fast_rows}
+CASES = {"span": span_rows, "cycle": cycle_rows, "fast": fast_rows}
+
+
+async def bench_probe(run: Run, cases: Sequence[str], rounds: int, seconds: float) -> Rows:
+    run.title = "The cost of the probe (ratio above 1: faster with the probe)"
+    run.settings = {"rounds": rounds, "seconds": seconds}
+    if not has_otel():
+        run.say("OpenTelemetry's SDK is not measured: install tradetui's extra `peers`")
+    for case in dict.fromkeys(cases):
+        run.say(f"measuring case {case}")
+        yield await CASES[case](rounds, seconds, has_otel())

@@ -1,1 +1,1 @@
-"""`tradetui bench calls` and `against`: the cost of a cycle, also in comparison with another installation."""
+"""`tradetui bench cycles`, `against` and `calls`: the cost of a cycle, also against another installation."""

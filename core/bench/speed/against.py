@@ -8,24 +8,20 @@ swarm's CPU time counts only during its own blocks.
 from __future__ import annotations
 
 import asyncio
-import os
 import platform
 import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
+from functools import partial
 from typing import Final
 
-from core.bench.cycles import Against, Case, measure_case
-from core.bench.kernel_start import first_cycle_s
-from core.bench.rows import ROUNDS_MIN, Row, row_of_pairs
-from core.bench.speed.installation import Installation
+from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.rows import ROUNDS_MIN, Figure, Row
+from core.bench.speed.cycles import compare_swarms, sized
+from core.bench.speed.installation import Installation, python_of
+from core.bench.speed.start import measure_start
 from core.runtime.session import SessionError
-from core.strategy.patterns import PATTERNS
-from kernels import cache
 
 SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
     "20": ("instruments20", 20, {}),
@@ -48,13 +44,13 @@ def check_same_python(other: Installation) -> None:
         )
 
 
-def cycle_rows(case: str, other: Installation, rounds: int, seconds: float) -> list[Row]:
+async def cycle_rows(case: str, other: Installation, rounds: int, seconds: float) -> list[Row]:
     """Return cycles per second, CPU time, orders and leader changes for a case of `SWARMS`. Raises SessionError."""
     name, instruments, special = SWARMS[case]
-    settings = {"toggles": "optimised", "durability": "strict", **special}
-    against = Against(other.name, other.python)
-    work = measure_case(Case(instruments, 4, PATTERNS), against, rounds, seconds, 0, settings, lambda: None)
-    found = {row.name.rpartition(".")[2]: row for row in asyncio.run(work)}
+    with scratch() as folder:
+        settings = sized({"toggles": "optimised", "durability": "strict", "nodes": 4, **special}, folder, instruments)
+        sides = [(Installation(), settings), (other, settings)]
+        found = {row.name: row for row in await compare_swarms(sides, rounds, seconds)}
     period = found["period_ms"]
     assert period.theirs is not None
     rows = {
@@ -68,37 +64,25 @@ def cycle_rows(case: str, other: Installation, rounds: int, seconds: float) -> l
     return [replace(row, name=f"against.{name}.{figure}") for figure, row in rows.items()]
 
 
-def start_rows(case: str, other: Installation) -> list[Row]:
+async def start_rows(case: str, other: Installation) -> list[Row]:
     """Time `tradetui run --cycles 1` with the kernels cached (`warm`) or not (`cold`). Raises SessionError."""
-    sides = (Installation(), other)
-    times: tuple[list[tuple[float, float]], ...] = ([], [])
-    for turn in range(ROUNDS_MIN):
-        for side in (turn % 2, 1 - turn % 2):
-            times[side].append(_start_s(sides[side], cold=case == "cold"))
-    ours, theirs = (list(zip(*each, strict=True)) for each in times)
-    return [
-        row_of_pairs(f"against.start.{case}.{figure}", "s", ours[at], other.name, theirs[at])
-        for at, figure in enumerate(("first_cycle", "command"))
-    ]
+    sides = {
+        each: partial(asyncio.to_thread, measure_start, each, "--toggles=optimised", cold=case == "cold")
+        for each in (Installation(), other)
+    }
+    ours, theirs = (await alternate(sides, ROUNDS_MIN, warm_up=False)).values()
+    return [Figure(key, "s").row(f"against.start.{case}.{key}", ours, other.name, theirs) for key in ours[0]]
 
 
-def _start_s(installation: Installation, *, cold: bool) -> tuple[float, float]:
-    """Return the times from the start of the command to the end of its first cycle, and to its own end."""
-    with tempfile.TemporaryDirectory(prefix="tradetui-start-") as name:
-        session, kernels = Path(name) / "session", Path(name) / "kernels"
-        kernels.mkdir(mode=0o700)
-        environment = os.environ | ({cache.VARIABLE: str(kernels)} if cold else {})
-        flags = ("--cycles", "1", "--toggles", "optimised", "--session", str(session))
-        began_ns = time.time_ns()
-        installation.run("tui.entry", "run", *flags, environment=environment)
-        command_s = (time.time_ns() - began_ns) / 1e9
-        return first_cycle_s(session, began_ns), command_s
-
-
-def against_rows(cases: Sequence[str], other: Installation, rounds: int, seconds: float) -> Iterator[list[Row]]:
-    """Measure each case in turn and yield its rows. Raises SessionError."""
+async def bench_against(
+    run: Run, installation: str, name: str, cases: Sequence[str], rounds: int, seconds: float
+) -> Rows:
+    other = Installation(name, python_of(installation))
+    run.title = f"This installation against {name} (ratio above 1: this one is faster)"
+    run.settings = {"rounds": rounds, "seconds": seconds}
     check_same_python(other)
-    for installation in (Installation(), other):
-        installation.compile_kernels()
-    for case in cases:
-        yield cycle_rows(case, other, rounds, seconds) if case in SWARMS else start_rows(case, other)
+    for each in (Installation(), other):
+        each.compile_kernels()
+    for case in dict.fromkeys(cases):
+        run.say(f"measuring case {case}")
+        yield await (cycle_rows(case, other, rounds, seconds) if case in SWARMS else start_rows(case, other))

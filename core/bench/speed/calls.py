@@ -14,21 +14,23 @@ import os
 import re
 import shutil
 import signal
-import tempfile
 import time
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean
-from typing import Any, Final
+from typing import Final
 
-from rich.console import Console
 from rich.table import Table
+from rich.text import Text
 
-from core.bench.cycles import POLL_S, Case, Side, settings_of_case, started_side
+from core.bench.harness import Rows, Run, scratch
 from core.bench.rows import Row
-from core.runtime.session import SessionError
-from core.strategy.patterns import PATTERNS
+from core.bench.speed.cycles import POLL_S, sized, stepped_swarm
+from core.bench.speed.installation import Installation, python_of
+from core.bench.swarm import cpu_by_process, process_ids
+from core.runtime.session import Session, SessionError
 
 REPORT_TIMEOUT_S: Final = 30.0
 REST_S: Final = 2.0
@@ -90,28 +92,25 @@ def counting_environment(folder: Path) -> dict[str, str]:
     return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))}
 
 
-async def _calls_by_process(side: Side, folder: Path) -> dict[str, Calls]:
-    pids = side.pids()
+async def _calls_by_process(session: Session, folder: Path) -> dict[str, Calls]:
+    pids = process_ids(session)
     return dict(zip(pids, await asyncio.gather(*(read_calls(pid, folder) for pid in pids.values())), strict=True))
 
 
-async def count_calls(
-    python: str | None, instruments: int, cycles: int, settings: dict[str, Any]
-) -> tuple[list[Cost], float]:
+async def count_calls(installation: Installation, instruments: int, cycles: int) -> tuple[list[Cost], float]:
     """Return the cost of each process, and the orders per cycle. Raises SessionError if the swarm fails."""
-    with tempfile.TemporaryDirectory(prefix="tradetui-bench-") as name:
-        folder = Path(name)
-        values = await settings_of_case(Case(instruments, settings.get("nodes", 4), PATTERNS), folder, settings)
-        async with started_side(python, folder / "session", values, counting_environment(folder)) as side:
-            await side.block(cycles // 2)
-            before_s = side.used_s()
-            await side.block(cycles)
-            after_s = side.used_s()
-            first, first_at_s = await _calls_by_process(side, folder), time.monotonic()
+    with scratch() as folder:
+        settings = sized({"toggles": "optimised", "nodes": 4}, folder, instruments)
+        async with stepped_swarm(installation, settings, counting_environment(folder)) as swarm:
+            await swarm.block(cycles // 2)
+            before_s = cpu_by_process(swarm.session)
+            await swarm.block(cycles)
+            after_s = cpu_by_process(swarm.session)
+            first, first_at_s = await _calls_by_process(swarm.session, folder), time.monotonic()
             await asyncio.sleep(REST_S)
-            before, before_at_s = await _calls_by_process(side, folder), time.monotonic()
-            records = await side.block(cycles)
-            after = await _calls_by_process(side, folder)
+            before, before_at_s = await _calls_by_process(swarm.session, folder), time.monotonic()
+            records = await swarm.block(cycles)
+            after = await _calls_by_process(swarm.session, folder)
             rests = (time.monotonic() - before_at_s) / (before_at_s - first_at_s)
     roles = {f"node-{records[-1].leader}": "leader"}
     costs = [
@@ -121,26 +120,27 @@ async def count_calls(
     return sorted(costs, key=lambda cost: cost.name != "leader"), fmean(record.orders_sent for record in records)
 
 
-def rows_of(instruments: int, costs: list[Cost], orders: float) -> list[Row]:
-    """Return the rows for `--json`."""
-    name = f"calls.instruments{instruments}"
-    calls = {cost.name: cost.python_calls for cost in costs}
-    return [
-        Row(f"{name}.all", "calls per cycle", sum(calls.values())),
-        Row(f"{name}.all.net", "calls per cycle", sum(sum(cost.per_cycle(python=True).values()) for cost in costs)),
-        *(Row(f"{name}.{process}", "calls per cycle", count) for process, count in calls.items()),
-        Row(f"{name}.orders", "orders per cycle", orders),
-    ]
+async def bench_calls(run: Run, instruments: Sequence[int], cycles: int, top: int, of: str | None) -> Rows:
+    """Yield the calls per cycle. The printed report has its own tables instead of these rows."""
+    run.settings = {"cycles": cycles}
+    installation = Installation(python=None if of is None else python_of(of))
+    installation.compile_kernels()
+    for size in instruments:
+        costs, orders = await count_calls(installation, size, cycles)
+        followers = [cost for cost in costs if cost.name.startswith("node-")]
+        run.details += [line for cost in costs if top and cost not in followers[1:] for line in _top_lines(cost, top)]
+        run.details.append(_totals(f"Per cycle: {size} instruments, {orders:.1f} orders", costs))
+        name, calls = f"calls.instruments{size}", {cost.name: cost.python_calls for cost in costs}
+        yield [
+            Row(f"{name}.all", "calls per cycle", sum(calls.values())),
+            Row(f"{name}.all.net", "calls per cycle", sum(sum(cost.per_cycle(python=True).values()) for cost in costs)),
+            *(Row(f"{name}.{process}", "calls per cycle", count) for process, count in calls.items()),
+            Row(f"{name}.orders", "orders per cycle", orders),
+        ]
 
 
-def print_costs(instruments: int, costs: list[Cost], orders: float, top: int, console: Console) -> None:
-    """Print the `top` files and functions of each process (of one follower only), then the totals."""
-    followers = [cost for cost in costs if cost.name.startswith("node-")]
-    for cost in costs:
-        if top and cost not in followers[1:]:
-            _print_top(cost, top, console)
-    table = Table(title=f"Per cycle: {instruments} instruments, {orders:.1f} orders", show_edge=False)
-    table.add_column("process")
+def _totals(title: str, costs: list[Cost]) -> Table:
+    table = Table("process", title=title, show_edge=False)
     for heading in ("Python calls", "net of timers", "C calls, net", "CPU ms"):
         table.add_column(heading, justify="right")
     lines = {}
@@ -149,10 +149,10 @@ def print_costs(instruments: int, costs: list[Cost], orders: float, top: int, co
         lines[cost.name] = (cost.python_calls, sum(python.values()), sum(native.values()), cost.cpu_ms)
     for name, (*counts, cpu_ms) in (*lines.items(), ("all", [sum(each) for each in zip(*lines.values(), strict=True)])):
         table.add_row(name, *(f"{count:,.0f}" for count in counts), f"{cpu_ms:.1f}")
-    console.print(table)
+    return table
 
 
-def _print_top(cost: Cost, top: int, console: Console) -> None:
+def _top_lines(cost: Cost, top: int) -> Iterator[Text]:
     python = cost.per_cycle(python=True)
     files: dict[str, float] = {}
     for (file, _), count in python.items():
@@ -162,6 +162,6 @@ def _print_top(cost: Cost, top: int, console: Console) -> None:
         ("Python functions", {f"{file} {function}": count for (file, function), count in python.items()}),
         ("C functions", {function: count for (_, function), count in cost.per_cycle(python=False).items()}),
     ):
-        console.print(f"{cost.name}: {title}, calls per cycle, net of timers", style="bold")
+        yield Text(f"{cost.name}: {title}, calls per cycle, net of timers", style="bold")
         for name in sorted(counts, key=counts.__getitem__, reverse=True)[:top]:
-            console.print(f"{counts[name]:10,.1f}  {name}", markup=False, highlight=False, soft_wrap=True)
+            yield Text(f"{counts[name]:10,.1f}  {name}")

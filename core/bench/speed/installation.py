@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from core.runtime.module_command import module_command
 from core.runtime.session import SessionError
+from core.runtime.settings import ConfigError
 
 TIMEOUT_S: Final = 600
 
@@ -42,3 +45,18 @@ class Installation:
     def compile_kernels(self) -> None:
         """Fill the kernel cache; otherwise a swarm would run on numpy while it is measured. Raises SessionError."""
         self.run("kernels.warm")
+
+
+def python_of(installation: str) -> str:
+    """Return the Python interpreter of another installation. Raises ConfigError if there is none."""
+    path = Path(shutil.which(installation) or installation).expanduser().absolute()
+    if path.is_dir():
+        candidates = [path / "bin" / "python", path / ".venv" / "bin" / "python"]
+    else:
+        # pipx and uv link to the program from another folder. A link to Python must not be followed: it would leave
+        # the virtual environment.
+        candidates = [path if path.name.startswith("python") else path.resolve().with_name("python")]
+    for candidate in candidates:
+        if path.exists() and shutil.which(candidate):
+            return str(candidate)
+    raise ConfigError(f"no Python environment found at {installation}: give a virtual environment, or a program in it")

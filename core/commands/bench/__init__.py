@@ -3,12 +3,27 @@
 from __future__ import annotations
 
 from core.commands.arguments import Commands
-from core.commands.bench.consensus import add_consensus_benches
-from core.commands.bench.cycles import add_bench_cycles, add_bench_timers, add_monitor_bench, add_order_benchmark
-from core.commands.bench.kernels import GROUPS, ONE_THREAD, add_kernel_bench, run_kernel_bench  # noqa: F401  released
+from core.commands.bench.parts import (  # noqa: F401  These constants and `run_kernel_bench` are released names.
+    GROUPS,
+    ONE_THREAD,
+    QUIC_CASES,
+    add_backtest_bench,
+    add_consensus_benches,
+    add_kernel_bench,
+    add_order_benchmark,
+    add_probe_bench,
+    add_transport_benches,
+    run_kernel_bench,
+)
 from core.commands.bench.published import add_bench_all
-from core.commands.bench.speed import add_backtest_bench, add_speed_benches
-from core.commands.bench.transport import QUIC_CASES, add_transport_benches  # noqa: F401  released
+from core.commands.bench.swarms import (
+    add_against_bench,
+    add_bench_cycles,
+    add_bench_timers,
+    add_calls_bench,
+    add_latency_bench,
+    add_monitor_bench,
+)
 
 
 def add_bench_command(commands: Commands) -> None:
@@ -17,7 +32,10 @@ def add_bench_command(commands: Commands) -> None:
     add_bench_all(subjects)
     add_bench_timers(subjects)
     add_bench_cycles(subjects)
-    add_speed_benches(subjects)
+    add_calls_bench(subjects)
+    add_against_bench(subjects)
+    add_latency_bench(subjects)
+    add_probe_bench(subjects)
     add_consensus_benches(subjects)
     add_kernel_bench(subjects)
     add_transport_benches(subjects)

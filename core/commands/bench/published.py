@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 from pathlib import Path
 
 from rich.console import Console
 
 from core.commands.arguments import Commands
-from core.model.toggles import key_of
+from core.commands.bench.benchmark import measured_by
+from core.commands.bench.swarms import open_latency_exchange
 from core.runtime.consoles import print_error, remarks
-from core.runtime.output_file import add_json_flag, output_file
-from core.runtime.settings import ConfigError
+from core.runtime.output_file import output_file
 
 
 def add_bench_all(subjects: Commands) -> None:
@@ -33,7 +32,7 @@ def add_bench_all(subjects: Commands) -> None:
     every.add_argument(
         "--short",
         action="store_true",
-        help="run a shorter benchmark: about 18 minutes on two idle cores, with wider confidence intervals",
+        help="run a shorter benchmark: at most 20 minutes, with wider confidence intervals",
     )
     every.add_argument(
         "--only", metavar="TEXT", default="", help="run only the benchmark tasks with this text in their name"
@@ -59,7 +58,7 @@ def add_bench_all(subjects: Commands) -> None:
         type=Path,
         default=[],
         metavar="PART",
-        help="first add the rows of these JSON files of other benchmarks to FILE, replacing rows of the same name",
+        help="first add these other benchmarks' JSON files to FILE; each table must come from one run",
     )
     table.set_defaults(run=_table)
     toggles = subjects.add_parser(
@@ -74,25 +73,15 @@ def add_bench_all(subjects: Commands) -> None:
     toggles.add_argument(
         "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"
     )
-    add_json_flag(toggles)
-    toggles.set_defaults(run=_toggles)
-
-
-def _toggles(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.toggles.measure import KEYS, bench_toggles
-
-    if unknown := [key for key in arguments.keys if key_of(key) not in KEYS]:
-        raise ConfigError(f"bench toggles: {unknown[0]!r} is not the key of a toggle; choose from {' '.join(KEYS)}")
-    keys = list(dict.fromkeys(map(key_of, arguments.keys or KEYS)))
-    asyncio.run(bench_toggles(keys, arguments.short, arguments.json, console))
-    return 0
+    measured_by(toggles, "published.toggles:bench_toggles")
 
 
 def _all(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.all import run_bench_all
-    from core.bench.published import read_document, to_markdown
+    from core.bench.published.all import bench_all, parts_of
+    from core.bench.published.document import read_document, to_markdown
 
-    _, failed = run_bench_all(arguments.short, arguments.json, arguments.only, console)
+    parts = parts_of(arguments.short, open_latency_exchange)
+    failed = bench_all(arguments.short, arguments.json, arguments.only, console, parts)
     if arguments.md is not None:
         arguments.md.write_text(to_markdown(read_document(arguments.json)), encoding="utf-8")
     for each in failed:
@@ -103,11 +92,9 @@ def _all(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _table(arguments: argparse.Namespace, console: Console) -> int:
-    from core.bench.published import add_results, read_document, to_markdown, write_readme
+    from core.bench.published.document import read_document, to_markdown, write_readme
 
-    if arguments.add:
-        add_results(arguments.json, arguments.add)
-    document = read_document(arguments.json)
+    document = read_document(arguments.json, arguments.add)
     if arguments.readme is not None:
         write_readme(arguments.readme, document)
     text = to_markdown(document)

@@ -10,13 +10,13 @@ import pytest
 from core.bench.latency.measure import measure_block, script_client, swarm_client
 from core.bench.speed.calls import count_calls
 from core.bench.speed.installation import Installation
-from core.commands.bench.speed import _open_exchange
+from core.commands.bench.swarms import open_latency_exchange
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 
 
 def test_every_process_of_a_swarm_reports_its_calls() -> None:
-    costs, orders = asyncio.run(count_calls(None, 20, 6, {"toggles": "optimised"}))
+    costs, orders = asyncio.run(count_calls(Installation(), 20, 6))
     assert [cost.name.partition("-")[0] for cost in costs] == ["leader", "gateway", *["node"] * 3, "recorder", "venue"]
     assert all(cost.python_calls > 0 for cost in costs if cost.name != "recorder")
     assert orders > 0
@@ -30,6 +30,6 @@ def test_the_exchange_times_the_orders_of_a_client(name: str) -> None:
     client = (
         swarm_client(Installation()) if name == "tradetui" else script_client(name, sys.executable, "ccxt_client.py")
     )
-    asyncio.run(measure_block(client, 4, _open_exchange))
+    asyncio.run(measure_block(client, 4, open_latency_exchange))
     (latencies_ms,) = client.blocks_ms
     assert 1 <= len(latencies_ms) <= 4

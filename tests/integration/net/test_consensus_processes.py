@@ -11,17 +11,39 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from core.bench.cluster import ClusterError
-from core.bench.consensus import bench_consensus, cases_of
-from core.bench.consensus_cluster import ConsensusCluster, running_cluster, running_epoch
+from core.bench.consensus.cluster import ConsensusCluster, running_cluster
+from core.bench.consensus.measure import bench_consensus
+from core.bench.harness import Run
+from core.bench.worker import ClusterError
 from core.runtime.session import OPERATOR_ID
-from net.consensus.epoch import sign_change
-from net.consensus.membership import Member, Membership
+from net.consensus.epoch import Epoch, make_epoch, sign_change, sign_switch
+from net.consensus.membership import Member, Membership, decode_membership
+from net.messages import Mode
 from net.transport.settings import QuicLibrary
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 
 MODES = ("RAFT", "BFT", "AUTO")
+
+
+def running_epoch(status: dict[str, Any]) -> Epoch:
+    """Rebuild the current epoch from a node's status, so that the operator can sign a change to it."""
+    return make_epoch(
+        status["epoch"],
+        Mode[status["mode"]],
+        status["base_index"],
+        bytes.fromhex(status["base_digest"]),
+        status["hint"],
+        decode_membership(bytes.fromhex(status["membership"])),
+    )
+
+
+async def switch(cluster: ConsensusCluster, node: int, mode: str) -> None:
+    """Have `node` submit a signed switch to `mode`, unless it runs. Raises ClusterError if the epoch ends meanwhile."""
+    epoch = running_epoch(await cluster.ask(node, do="status"))
+    if Mode[mode] is not epoch.mode:
+        order = sign_switch(epoch, Mode[mode], cluster.operator.id, cluster.operator.sign)
+        await cluster.ask(node, do="switch", mode=mode, author=order.author, signature=order.signature.hex())
 
 
 async def submit(cluster: ConsensusCluster, ids: list[int], dice: random.Random) -> None:
@@ -56,7 +78,7 @@ async def switch_and_kill(folder: Path, switches: int, seed: int) -> None:
             await asyncio.sleep(dice.uniform(0, 0.02))
             before = {node: status["epoch"] for node, status in (await cluster.statuses()).items()}
             try:
-                await cluster.switch(dice.choice(cluster.running), mode)
+                await switch(cluster, dice.choice(cluster.running), mode)
             except ClusterError as error:
                 # Its epoch ended between the question and the order: nothing is switched.
                 if "SwitchError" not in str(error):
@@ -199,7 +221,7 @@ def test_a_killed_leader_is_replaced_and_comes_back_in_each_mode(tmp_path: Path,
         async with running_cluster(tmp_path / "cluster", 4, "RAFT", quic=quic) as cluster:
             dice, submitted = random.Random(3), 0
             for mode in ("RAFT", "BFT"):
-                await cluster.switch(await cluster.leader(), mode)
+                await switch(cluster, await cluster.leader(), mode)
                 await cluster.until(lambda statuses, mode=mode: runs(statuses, mode), 30, f"all run {mode}")
                 await submit(cluster, [submitted + 1, submitted + 2, submitted + 3], dice)
                 leader = await cluster.leader()
@@ -220,8 +242,9 @@ def runs(statuses: dict[int, dict[str, Any]], mode: str) -> bool:
 
 def test_the_bench_measures_and_leaves_no_process(tmp_path: Path) -> None:
     file = tmp_path / "consensus.json"
-    cases = cases_of(["RAFT", "BFT"], [4], [1], [1], [True])
-    asyncio.run(bench_consensus(cases, 1, 0.3, 1, file, Console(quiet=True)))
+    run = Run(Console(quiet=True))
+    cases = {"modes": ["raft", "bft"], "nodes": [4], "in_flight": [1], "batch": [1], "durability": ["strict"]}
+    run.execute(bench_consensus(run, **cases, seconds=0.3, repetitions=1, failovers=1), file)
     document = json.loads(file.read_text(encoding="utf-8"))
     settings = document["settings"]
     assert [result["case"]["mode"] for result in settings["results"]] == ["RAFT", "BFT"]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -14,10 +15,12 @@ from rich.console import Console
 
 from core.analysis.designs import pair_design
 from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.bench.all import bench_all
-from core.bench.all_plan import Comparison, tasks_of
-from core.bench.all_run import library_row, rows_of
-from core.bench.published import BEGIN, END, PublishError, read_document, to_markdown, to_readme, write_readme
+from core.bench.harness import Rows, collect
+from core.bench.published import all as all_module
+from core.bench.published.all import Part, bench_all, parts_of
+from core.bench.published.comparisons import library_rows, rows_of
+from core.bench.published.document import BEGIN, END, PublishError, read_document, to_markdown, to_readme, write_readme
+from core.bench.published.plan import Comparison, tasks_of
 from core.bench.resampled import STEPS, write_library, write_market
 from core.bench.rows import Row
 from core.market.load import load_market
@@ -120,63 +123,73 @@ def test_rows_say_the_venue_latency_that_their_swarm_had():
         assert slow or not task.name.startswith("toggles")
 
 
-Work = Callable[[Callable[[str, float], None]], Awaitable[list[Row]]]
+def works(done: list[str], failing: set[str], names: tuple[str, ...] = ("one", "two", "three")) -> dict[str, Part]:
+    async def work(name: str) -> Rows:
+        if name in failing:
+            raise SessionError("the swarm stopped")
+        await asyncio.sleep(3_600 if name == "hangs" else 0)
+        done.append(name)
+        yield [Row(f"all.{name}.3ms", "ms", 1.0, "all off", 2.0, 2.0, 1.5, 2.5)]
+
+    return {name: Part(partial(work, name)) for name in names}
 
 
-def works(done: list[str], failing: set[str], names: tuple[str, ...] = ("one", "two", "three")) -> dict[str, Work]:
-    def of(name: str) -> Work:
-        async def work(say) -> list[Row]:
-            say("at it", 0.5)
-            if name in failing:
-                raise SessionError("the swarm stopped")
-            done.append(name)
-            return [Row(f"all.{name}.3ms", "ms", 1.0, "all off", 2.0, 2.0, 1.5, 2.5)]
+def row_names(path: Path) -> list[str]:
+    return [row["name"] for row in read_document(path)["rows"]]
 
-        return work
 
-    return {name: of(name) for name in names}
+@pytest.mark.parametrize(("limit", "kept"), [("SHORT_TASK_LIMIT_S", ["one", "two"]), ("SHORT_LIMIT_S", ["one"])])
+def test_the_short_form_stops_at_its_limits_and_keeps_the_rest(tmp_path, monkeypatch, limit, kept):
+    monkeypatch.setattr(all_module, limit, 2.0)
+    failed = bench_all(True, tmp_path / "all.json", "", QUIET, works([], set(), ("one", "hangs", "two")))
+    assert failed[0] == "hangs: stopped at the time limit of --short"
+    assert row_names(tmp_path / "all.json") == [f"all.{name}.3ms" for name in kept]
 
 
 def test_what_failed_or_was_broken_off_is_taken_up_and_nothing_twice(tmp_path):
     path = tmp_path / "all.json"
     done: list[str] = []
-    rows, failed = asyncio.run(bench_all(True, path, "", QUIET, works(done, {"two"})))
+    failed = bench_all(True, path, "", QUIET, works(done, {"two"}))
     assert failed == ["two: the swarm stopped"]
-    assert [row.name for row in rows] == ["all.one.3ms", "all.three.3ms"]
+    assert row_names(path) == ["all.one.3ms", "all.three.3ms"]
     assert json.loads(path.read_text(encoding="utf-8"))["settings"]["missing"] == ["two"]
+    run = read_document(path)["settings"]["run"]
     partial = tmp_path / "all.json.partial"
     # the machine went down while a line was written
     partial.write_text(partial.read_text(encoding="utf-8") + '{"task": "tw', encoding="utf-8")
-    rows, failed = asyncio.run(bench_all(True, path, "", QUIET, works(done, set())))
+    failed = bench_all(True, path, "", QUIET, works(done, set()))
     assert not failed
     assert done == ["one", "three", "two"]
-    assert [row.name for row in rows] == ["all.one.3ms", "all.two.3ms", "all.three.3ms"], "in the order of the plan"
+    assert row_names(path) == ["all.one.3ms", "all.two.3ms", "all.three.3ms"], "in the order of the plan"
     document = json.loads(path.read_text(encoding="utf-8"))
     assert document["settings"]["missing"] == []
     assert set(document["settings"]["tasks"]) == {"one", "two", "three"}
+    assert document["settings"]["run"] == run, "a resumed run keeps its identity"
     assert not partial.exists()
 
 
 def test_one_task_can_be_run_alone_and_another_form_is_not_mixed_in(tmp_path):
     path, done = tmp_path / "all.json", []
-    asyncio.run(bench_all(True, path, "thr", QUIET, works(done, set())))
+    bench_all(True, path, "thr", QUIET, works(done, set()))
     assert done == ["three"]
     with pytest.raises(SessionError, match="different options, packages or hardware"):
-        asyncio.run(bench_all(False, path, "", QUIET, works(done, set())))
+        bench_all(False, path, "", QUIET, works(done, set()))
     with pytest.raises(SessionError, match="the tasks are one, two, three"):
-        asyncio.run(bench_all(True, path, "four", QUIET, works(done, set())))
+        bench_all(True, path, "four", QUIET, works(done, set()))
 
 
 def test_the_document_holds_the_settings_of_every_swarm(tmp_path):
-    names = ("toggles from all off", "all 0 ms", "pattern libraries")
-    asyncio.run(bench_all(True, tmp_path / "all.json", "", QUIET, works([], set(), names)))
+    names = ("toggles from all off", "all 0 ms", "order latency")
+    planned = parts_of(True, Mock())
+    parts = {name: Part(part.measure, planned[name].settings) for name, part in works([], set(), names).items()}
+    bench_all(True, tmp_path / "all.json", "", QUIET, parts)
     tasks = json.loads((tmp_path / "all.json").read_text(encoding="utf-8"))["settings"]["tasks"]
     assert [tasks[name]["settings"] for name in names] == [{"venue_latency_ms": 3.0}, {}, {}]
 
 
 def document_of(tmp_path: Path) -> Path:
     path = tmp_path / "all.json"
-    asyncio.run(bench_all(True, path, "", QUIET, works([], set())))
+    bench_all(True, path, "", QUIET, works([], set()))
     return path
 
 
@@ -226,17 +239,18 @@ def test_the_benchmark_page_is_generated_from_the_stored_results_with_a_title_fo
     page = (REPOSITORY / "docs" / "bench.md").read_text(encoding="utf-8")
     assert page == to_markdown(document)
     assert "## Other results" not in page
-    assert page.count("\n| ") - page.count("\n| case |") == len(document["rows"])
+    assert page.count("\n| ") - 2 * page.count("\n| case |") == len(document["rows"])
 
 
 def test_the_whole_table_has_every_row(tmp_path):
     text = to_markdown(read_document(document_of(tmp_path)))
-    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.00 | 1.50–2.50 | gain |  |" in text
+    assert "| `all.two.3ms` | ms | 1 | all off | 2 | 2.00 | 1.50–2.50 | gain |" in text
+    assert "short form" in text
 
 
 def test_what_was_not_measured_is_said(tmp_path):
     path = tmp_path / "all.json"
-    asyncio.run(bench_all(True, path, "", QUIET, works([], {"two"})))
+    bench_all(True, path, "", QUIET, works([], {"two"}))
     assert "Not measured: two." in to_markdown(read_document(path))
 
 
@@ -278,7 +292,7 @@ def test_a_resampled_market_loads_like_any_other(tmp_path):
 
 @pytest.mark.slow
 def test_a_library_row_compares_kernels_that_agree():
-    row = library_row(2_000)
+    (row,) = asyncio.run(collect(library_rows(2_000), []))
     assert row.name == "scale.library.2000.resampled"
     assert row.ratio is not None
     assert row.ours > 0.0

@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from core.bench import consensus as measure
-from core.bench.cluster import ClusterError
-from core.bench.consensus_cluster import ConsensusCluster
+from core.bench.consensus import measure
+from core.bench.consensus.cluster import ConsensusCluster
+from core.bench.worker import ClusterError
 
 
 def test_a_failover_that_decides_nothing_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -20,4 +20,4 @@ def test_a_failover_that_decides_nothing_times_out(tmp_path: Path, monkeypatch: 
     monkeypatch.setattr(ConsensusCluster, "ask", AsyncMock(return_value=status))
     monkeypatch.setattr(ConsensusCluster, "kill", AsyncMock())
     with pytest.raises(ClusterError, match="after the leader was killed: timed out"):
-        asyncio.run(measure._fail_over(ConsensusCluster(tmp_path, 4, "RAFT", "none", {}), 1))
+        asyncio.run(measure.fail_over(ConsensusCluster(tmp_path, 4, "RAFT", "none", {}), 1))

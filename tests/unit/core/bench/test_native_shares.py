@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.bench.native_shares import (
+from core.bench.overhead.native_shares import (
     GROUPS,
     NativeSamples,
     PerfError,

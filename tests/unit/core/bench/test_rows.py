@@ -1,14 +1,11 @@
-"""The rows that benchmarks write: medians, ratios, intervals, turns."""
+"""The rows that benchmarks write: medians, ratios, intervals."""
 
 from __future__ import annotations
 
-import json
-from pathlib import Path
-
 import pytest
 
-from core.bench.cycles import Against, row_of_blocks
-from core.bench.rows import Row, interleaved, median_interval, row_of_pairs, write_rows
+from core.bench.rows import Row, median_interval, row_of_pairs
+from core.bench.speed.cycles import row_of_blocks
 
 
 def test_interval_of_the_median_has_the_published_ranks() -> None:
@@ -30,27 +27,8 @@ def test_ratio_says_how_many_times_better_ours_is() -> None:
             row_of_pairs("x", "us", bad, "them", theirs)
 
 
-def test_sides_take_turns_to_go_first() -> None:
-    calls: list[str] = []
-    ticks = iter(range(100))
-    sides = {name: (lambda name=name: calls.append(name)) for name in "ab"}
-    seconds = interleaved(sides, 3, clock=lambda: float(next(ticks)))
-    assert "".join(calls) == "ab" + "ab" + "ba" + "ab"
-    assert seconds == {"a": [1.0] * 3, "b": [1.0] * 3}
-
-
-def test_document_has_the_contract_of_its_file(tmp_path: Path) -> None:
-    path = tmp_path / "bench.json"
-    write_rows(path, {"rounds": 7}, [Row("x", "us", 1.0)])
-    document = json.loads(path.read_text(encoding="utf-8"))
-    assert set(document) == {"machine", "settings", "rows"}
-    assert document["settings"]["rounds"] == 7
-    assert set(document["rows"][0]) == {"name", "unit", "ours", "against", "theirs", "ratio", "ratio_lo", "ratio_hi"}
-    assert document["rows"][0]["against"] is None
-
-
 def test_a_stage_that_did_not_run_in_a_block_keeps_its_figures_without_a_ratio() -> None:
-    other = Against("other")
-    assert row_of_blocks("a_ms", [1.0] * 6, other, [2.0] * 6).ratio == 2.0
-    assert row_of_blocks("a_ms", [1.0] * 6, other, [0.0] + [2.0] * 5) == Row("a_ms", "ms a cycle", 1.0, "other", 2.0)
-    assert row_of_blocks("orders", [1.0] * 6, other, [2.0] * 6) == Row("orders", "a cycle", 1.0, "other", 2.0)
+    assert row_of_blocks("a_ms", "other", [1.0] * 6, [2.0] * 6).ratio == 2.0
+    assert row_of_blocks("a_ms", "other", [1.0] * 6, [0.0] + [2.0] * 5) == Row("a_ms", "ms a cycle", 1.0, "other", 2.0)
+    assert row_of_blocks("orders", "other", [1.0] * 6, [2.0] * 6) == Row("orders", "a cycle", 1.0, "other", 2.0)
+    assert row_of_blocks("orders", "other", [1.0]) == Row("orders", "a cycle", 1.0)

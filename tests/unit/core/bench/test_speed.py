@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -13,12 +12,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from core.bench import cycles
 from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
-from core.bench.published import PublishError, add_results, read_document, to_markdown
+from core.bench.published.document import PublishError, read_document, to_markdown
 from core.bench.rows import Row
+from core.bench.speed import cycles
 from core.bench.speed.calls import Cost, counting_environment, read_calls
-from core.commands.bench.speed import python_of
+from core.bench.speed.installation import python_of
 from core.runtime.settings import ConfigError
 from tests.support.paths import REPOSITORY
 
@@ -82,21 +81,27 @@ def test_an_installation_is_found_by_its_folder_or_a_program_in_it(tmp_path: Pat
 
 
 def write_part(folder: Path, rows: list[dict[str, object]], **machine: object) -> tuple[Path, Path]:
-    """Return a copy of the published results, and a part with `rows` from the same machine."""
-    results, part = Path(shutil.copy(REPOSITORY / "docs" / "bench.json", folder)), folder / "part.json"
+    """Return results with two rows of one table, and a part with `rows` from the same machine, in the format of 0.3."""
+    document = read_document(REPOSITORY / "docs" / "bench.json")
+    document["settings"].pop("added", None)
+    document["rows"] = rows_named("all.cycles_per_s.link4ms", "scale.link.1ms", ours=1.0)
+    results, part = folder / "all.json", folder / "part.json"
+    results.write_text(json.dumps(document))
     settings = {"taken": "2030-01-02T03:04:05+0000"}
-    part.write_text(
-        json.dumps({"machine": read_document(results)["machine"] | machine, "settings": settings, "rows": rows})
-    )
+    part.write_text(json.dumps({"machine": document["machine"] | machine, "settings": settings, "rows": rows}))
     return results, part
 
 
-def test_added_rows_replace_their_namesakes_and_the_page_dates_them(tmp_path: Path) -> None:
+def rows_named(*names: str, ours: float = 777.0) -> list[dict[str, object]]:
+    return [{"name": name, "unit": "ms", "ours": ours} for name in names]
+
+
+def test_added_tables_replace_their_namesakes_and_the_page_dates_them(tmp_path: Path) -> None:
     names = ("toggle.b", "against.link4ms.cpu_ms", "latency.p99", "calls.instruments20.node-1", "o: cycle, slow links")
-    results, part = write_part(tmp_path, [{"name": name, "unit": "ms", "ours": 777.0} for name in names])
-    others = [row for row in read_document(results)["rows"] if row["name"] not in names]
+    results, part = write_part(tmp_path, rows_named(*names))
+    others = read_document(results)["rows"]
     for _ in range(2):
-        add_results(results, [part])
+        read_document(results, [part])
     document = read_document(results)
     assert [row for row in document["rows"] if row["name"] not in names] == others
     page = to_markdown(document)
@@ -104,15 +109,29 @@ def test_added_rows_replace_their_namesakes_and_the_page_dates_them(tmp_path: Pa
     assert "## Other results" not in page
 
 
+def test_a_stored_mixture_is_refused_until_a_part_replaces_the_whole_table(tmp_path: Path) -> None:
+    results, part = write_part(tmp_path, rows_named("all.cycles_per_s.link4ms", "scale.link.1ms"))
+    document = read_document(results)
+    document["settings"]["added"] = {"scale.link.1ms": "2029-01-02T03:04:05+0000"}
+    results.write_text(json.dumps(document))
+    with pytest.raises(PublishError, match=r"would mix .*`scale.link.1ms` \(a separate run on 2029.*bench all` again"):
+        read_document(results)
+    assert to_markdown(read_document(results, [part])).count("| 777 |") == 2
+
+
 @pytest.mark.parametrize(
     ("rows", "machine", "message"),
-    [([], {"cores": 999}, r"different machines \(cores\)"), ([{"name": "x"}], {}, "was not written by")],
+    [
+        ([], {"cores": 999}, r"different machines \(cores\)"),
+        ([{"name": "x"}], {}, "was not written by"),
+        (rows_named("scale.link.1ms"), {}, "would mix rows of different runs"),
+    ],
 )
 def test_a_part_that_does_not_fit_changes_nothing(tmp_path: Path, rows: list, machine: dict, message: str) -> None:
     results, part = write_part(tmp_path, rows, **machine)
     before = results.read_bytes()
     with pytest.raises(PublishError, match=message):
-        add_results(results, [part])
+        read_document(results, [part])
     assert results.read_bytes() == before
 
 
@@ -122,8 +141,9 @@ def test_a_block_is_charged_for_the_orders_that_outlast_its_last_cycle(monkeypat
     monkeypatch.setattr(cycles, "SETTLE_S", 0.0)
     monkeypatch.setattr(cycles, "_stages", lambda records: {})
     monkeypatch.setattr(
-        cycles.Side, "used_s", lambda side: {"node-0": 0.0, "gateway": 0.0, "venue": next(venue_s, 3.0)}
+        cycles, "cpu_by_process", lambda session: {"node-0": 0.0, "gateway": 0.0, "venue": next(venue_s, 3.0)}
     )
-    side = cycles.Side(Mock(), Mock(cycles=[record], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=6)))
-    asyncio.run(side.measure(1))
-    assert side.figures["processor_ms"] == [3_000.0]
+    side = cycles.SteppedSwarm(
+        Mock(), Mock(cycles=[record], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=6))
+    )
+    assert asyncio.run(side.measure(1))["processor_ms"] == 3_000.0

@@ -7,9 +7,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.bench.export_cost import Replicate, kept_order_ns
-from core.bench.export_cost import cost_rows as export_cost_rows
-from core.bench.timers import FUNCTIONS, STRATEGY_TOO, compared, cost_rows, explained, share_rows
+from core.bench.overhead.export import cost_rows as export_cost_rows
+from core.bench.overhead.export import kept_order_ns
+from core.bench.overhead.timers import FUNCTIONS, STRATEGY_TOO, cost_rows, explained, share_rows
 from core.model.spans import INDEX, NAMES
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
@@ -35,22 +35,22 @@ def folded(**us: int) -> bytes:
 
 def test_shares_are_of_the_steps_that_compute_with_all_nested_in_them():
     cycles = [cycle(pattern_matching_dtw=1.0, pattern_matching_dtw_single=2.0, news_fetching=1.0, quic_consensus=50.0)]
-    shares = {each.span: each for each in compared(cycles, folded(match_patterns=600, read_news=400))}
+    shares = share_rows(cycles, folded(match_patterns=600, read_news=400))
     assert list(shares) == list(FUNCTIONS)
-    assert shares["pattern_matching_dtw"].timed == pytest.approx(0.75)
-    assert shares["pattern_matching_dtw"].sampled == pytest.approx(0.60)
-    assert shares["news_sentiment_analysis"].sampled == pytest.approx(0.40)
-    assert shares["market_data_ingestion"].sampled == 0.0, "a function of that name elsewhere is none of ours"
-    assert "one long call of compiled code" in explained(shares["pattern_matching_dtw"])
-    assert "many Python calls" in explained(shares["news_sentiment_analysis"])
-    assert share_rows(shares["pattern_matching_dtw"])[0].ratio is None
+    assert shares["pattern_matching_dtw"].ours == pytest.approx(0.75)
+    assert shares["pattern_matching_dtw"].theirs == pytest.approx(0.60)
+    assert shares["news_sentiment_analysis"].theirs == pytest.approx(0.40)
+    assert shares["market_data_ingestion"].theirs == 0.0, "a function of that name elsewhere is none of ours"
+    assert "one long call of compiled code" in explained("", shares["pattern_matching_dtw"])
+    assert "many Python calls" in explained("", shares["news_sentiment_analysis"])
+    assert shares["pattern_matching_dtw"].ratio is None
     with pytest.raises(ValueError, match="no stage of the trading cycle"):
-        compared(cycles, b"run node.py:1;idle loop.py:2 100")
+        share_rows(cycles, b"run node.py:1;idle loop.py:2 100")
 
 
 def test_indicators_run_within_ingestion_and_count_for_strategy():
     stack = b"run cycle.py:94;ingest trader.py:7;_prepare trader.py:9 300\nrun cycle.py:94;ingest trader.py:7 100"
-    shares = {each.span: each.sampled for each in compared([cycle(news_fetching=1.0)], stack)}
+    shares = {span: row.theirs for span, row in share_rows([cycle(news_fetching=1.0)], stack).items()}
     assert shares["strategy_execution"] == pytest.approx(0.75)
     assert shares["market_data_ingestion"] == pytest.approx(0.25)
 
@@ -61,13 +61,15 @@ def test_the_functions_are_those_of_the_trader():
 
 
 def test_the_cost_is_a_ratio_and_what_one_span_makes_of_it():
-    rows = {row.name: row for row in cost_rows([(10.2, 10.0)] * 6, [cycle()])}
+    rows = {row.name: row for row in cost_rows([{"cycle_ms": 10.2}] * 6, [{"cycle_ms": 10.0}] * 6, [cycle()])}
     assert rows["timers.cycle_ms"].ratio == pytest.approx(1.02), "off is 1.02 times as fast"
     assert rows["timers.spans_per_cycle"].ours == len(NAMES)
     assert rows["timers.expected_share"].ours == pytest.approx(
         rows["timers.span_ns"].ours * len(NAMES) / 1e6 / 10.2, rel=1e-9
     )
-    assert "timers.cycle_ms" not in {row.name for row in cost_rows([(10.2, 10.0)] * 5, [cycle()])}
+    assert "timers.cycle_ms" not in {
+        row.name for row in cost_rows([{"cycle_ms": 10.2}] * 5, [{"cycle_ms": 10.0}] * 5, [cycle()])
+    }
 
 
 def test_a_tracer_that_does_not_time_still_knows_the_cycle():
@@ -91,12 +93,12 @@ def test_a_tracer_that_does_not_time_still_knows_the_cycle():
 
 
 def test_what_exporting_costs_is_a_ratio_of_both_sides():
-    replicate = Replicate(wall_ms=(10.5, 10.0), processor_ms=(22.0, 20.0))
-    wall, processor = export_cost_rows([replicate] * 6)
+    on, off = {"cycle_ms": 10.5, "processor_ms": 22.0}, {"cycle_ms": 10.0, "processor_ms": 20.0}
+    wall, processor = export_cost_rows([on] * 6, [off] * 6)
     assert (wall.name, wall.ours, wall.theirs) == ("otlp.cycle_ms", 10.0, 10.5)
     assert wall.ratio == pytest.approx(1.05), "off is 1.05 times as fast"
     assert (processor.name, processor.ours, processor.theirs) == ("otlp.processor_ms", 20.0, 22.0)
-    assert export_cost_rows([replicate] * 5) == []
+    assert export_cost_rows([on] * 5, [off] * 5) == []
 
 
 def test_keeping_an_orders_times_is_timed():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.bench.toggles.conditions import IN_A_SWARM, task_of
+from core.bench.published.toggles import IN_A_SWARM, task_of
 from core.model.toggles import FIELD_OF_KEY
 from core.runtime.settings import load_settings
 from tui.cli.commands import build_parser

@@ -9,7 +9,7 @@ import re
 import pytest
 from rich.console import Console
 
-from core.bench.cluster import ClusterError
+from core.bench.worker import ClusterError
 from core.client.link import UnreachableError
 from core.commands.exit_codes import EXIT_CODES, report_failure
 from core.runtime.settings import ConfigError

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from core.bench.harness import Run
 from core.bench.log import bench_log
 from net.storage.log import ROOM_BYTES, SECTOR_BYTES, DurableLog, LogDamaged, LogError, LogLocked
 
@@ -258,8 +259,10 @@ def test_a_rewrite_that_fails_leaves_the_log_as_it_was(path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_bench_measures_stores_side_by_side(tmp_path: Path) -> None:
-    bench_log(6, tmp_path / "log.json", Console(quiet=True), slice_s=0.02)
+def test_the_bench_measures_stores_side_by_side(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.bench.log.SLICE_S", 0.02)
+    run = Run(Console(quiet=True))
+    run.execute(bench_log(run, 6), tmp_path / "log.json")
     rows = json.loads((tmp_path / "log.json").read_text(encoding="utf-8"))["rows"]
     against_sqlite = [row["name"] for row in rows if row["against"].startswith("SQLite")]
     assert against_sqlite == ["log.append_synced", "log.append_synced.4_processes"]

@@ -1,0 +1,1 @@
+"""`tradetui bench consensus`: decisions per second and latency, against etcd and PySyncObj."""

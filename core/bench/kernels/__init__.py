@@ -1,0 +1,1 @@
+"""`tradetui bench kernels`: our kernels against plain Python, scalar numba and other libraries."""

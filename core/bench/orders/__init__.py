@@ -1,0 +1,1 @@
+"""`tradetui bench orders`: the order path and the matching engine."""

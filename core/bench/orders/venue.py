@@ -1,0 +1,45 @@
+"""A venue process for the order benchmark: `python -m core.bench.orders.venue DIRECTORY LATENCY_MS` prints its port.
+
+Its book is deep enough for any number of orders to fill completely at the same price.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import uvloop
+
+from core.model.scale import MarketScale
+from core.venue.exchange import RecordedBook
+from core.venue.liquidity import LiquiditySettings
+from core.venue.process import Venue, serve
+from core.venue.settings import ExchangeSettings, Injection, VenueSettings
+
+INSTRUMENTS: Final = 8
+CLOSE_TICKS: Final = 10_000
+SCALE: Final = MarketScale.of([f"S{i}" for i in range(INSTRUMENTS)], "0.01", "1")
+
+
+class _StillPrices:
+    recorded_book: RecordedBook | None = None
+
+    def advance_to(self, step: int) -> Sequence[int]:
+        return [CLOSE_TICKS] * INSTRUMENTS
+
+
+def keys_file(directory: Path) -> Path:
+    """Return the file to which the venue writes its API credentials."""
+    return directory / "keys.json"
+
+
+if __name__ == "__main__":
+    SETTINGS = VenueSettings(
+        directory=Path(sys.argv[1]) / "venue",
+        keys_file=keys_file(Path(sys.argv[1])),
+        exchange=ExchangeSettings(liquidity=LiquiditySettings(levels=1, depth_per_level=1e14)),
+        injection=Injection(latency_ms=float(sys.argv[2])),
+    )
+    uvloop.run(serve(Venue(SETTINGS, SCALE, _StillPrices()), lambda port: print(port, flush=True)))

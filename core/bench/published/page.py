@@ -1,0 +1,257 @@
+"""The sections of the benchmark page: each row of `tradetui bench all` with a title in words and a verdict."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from core.bench.published.plan import RATE_UNIT, VENUE_LATENCY_MS, tasks_of
+from core.bench.rows import Row
+from core.model.toggles import differences
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """One table of the page. `titles` maps a pattern of row names to the row's title, which may use its groups."""
+
+    heading: str
+    text: str
+    titles: dict[str, str]
+
+    def title_of(self, name: str) -> str | None:
+        """Return the title of the row called `name`, or None if the row belongs to another section."""
+        for pattern, title in self.titles.items():
+            if match := re.fullmatch(pattern, name):
+                return title.format(*(f"{int(group):,}" if group.isdecimal() else group for group in match.groups()))
+        return None
+
+
+def _toggle_titles(pattern: str) -> dict[str, str]:
+    """Return titles such as `batching on` for the planned comparisons whose row name matches `pattern`."""
+    return {
+        re.escape(each.row): differences(each.second, each.first)[0]
+        for task in tasks_of(short=False)
+        for each in task.comparisons
+        if re.fullmatch(pattern, each.row)
+    }
+
+
+_STAGES = {
+    "cycles_per_s": "whole cycle",
+    "quic_ms_per_cycle": "coordination over QUIC",
+    "order_ms_per_cycle": "order execution",
+    "serialization_ms_per_cycle": "serialization",
+    "dtw_ms_per_cycle": "pattern matching",
+}
+_DELAYS = {"0ms": "no injected delay", r"([1-9]\d*)ms": "venue latency {} ms", r"link(\d+)ms": "link delay {} ms"}
+_MODES = {"raft": "Raft", "bft": "Byzantine"}
+_UNITS = {
+    "ms a cycle": "ms per cycle",
+    "decisions/s": "decisions per second",
+}
+_BASELINES = {
+    "serialization msgpack": "MessagePack maps",
+    "consensus bft": "Byzantine",
+    "zero rtt off": "0-RTT off",
+    "async confirmation off": "asynchronous confirmation off",
+    "dtw kernel batch": "SIMD batch",
+}
+_SWARMS = {
+    r"instruments(\d+)": "{} instruments",
+    r"pruned(\d+)": "{} instruments, pruned DTW search on both sides",
+    r"link(\d+)ms": "link delay {} ms",
+}
+_SWARM_FIGURES = {
+    "cycles_per_s": "throughput",
+    "cpu_ms": "CPU time of all processes",
+    "orders": "orders",
+    "leader_changes": "leader changes",
+}
+
+SECTIONS = (
+    Section(
+        "All optimisations together",
+        "Each row compares all optimisations on with all off, for the whole cycle or for one of its stages. Both sides "
+        "use the same kernel for pattern matching. Larger markets are resampled from the shipped data.",
+        {
+            **{
+                rf"all\.{stage}\.{delay}": f"{title}, {condition}"
+                for stage, title in _STAGES.items()
+                for delay, condition in _DELAYS.items()
+            },
+            r"scale\.link\.(\d+)ms": "whole cycle, link delay {} ms",
+            r"scale\.nodes\.(\d+)": "whole cycle, {} nodes",
+            r"scale\.proposals\.(\d+)\.resampled": "whole cycle, {} instruments",
+        },
+    ),
+    Section(
+        "Each optimisation alone",
+        "Each row switches on one optimisation, with all others off. The injected venue latency is "
+        f"{VENUE_LATENCY_MS:g} ms.",
+        _toggle_titles(r"toggle\.\w"),
+    ),
+    Section(
+        "Each optimisation with all others on",
+        "Each row compares one optimisation on and off, with all others on. The injected venue latency is "
+        f"{VENUE_LATENCY_MS:g} ms.",
+        _toggle_titles(r"toggle\.\w\.others_on"),
+    ),
+    Section(
+        "Each optimisation under its own condition",
+        "Each row compares one optimisation on and off under "
+        "[the condition that it is designed for](measuring.md#toggles-under-their-conditions). The table above "
+        "measures batching and asynchronous confirmation under their conditions.",
+        {r"([a-z]): (.*)": "`{}`: {}"},
+    ),
+    Section(
+        "Against another installation",
+        "`tradetui bench against PATH` runs one swarm of each installation, with the same Python, all optimisations on "
+        "and every vote synced to disk. They trade the same market steps in alternating blocks. Throughput counts all "
+        "cycles and the time between them. A cold start has no compiled kernels in its cache.",
+        {
+            **{
+                rf"against\.{swarm}\.{figure}": f"{title}, {condition}"
+                for swarm, condition in _SWARMS.items()
+                for figure, title in _SWARM_FIGURES.items()
+            },
+            r"against\.start\.(\w+)\.first_cycle": "{} start, until the end of the first cycle",
+            r"against\.start\.(\w+)\.command": "{} start, all of `tradetui run --cycles 1`",
+        },
+    ),
+    Section(
+        "From a closed bar to the order",
+        "Each client is timed at a local exchange with 20 symbols, from the close of a "
+        "one-second bar to the first order. All clients run [the same strategy](measuring.md#order-latency), in "
+        "alternating blocks. The p99 of 100 bars or fewer is the slowest bar.",
+        {r"latency\.p(\d+)": "p{}", r"latency\.bars": "bars with an order"},
+    ),
+    Section(
+        "The probe",
+        "`tradetui bench probe` runs a program in alternating processes: alone, under the probe of `tradetui profile`, "
+        "and with OpenTelemetry's SDK. The cost of a span is CPU time and includes sending it; the SDK's exporter "
+        "discards its spans. Cycles are measured in wall time. Against no probe, a loss is the probe's overhead.",
+        {
+            r"probe\.span\.function": "a timed function",
+            r"probe\.span\.coroutine": "a timed coroutine",
+            r"probe\.span\.mark": "a `with span` block",
+            r"probe\.span\.idle_mark": "a `with span` block, without `tradetui profile`",
+            r"probe\.cycle(?:\.otel)?": "a cycle of 10 ms with 20 spans",
+            r"probe\.cycle\.added": "time added to that cycle",
+            r"probe\.cycle\.searching": "that cycle during a search for stages",
+            r"probe\.fast_cycle": "a cycle of 10 µs with 4 spans, timed in bursts",
+        },
+    ),
+    Section(
+        "Python calls",
+        "The calls are counted in every process of a swarm with all optimisations on. Timers add "
+        "more calls to a slow cycle, and counting slows it; the net count excludes them.",
+        {
+            r"calls\.instruments(\d+)\.all": "all processes, {} instruments",
+            r"calls\.instruments(\d+)\.all\.net": "all processes, net of timers, {} instruments",
+            r"calls\.instruments(\d+)\.([\w-]+)": "{1}, {0} instruments",
+        },
+    ),
+    Section(
+        "Larger pattern libraries",
+        "Each row compares two kernels for dynamic time warping (DTW): the pruned top-k kernel, and the SIMD batch "
+        "kernel, which computes every distance. The pattern libraries are resampled from the shipped data.",
+        {
+            r"scale\.patterns\.(\d+)\.resampled": "whole cycle, {} patterns",
+            r"scale\.library\.(\d+)\.resampled": "kernel alone, {} patterns",
+        },
+    ),
+    Section(
+        "Consensus",
+        "Four nodes sync every vote to disk and decide one proposal at a time, without "
+        "trading. The baseline is etcd or PySyncObj, where installed, with as many writes in flight as a proposal "
+        "has decisions; etcd is called through its JSON gateway. A Byzantine decision takes two rounds of signed "
+        "votes, each with a sync to disk; Raft and etcd take one round.",
+        {
+            **{rf"{mode}\.durable\.1": f"{title}, 1 decision per proposal" for mode, title in _MODES.items()},
+            **{rf"{mode}\.durable\.(\d+)": f"{title}, {{}} decisions per proposal" for mode, title in _MODES.items()},
+            r"raft\.consensus_time": "Raft, latency of one decision",
+        },
+    ),
+)
+_OTHER = Section("Other results", "These rows are shown by their names in the JSON file.", {"(.*)": "`{}`"})
+
+
+def is_gain(row: Row) -> bool:
+    """Return whether the row's whole interval is above 1."""
+    return row.ratio_lo is not None and row.ratio_lo > 1.0
+
+
+def is_loss(row: Row) -> bool:
+    """Return whether the row's whole interval is below 1."""
+    return row.ratio_hi is not None and row.ratio_hi < 1.0
+
+
+class MixedRunsError(Exception):
+    """One table would hold rows of different runs."""
+
+
+def sections_of(rows: Sequence[Row], added: Mapping[str, str]) -> list[str]:
+    """Return the Markdown of each section that has rows. Every row appears exactly once.
+
+    `added` has the run of each row that was measured separately, keyed by the row's name. Raises MixedRunsError.
+    """
+    sections = []
+    for section in (*SECTIONS, _OTHER):
+        titled = [(title, row) for row in rows if (title := section.title_of(row.name)) is not None]
+        rows = [row for row in rows if section.title_of(row.name) is None]
+        runs = {added.get(row.name): row.name for _, row in titled}
+        if len(runs) > 1:
+            examples = " and ".join(f"`{name}` ({_run_name(run)})" for run, name in list(runs.items())[:2])
+            raise MixedRunsError(f"the table {section.heading!r} would mix rows of different runs, such as {examples}")
+        if titled:
+            notes = [f"This table comes from {_run_name(run)}." for run in runs if run]
+            table = _table([_cells(title, row) for title, row in titled])
+            sections.append("\n\n".join((f"## {section.heading}", section.text, table, *notes)))
+    return sections
+
+
+def _run_name(run: str | None) -> str:
+    return f"a separate run on {run[:10]} at {run[11:16]}" if run else "the run of `tradetui bench all`"
+
+
+def _table(lines: Sequence[Sequence[str]]) -> str:
+    """Return a Markdown table without the columns that are empty."""
+    headings = (
+        "case",
+        "unit",
+        "measured",
+        "baseline",
+        "baseline value",
+        "speed-up",
+        "95 % interval",
+        "result",
+        "cycles",
+    )
+    aligns = ("---", "---", "--:", "---", "--:", "--:", "--:", "---", "--:")
+    columns = [column for column in zip(headings, aligns, *lines, strict=True) if any(column[2:])]
+    return "\n".join(f"| {' | '.join(line)} |" for line in zip(*columns, strict=True))
+
+
+def _cells(title: str, row: Row) -> tuple[str, ...]:
+    if row.unit == RATE_UNIT and row.theirs:
+        row = replace(row, unit="ms a cycle", ours=1e3 / row.ours, theirs=1e3 / row.theirs)
+    # `against` holds the baseline, the number of cycles and the venue latency, separated by semicolons.
+    baseline, _, details = (row.against or "").partition("; ")
+    cycles = re.search(r"(\d+) cycles", details)
+    verdict = "gain" if is_gain(row) else "**loss**" if is_loss(row) else "no clear difference"
+    return (
+        title,
+        _UNITS.get(row.unit, row.unit),
+        _value(row.ours),
+        _BASELINES.get(baseline, baseline),
+        "" if row.theirs is None else _value(row.theirs),
+        "" if row.ratio is None else f"{row.ratio:,.2f}",
+        "" if row.ratio_lo is None else f"{row.ratio_lo:,.2f}–{row.ratio_hi:,.2f}",
+        "" if row.ratio_lo is None else verdict,
+        cycles[1] if cycles else "",
+    )
+
+
+def _value(value: float) -> str:
+    return f"{value:,.0f}" if value >= 1_000 else f"{value:.4g}"

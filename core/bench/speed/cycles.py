@@ -1,0 +1,248 @@
+"""Measures a cycle's time by stage, and the CPU time of all processes, by size of market, swarm and pattern library.
+
+To compare with another installation or QUIC library, a second swarm is started and the two trade in turns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from statistics import fmean, median
+from typing import Any, Final
+
+import numpy as np
+
+from core.analysis.what_if import family
+from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.resampled import with_resampled
+from core.bench.rows import ROUNDS_MIN, Row, row_of_pairs
+from core.bench.speed.installation import Installation, python_of
+from core.bench.swarm import START_TIMEOUT_S, cpu_by_process
+from core.bench.worker import ClusterError, running_worker
+from core.client.client import SwarmClient
+from core.model.records import CycleRecord
+from core.model.spans import INDEX, PARENT, ROOT
+from core.runtime.endpoints import transport_settings
+from core.runtime.module_command import module_command
+from core.runtime.session import Session, SessionError
+from core.runtime.settings import ConfigError, load_settings
+from core.strategy.patterns import PATTERNS
+
+WARM_UP_CYCLES: Final = 5
+BLOCK_CYCLES_MIN: Final = 4
+SILENCE_MAX_S: Final = 120.0
+POLL_S: Final = 0.05
+SETTLE_S: Final = 0.1
+STAGES: Final = tuple(name for name, parent in PARENT.items() if parent == ROOT)
+_BUSY: Final = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
+"""A busy loop that exits when its parent process does, even if the parent is killed."""
+
+Settings = Mapping[str, Any]
+
+
+def sized(settings: Settings, folder: Path, instruments: int, patterns: int = PATTERNS) -> dict[str, Any]:
+    """Return `settings` for a market and a pattern library of these sizes, resampled into `folder` if needed."""
+    return with_resampled(
+        settings, folder, 0 if instruments == 20 else instruments, 0 if patterns == PATTERNS else patterns
+    )
+
+
+@dataclass(slots=True)
+class SteppedSwarm:
+    """One installation's swarm, which trades only on request."""
+
+    session: Session
+    client: SwarmClient
+    cycles: int = WARM_UP_CYCLES
+    """Total number of cycles requested so far."""
+
+    async def trade(self, cycles: int) -> None:
+        """Trade `cycles` more cycles. Raises SessionError if the swarm stalls."""
+        self.cycles += cycles
+        moved_s, total = time.monotonic(), 0
+        await self.client.trade_on(self.cycles)
+        while total < self.cycles:
+            if (now := self.client.snapshot().cycles_total) > total:
+                total, moved_s = now, time.monotonic()
+            elif time.monotonic() - moved_s > SILENCE_MAX_S:
+                last = [event.text for event in self.client.snapshot().events[-3:]]
+                raise SessionError(
+                    "; ".join([f"the benchmark stopped: the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last])
+                )
+            await asyncio.sleep(POLL_S)
+
+    async def block(self, cycles: int) -> list[CycleRecord]:
+        """Trade `cycles` more cycles, wait for their orders, and return their records.
+
+        Raises SessionError if the last record does not arrive.
+        """
+        before = self.cycles
+        await self.trade(cycles)
+        # A follower may report that all cycles are committed before the leader sends their records.
+        deadline_s = time.monotonic() + SILENCE_MAX_S
+        while not self.client.cycles or self.client.cycles[-1].cycle < self.cycles:
+            if time.monotonic() > deadline_s:
+                raise SessionError(f"the benchmark stopped: the leader did not report cycle {self.cycles}")
+            await asyncio.sleep(POLL_S)
+        # The leader does not wait for the venue. A backlog would go uncounted, and slow the other swarm's block.
+        venue_s = None
+        while venue_s != (venue_s := cpu_by_process(self.session).get("venue")):
+            await asyncio.sleep(SETTLE_S)
+        return [record for record in self.client.cycles if record.cycle > before]
+
+    async def measure(self, cycles: int) -> dict[str, float]:
+        """Trade a block of `cycles` cycles, and return its means per cycle."""
+        before_s = cpu_by_process(self.session)
+        records = await self.block(cycles)
+        after_s = cpu_by_process(self.session)
+        used_ms = {name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in after_s.items()}
+        found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
+        found["period_ms"] = _period_ms(records)
+        # Record the work done too: times are comparable only if both sides did the same work.
+        work = {
+            "orders": fmean(each.orders_sent for each in records),
+            "denied": fmean(each.decisions_denied for each in records),
+        }
+        return found | _stages(records) | work
+
+    def term(self) -> int:
+        """Return the highest term among the nodes, which increases with each change of leader."""
+        return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
+
+
+def _period_ms(records: Sequence[CycleRecord]) -> float:
+    """Return the mean time per cycle, including the time between cycles."""
+    first, last = records[0], records[-1]
+    return ((last.started_ns - first.started_ns) / 1e6 + last.wall_ms) / (last.cycle - first.cycle + 1)
+
+
+def _by_role(used_ms: dict[str, float], leader: int) -> dict[str, float]:
+    """Return the total CPU time and its parts by role. The remainder of the total is the recorder's."""
+    nodes_ms = sum(ms for name, ms in used_ms.items() if name.startswith("node-"))
+    leader_ms = used_ms.get(f"node-{leader}", 0.0)
+    return {
+        "processor_ms": sum(used_ms.values()),
+        "processor_leader_ms": leader_ms,
+        "processor_followers_ms": nodes_ms - leader_ms,
+        **{f"processor_{name}_ms": used_ms.get(name, 0.0) for name in ("gateway", "venue")},
+    }
+
+
+def _stages(records: Sequence[CycleRecord]) -> dict[str, float]:
+    """Return each stage's mean time on the critical path, in ms per cycle."""
+    exclusive = np.mean([record.exclusive_ms for record in records], axis=0)
+    return {f"{stage}_ms": float(sum(exclusive[INDEX[each]] for each in family(stage))) for stage in STAGES}
+
+
+@contextlib.asynccontextmanager
+async def stepped_swarm(
+    installation: Installation, settings: Settings, environment: Mapping[str, str] = os.environ
+) -> AsyncIterator[SteppedSwarm]:
+    """Run a swarm of `installation`, and wait for its first cycles. Raises SessionError."""
+    async with contextlib.AsyncExitStack() as stack:
+        session = Session(stack.enter_context(scratch()) / "session")
+        arguments = (str(session.directory), json.dumps({**settings, "cycles": WARM_UP_CYCLES}))
+        command = module_command("core.bench.speed.swarm_process", *arguments)
+        if installation.python is not None:
+            command = [installation.python, "-P", str(Path(__file__).with_name("swarm_process.py")), *arguments]
+        worker = await stack.enter_async_context(running_worker(installation.name, command, environment, SILENCE_MAX_S))
+        try:
+            await worker.ready()
+            client = SwarmClient(session, owns_swarm=False)
+            stack.push_async_callback(client.close)
+            await client.connect()
+            async with asyncio.timeout(START_TIMEOUT_S):
+                while client.snapshot().cycles_total < WARM_UP_CYCLES:
+                    await asyncio.sleep(POLL_S)
+        except ClusterError as error:
+            raise SessionError(f"{command[0]} did not start a swarm: {error}") from None
+        except TimeoutError:
+            raise SessionError(f"the swarm did not complete its warm-up cycles within {START_TIMEOUT_S:g} s") from None
+        yield SteppedSwarm(session, client)
+
+
+@contextlib.contextmanager
+def busy(processes: int) -> Iterator[None]:
+    """Run `processes` CPU-bound processes during the `with` block, to simulate a shared machine."""
+    started = [subprocess.Popen([sys.executable, "-c", _BUSY]) for _ in range(processes)]
+    try:
+        yield
+    finally:
+        for process in started:
+            process.terminate()
+            process.wait()
+
+
+async def compare_swarms(
+    sides: Sequence[tuple[Installation, Settings]], rounds: int, seconds: float, load: int = 0
+) -> list[Row]:
+    """Let one or two swarms trade in turns, in blocks of about `seconds`, and return a row for each figure.
+
+    The second swarm is the baseline. `load` is the number of CPU-bound background processes. Raises SessionError.
+    """
+    async with contextlib.AsyncExitStack() as stack:
+        swarms = [await stack.enter_async_context(stepped_swarm(*side)) for side in sides]
+        stack.enter_context(busy(load))
+        terms = [swarm.term() for swarm in swarms]
+        block = WARM_UP_CYCLES
+        for _ in range(2):  # the second estimate comes from a whole block, which also warms the swarms up
+            slowest_ms = max([_period_ms(await swarm.block(block)) for swarm in swarms])
+            block = max(BLOCK_CYCLES_MIN, round(seconds * 1e3 / slowest_ms))
+        turns = {at: partial(swarm.measure, block) for at, swarm in enumerate(swarms)}
+        found = list((await alternate(turns, rounds, warm_up=False)).values())
+        changes = [[float(swarm.term() - term)] for swarm, term in zip(swarms, terms, strict=True)]
+    against = sides[-1][0].name
+    rows = [row_of_blocks(key, against, *([each[key] for each in side] for side in found)) for key in found[0][0]]
+    return [*rows, replace(row_of_blocks("leader_changes", against, *changes), unit="in all")]
+
+
+def row_of_blocks(name: str, against: str, ours: Sequence[float], theirs: Sequence[float] = ()) -> Row:
+    """Return the row for one figure. It has no ratio if it is a count, or a stage that did not run in some block."""
+    is_time = name.endswith("_ms")
+    unit = "ms a cycle" if is_time else "a cycle"
+    if not theirs or (is_time and min(*ours, *theirs) > 0.0):
+        return row_of_pairs(name, unit, ours, against, theirs)
+    return Row(name, unit, median(ours), against, median(theirs))
+
+
+async def bench_cycles(
+    run: Run,
+    instruments: Sequence[int],
+    nodes: Sequence[int],
+    patterns: Sequence[int],
+    against: str | None,
+    qh3: bool,
+    rounds: int,
+    seconds: float,
+    load: int,
+    toggles: str,
+) -> Rows:
+    settings: dict[str, Any] = {"toggles": toggles} | ({"quic": "qh3"} if qh3 else {})
+    run.title, run.settings = f"{os.cpu_count()} cores", {**settings, "load": load}
+    sides: list[tuple[Installation, dict[str, str]]] = [(Installation(), {})]
+    if against is not None:
+        sides.append((Installation("other installation", python_of(against)), {}))
+    if qh3:
+        sides.append((Installation("aioquic"), {"quic": "aioquic"}))
+    if len(sides) > 1 and rounds < ROUNDS_MIN:
+        raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN} to compute a 95 % interval")
+    transport_settings(load_settings(**settings))  # Rejects qh3 if it is not installed.
+    for installation, _ in sides:
+        installation.compile_kernels()
+    for market, members, library in itertools.product(instruments, nodes, patterns):
+        name = f"cycle.instruments{market}.nodes{members}.patterns{library}" + (f".load{load}" if load else "")
+        run.say(f"measuring {name}")
+        with scratch() as folder:
+            values = sized({**settings, "nodes": members}, folder, market, library)
+            rows = await compare_swarms([(each, values | own) for each, own in sides], rounds, seconds, load)
+        yield [replace(row, name=f"{name}.{row.name}") for row in rows]

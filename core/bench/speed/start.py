@@ -1,0 +1,58 @@
+"""Measures the time from the command to the end of the first cycle, with and without cached kernels.
+
+Without a cache, the first cycles run in numpy while the kernels compile in the background. The row `start.kernels` is
+the compile time that a user would otherwise have waited for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+from core.bench.harness import Rows, alternate, scratch
+from core.bench.rows import Figure
+from core.bench.speed.installation import Installation
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
+from core.runtime.session import Session
+from kernels import cache
+
+
+def measure_start(installation: Installation, *flags: str, cold: bool, kernels: Path | None = None) -> dict[str, float]:
+    """Time `tradetui run --cycles 1`: the seconds until the end of its `first_cycle`, and of the whole `command`.
+
+    A `cold` start has an empty kernel cache. Otherwise the cache is the folder `kernels`, or the user's own.
+    """
+    with scratch() as folder, scratch() as empty:
+        session, kernels = folder / "session", empty if cold else kernels
+        environment = os.environ | ({cache.VARIABLE: str(kernels)} if kernels else {})
+        began_ns = time.time_ns()
+        installation.run("tui.entry", "run", "--cycles=1", f"--session={session}", *flags, environment=environment)
+        command_s = (time.time_ns() - began_ns) / 1e9
+        with closing(SessionRecording(recording_file(Session(session)), read_only=True)) as recording:
+            return {"first_cycle": (recording.end_of_cycle_ns(1) - began_ns) / 1e9, "command": command_s}
+
+
+def _loading_s(kernels: Path) -> float:
+    """Compile or load the kernels in a child process, and return the sum of the times that it reports."""
+    output = Installation().run("kernels.warm", environment=os.environ | {cache.VARIABLE: str(kernels)})
+    return sum(float(line.split()[-2]) for line in output.splitlines())
+
+
+async def start_rows(rounds: int) -> Rows:
+    """Yield the seconds to load the kernels and to finish a first cycle, with a full cache and an empty one."""
+
+    def measure(cold: bool) -> dict[str, float]:
+        with scratch() as empty:
+            loading_s = _loading_s(empty if cold else full)
+        return {"kernels": loading_s} | measure_start(Installation(), cold=cold, kernels=full)
+
+    with scratch() as full:
+        _loading_s(full)
+        sides = {cold: partial(asyncio.to_thread, measure, cold) for cold in (False, True)}
+        warm, cold = (await alternate(sides, rounds, warm_up=False)).values()
+    yield [Figure(key, "s").row(f"start.{key}", warm, "an empty cache", cold) for key in ("kernels", "first_cycle")]

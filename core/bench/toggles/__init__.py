@@ -1,1 +1,0 @@
-"""`tradetui bench toggles`: measures each toggle under the condition that it is designed for."""
