@@ -36,7 +36,6 @@ class Choices:
     gaps: str = "shared"
     """`shared` keeps the times at which every instrument has a price; `carry` keeps all times and forward-fills."""
     price: str = ""
-    """Name of the file's price column."""
     unit: float = 1.0
     """Factor by which prices are multiplied."""
     without: tuple[str, ...] = ()
@@ -46,7 +45,7 @@ class Choices:
     timezone: tzinfo | None = None
     """Time zone of timestamps that have neither an offset nor a zone; None means UTC."""
     layout: str = ""
-    """Whether columns named like `C` or `LOW` are tickers (`wide`) or parts of a bar (`long`)."""
+    """Whether columns named like `C` or `LOW` are tickers (`wide`) or a bar's close and low (`long`)."""
 
 
 def parse_choices(text: str) -> Choices:
@@ -80,7 +79,6 @@ def parse_choices(text: str) -> Choices:
 
 
 def zone_named(name: str) -> tzinfo | None:
-    """Look up a zone such as `America/New_York`; None if there is no such zone."""
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):
@@ -119,7 +117,7 @@ class Wanted:
     together: bool = False
     """Use one tick size and one lot size for all instruments, as release 0.1 did."""
     steps_min: int = STEPS_LEAST
-    """Shorter data is refused. A backtest accepts less than a swarm, because it builds no pattern library."""
+    """Minimum number of rows. A backtest accepts fewer than a swarm, because it builds no pattern library."""
 
 
 NOTHING_WANTED: Final = Wanted()

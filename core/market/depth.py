@@ -13,7 +13,7 @@ _SCAN = 256
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DepthBook:
-    """The best levels of one instrument: int64 [k, 2] of (price ticks, lots), best first, both sides."""
+    """The best levels of one instrument. Each side is int64 [levels, 2]: (price in ticks, lots), best first."""
 
     bids: NDArray[np.int64]
     asks: NDArray[np.int64]
@@ -33,12 +33,10 @@ class DepthEvents:
     lots: NDArray[np.int64]
     resets: NDArray[np.int64]
     ends: NDArray[np.int64]
-    """Cumulative number of events applied at the end of each row: int64 [steps]."""
+    """For each step, the total number of events applied by its end: int64 [steps]."""
 
 
 class BookState:
-    """One instrument's order book, rebuilt by applying its depth events in order."""
-
     def __init__(self, events: DepthEvents) -> None:
         self._events = events
         self._levels = len(events.prices)
@@ -81,7 +79,6 @@ class BookState:
         return bid, ask
 
     def book(self, levels: int) -> DepthBook:
-        """Return the best `levels` non-empty price levels of each side, or fewer if the book is shallower."""
         prices = self._events.prices
         bids = np.flatnonzero(self._lots[: self._best_bid + 1])[::-1][:levels]
         asks = self._best_ask + np.flatnonzero(self._lots[self._levels + self._best_ask :])[:levels]

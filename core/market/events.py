@@ -15,7 +15,7 @@ from core.market.spec import MarketSpec
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Bars:
-    """Each instrument's bar for one row: int64 [n], in ticks and lots. A row without trades repeats the last close."""
+    """One row's bars in ticks and lots, int64 [instruments]. A row without trades repeats the last close."""
 
     open: NDArray[np.int64]
     high: NDArray[np.int64]
@@ -28,7 +28,7 @@ class Events(Protocol):
     """Row-by-row access to a recording's events. No result depends on events later than the requested rows."""
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
-        """Return the closes of rows first..stop-1 in ticks, int64 [rows, n]."""
+        """Return the closes of rows first..stop-1 in ticks, int64 [rows, instruments]."""
         ...
 
     def bars(self, row: int) -> Bars: ...
@@ -38,7 +38,7 @@ class Events(Protocol):
         ...
 
     def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Return the best recorded bid and ask at the end of a row: ticks, int64 [n], 0 if there is no quote."""
+        """Return the best bids and asks at the end of a row, in ticks: int64 [instruments], 0 without a quote."""
         ...
 
     @property
@@ -52,9 +52,9 @@ class PanelEvents:
     """Events of a price table: one close per instrument and row, and the rest of each bar if it is recorded."""
 
     close: NDArray[np.int64]
-    """Closes in ticks, int64 [steps, n]."""
+    """Closes in ticks, int64 [steps, instruments]."""
     rest: NDArray[np.int64] | None = None
-    """int64 [steps, n, 4]: open, high and low in ticks, volume in lots."""
+    """Open, high and low in ticks, and volume in lots: int64 [steps, instruments, 4]. None if only closes exist."""
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
         return self.close[first:stop]
@@ -80,7 +80,7 @@ class PanelEvents:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Trades:
-    """One instrument's trades in file order. `ends` (int64 [steps], >= 1) counts the trades up to each row's end."""
+    """One instrument's trades in file order. `ends[row]` is the number of trades up to that row's end, at least 1."""
 
     price: NDArray[np.int64]
     lots: NDArray[np.int64]
@@ -102,7 +102,7 @@ class Trades:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Quotes:
-    """One instrument's best quotes in ticks. `ends` (int64 [steps]) counts the quotes up to the end of each row."""
+    """One instrument's best quotes in ticks. `ends[row]` is the number of quotes up to that row's end."""
 
     bid: NDArray[np.int64]
     ask: NDArray[np.int64]
@@ -156,7 +156,7 @@ class MarketData:
     spec: MarketSpec
     layout: Layout
     ts_ns: NDArray[np.int64]
-    """int64 [steps], Unix time at which each row is complete (for dates: midnight UTC of the date)."""
+    """Unix time at which each row is complete, int64 [steps]. For a plain date it is midnight UTC."""
     events: Events
     agreement: tuple[QuoteAgreement, ...] = ()
     """One entry for each instrument that has both depth and quotes."""
@@ -175,5 +175,5 @@ class MarketData:
         return times
 
     def closes(self, first: int, stop: int) -> NDArray[np.float64]:
-        """Return the closes of rows first..stop-1 in the quote currency: float64 [n, rows], C order."""
+        """Return the closes of rows first..stop-1 in the quote currency: float64 [instruments, rows], C order."""
         return np.ascontiguousarray(self.spec.price(self.events.closes(first, stop)).T)

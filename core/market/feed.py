@@ -1,4 +1,4 @@
-"""Plays a recording step by step, without look-ahead, and starts a new lap when it reaches the end."""
+"""Plays a recording step by step, without look-ahead. At the end it starts again; each pass is called a lap."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ BOOK_LEVELS: Final = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Step:
-    """The market at the end of one trading step. Arrays are int64 [n] and read-only; prices in ticks."""
+    """The market at the end of one trading step. Arrays are read-only int64 [instruments]; prices are in ticks."""
 
     number: int
-    """Step number, counted from 0 across all laps."""
+    """Step number, counted from 0 across all laps (passes through the recording)."""
     lap: int
     position: int
-    """Index of the step within its lap, from 0."""
+    """Index of the step within the current pass through the recording, from 0."""
     first_of_lap: bool
     last_of_lap: bool
     ts_ns: int
@@ -43,7 +43,7 @@ class Step:
 class Feed:
     """Plays one recording. Two feeds at the same step have the same state, however they reached that step.
 
-    A new feed has consumed the warm-up of lap 0, but no trading step.
+    A new feed has consumed the warm-up rows, but no trading step.
     """
 
     def __init__(self, data: MarketData) -> None:
@@ -69,7 +69,7 @@ class Feed:
 
     @property
     def history_rows(self) -> int:
-        """Number of columns in `history`: `HISTORY`, or fewer (at least 64) if the recording is short."""
+        """Number of past closes per instrument in `history`: `HISTORY`, or at least 64 if the recording is short."""
         return self._columns
 
     @property
@@ -86,9 +86,9 @@ class Feed:
 
     @property
     def history(self) -> NDArray[np.float64]:
-        """Closes up to and including the current step, quote currency, float64 [n, history_rows], oldest first.
+        """A C-order copy of the closes up to the current step, in the quote currency and oldest first.
 
-        A copy in C order. Before the first step it is the warm-up.
+        It is float64 [instruments, history_rows]. Before the first step it holds the warm-up's closes.
         """
         return self._latest(self._columns).copy()
 
@@ -112,8 +112,8 @@ class Feed:
     def advance_to(self, step: int) -> Step:
         """Consume every event up to the end of `step`, update the books and bars, and return the step.
 
-        A jump forward applies all events in between. A move backward or to another lap restarts from that lap's
-        warm-up, so that no price carries over. Raises ValueError for a negative step.
+        A jump forward applies all events in between. A move backward, or into another lap (pass through the recording),
+        restarts from the warm-up, so that no price carries over. Raises ValueError for a negative step.
         """
         if step < 0:
             raise ValueError(f"step {step} is negative; steps count from 0")

@@ -6,19 +6,19 @@ from dataclasses import dataclass
 from typing import Final
 
 HISTORY: Final = 252
-"""Number of warm-up rows in a lap, and of closes in `Feed.history`, if the recording is long enough."""
+"""Number of warm-up rows before trading starts, and of closes in `Feed.history`, if the recording is long enough."""
 SHORTEST_HISTORY: Final = 64
 """Minimum number of warm-up rows: one window of `WINDOW_STEPS`."""
 STEPS_LEAST: Final = 161
-"""Minimum rows of a recording: its pattern library part must hold one 64-step window and the return after it."""
+"""Minimum rows of a recording, so that the pattern library gets one 64-step window and the return after it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
     """The division of a recording's rows, which are counted from 0.
 
-    Rows `[0, library_rows)` are reserved for the pattern library. The rest are played: `history_rows` of warm-up, then
-    one trading step per row. Step s is in lap s // steps_per_lap, at position s % steps_per_lap.
+    Rows `[0, library_rows)` are reserved for the pattern library. The rest are played repeatedly, and each pass is a
+    lap: `history_rows` of warm-up, then one trading step per row. Step s is in lap s // steps_per_lap.
     """
 
     steps_total: int
@@ -34,7 +34,7 @@ class Layout:
         return self.steps_total - self.library_rows - self.history_rows
 
     def row_of(self, step: int) -> int:
-        """Return the row for a step number that is counted across all laps."""
+        """Return the row of a step. Step numbers keep counting when the recording starts again."""
         first = self.library_rows + self.history_rows
         return first + step % (self.steps_total - first)
 

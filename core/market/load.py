@@ -33,7 +33,7 @@ from core.market.sql import connect
 
 DATA_DIRECTORY: Final = Path(__file__).parent / "data"
 _BYTES_A_ROW: Final = 360
-"""Memory per row when a swarm starts without forking: six processes read the recording at once, 60 bytes each."""
+"""Memory needed per row if a swarm starts without forking: six processes read the recording at once, 60 bytes each."""
 _PACKAGE: Final = "package"
 _SHIPPED: Final[dict[str, tuple[str, Recording]]] = {
     "us-stocks": (
@@ -134,7 +134,7 @@ def _load_recognised(
 
 
 def _refuse_mixed_downloads(files: list[Path]) -> None:
-    """Refuse several series of one pair: freqtrade keeps all timeframes, mark prices and funding rates in a folder."""
+    """Refuse several series of one pair. freqtrade puts all timeframes, mark prices and funding rates in one folder."""
     seen: dict[str, Path] = {}
     for file in files:
         found = re.fullmatch(r"([A-Z0-9]+(?:_[A-Z0-9]+)+)-(\d+[a-zA-Z]+|trades)(-[a-z_]+)?", stem(file))
@@ -155,12 +155,11 @@ def _symbol_of(file: Path) -> str:
 
 
 def market_files(source: str | Path) -> list[Path]:
-    """List the files of the user's own recording. Raises MarketDataError if there are none."""
     return _files_of(source, Choices())[1]
 
 
 def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tuple[Path, str] | None:
-    """Return the file of the user's own panel and the name of its time column, or None if `source` is not a panel.
+    """Return the file and the name of its time column if `source` is one plain table of closes; otherwise None.
 
     Raises MarketDataError like `load_market`.
     """
@@ -192,7 +191,10 @@ def _files_of(source: str | Path, choices: Choices) -> tuple[Path, list[Path]]:
 
 
 def _is_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], scratch: Path) -> bool:
-    """Return whether the files are a capture. Quotes alone are not, nor are plain trades named like `es_trades.csv`."""
+    """Return whether the files are recorded exchange streams: named like `es_trades.csv`, but without a `price` column.
+
+    Files of quotes alone do not count.
+    """
     parts = {file: named[1] for file in files if (named := capture_part(file))}
     if not parts or (len(parts) == len(files) and set(parts.values()) == {"quotes"}):
         return False
@@ -226,7 +228,6 @@ def verify_checksum(path: Path) -> None:
 
 
 def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
-    """Load a file as a panel or as ticks, depending on its column names."""
     columns = set(column_names(connection, path))
     if columns & {"price", "quantity"} and not columns & {"instrument", "close"}:
         return load_ticks(connection, path, recording)

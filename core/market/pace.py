@@ -12,7 +12,7 @@ _RATE = re.compile(r"(\d+(?:\.\d+)?|\.\d+)\s*/\s*s")
 @dataclass(frozen=True, slots=True)
 class Pace:
     text: str
-    """The pace as the user wrote it."""
+    """The pace as the user wrote it, such as `20/s`."""
     seconds_per_step: float
     """Interval between steps; 0 plays as fast as the swarm can."""
 

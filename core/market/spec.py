@@ -21,7 +21,7 @@ class Instrument:
 
 @dataclass(frozen=True, slots=True)
 class Instruments:
-    """A session's instruments and units, stored so that they stay fixed however a later release reads the data."""
+    """A session's instruments and units. The session stores them, so that no later release derives different ones."""
 
     symbols: tuple[str, ...]
     """The index of a symbol here identifies its instrument in positions, orders and the log."""
@@ -93,7 +93,7 @@ class MarketSpec:
         return Instruments(self.symbols, *sizes, self.order_lots)
 
     def price(self, ticks: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Convert ticks to the quote currency. Any shape works, but it must be [..., n] if tick sizes differ.
+        """Convert ticks to the quote currency. If tick sizes differ, the last axis must be the instruments.
 
         Each result is the float64 nearest to the exact decimal price.
         """
@@ -110,7 +110,7 @@ def _product(tick_size: float, lot_size: float) -> float:
 
 
 def _complete(units: Instruments | MarketSpec, count: int) -> None:
-    """Fill in the per-instrument sizes from a shared size, and the shared size (NaN if they differ) from those."""
+    """Derive the per-instrument tick and lot sizes from the shared ones, or the reverse (NaN if the sizes differ)."""
     for one, each in (("tick_size", "tick_sizes"), ("lot_size", "lot_sizes")):
         shared = getattr(units, one)
         sizes = (shared,) * count if shared > 0 else getattr(units, each)
@@ -126,7 +126,7 @@ def scaled(counts: NDArray[np.int64], unit: float) -> NDArray[np.float64]:
 
 
 def _scaled_each(counts: NDArray[np.int64], units: tuple[float, ...]) -> NDArray[np.float64]:
-    """Apply `scaled` to counts of shape [..., n], with a separate unit for each instrument."""
+    """Apply `scaled` with a separate unit for each instrument. The last axis of `counts` is the instruments."""
     divisors, factors = _divisors_and_factors(units)
     return np.asarray(counts / divisors * factors, dtype=np.float64)
 
@@ -150,9 +150,9 @@ PLACES_MOST: Final = 8
 
 
 def decimal_places(values: NDArray[np.float64], most: int) -> int | None:
-    """Return the number of decimal places that the values need, or None if they need more than `most`.
+    """Return the number of decimal places that the finite `values` need, or None if they need more than `most`.
 
-    values: float64 [n], finite. A value counts as exact if it equals a decimal to within float64 rounding.
+    A value counts as exact if it equals a decimal to within float64 rounding.
     """
     return next((places for places in range(most + 1) if _is_exact(values, places)), None)
 
@@ -171,17 +171,20 @@ def _is_exact(values: NDArray[np.float64], places: int) -> bool:
 
 
 def tick_size_for(prices: NDArray[np.float64]) -> float:
-    """Choose a tick size for a user's prices: their last decimal place, if they have a limited number of places.
+    """Choose a tick size for a user's prices, which must be finite and above 0: normally their last decimal place.
 
-    prices: float64 [n], finite and above 0. Adjusted prices often use the full float64 precision. The tick is then at
-    most 1/10,000 of the lowest price, which keeps every return accurate to about a basis point.
+    Adjusted prices often use the full float64 precision. The tick is then at most 1/10,000 of the lowest price, which
+    keeps every return accurate to about a basis point.
     """
     lowest, highest = float(prices.min()), float(prices.max())
     return _tick_of(decimal_places(prices, min(PLACES_MOST, _places_room(highest))), lowest, highest)
 
 
 def tick_size_of_parts(exact: NDArray[np.bool_], lowest: float, highest: float, bits: int = 45) -> float:
-    """Choose a tick size like `tick_size_for`, from `exact_places` and the extremes. Prices fit in `bits` bits."""
+    """Choose a tick size like `tick_size_for`, from the prices' `exact_places` and extremes.
+
+    The highest price, counted in ticks, fits in `bits` bits.
+    """
     found = np.flatnonzero(exact[: _places_room(highest, bits) + 1])
     return _tick_of(int(found[0]) if found.size else None, lowest, highest, bits)
 
@@ -199,7 +202,7 @@ def _tick_of(places: int | None, lowest: float, highest: float, bits: int = 45) 
 
 
 def lot_size_for(quantities: NDArray[np.float64]) -> float:
-    """Choose a lot size for a user's quantities (float64 [n], finite): their last decimal place, down to 1e-8."""
+    """Choose a lot size for a user's finite quantities: their last decimal place, down to 1e-8."""
     places = decimal_places(quantities, PLACES_MOST)
     places = PLACES_MOST if places is None else places
     return float(f"1e-{places}") if places else 1.0

@@ -47,7 +47,6 @@ def input_file(path: Path) -> str:
 
 
 def output_file(path: Path) -> str:
-    """Return the literal that names this file in `COPY ... TO`."""
     return literal(path.absolute())
 
 

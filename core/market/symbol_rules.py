@@ -48,8 +48,6 @@ class PriceBand:
 
 @dataclass(frozen=True, slots=True)
 class SymbolRules:
-    """The order rules of one symbol, from its entry in `exchangeInfo`."""
-
     symbol: str
     status: str
     base: str

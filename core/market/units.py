@@ -38,13 +38,13 @@ class PriceRange:
     """The properties of a set of prices that determine its tick size."""
 
     exact: NDArray[np.bool_]
-    """See `exact_places`."""
+    """Item k is whether k decimal places represent all the prices exactly."""
     lowest: float
     highest: float
 
     @classmethod
     def of(cls, prices: NDArray[np.float64]) -> PriceRange:
-        """Summarise `prices`: float64 [n], finite and above 0."""
+        """Summarise `prices`, which must be finite and above 0."""
         places = decimal_places(prices, PLACES_MOST)
         exact = np.arange(PLACES_MOST + 1) >= (PLACES_MOST + 1 if places is None else places)
         return cls(exact, float(prices.min()), float(prices.max()))
@@ -85,11 +85,11 @@ def units_for(
     wanted: Wanted,
     may_be_coarser: Collection[str] = (),
 ) -> Instruments:
-    """Choose lot sizes that give every instrument the same quantum, and return them with the given tick sizes.
+    """Choose lot sizes so that tick size times lot size is equal for all instruments, and return all the units.
 
     `highest` holds each instrument's highest price. `recorded_lots` holds the unit of its recorded quantities, or 1 if
-    it has none. Raises ValueError if a chosen smallest order is too small to represent, given the starting cash. A
-    symbol in `may_be_coarser` instead gets the smallest multiple that can be represented.
+    it has none. Raises ValueError if the user's minimum order quantity is too small to represent, given the starting
+    cash. A symbol in `may_be_coarser` instead gets the smallest multiple that can be represented.
     """
     steps = [Decimal(str(tick)) for tick in ticks]
     chosen = chosen_lots(symbols, wanted)

@@ -39,7 +39,7 @@ class BookLadder:
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> BookLadder:
-        """Undo `to_dict`. Raises KeyError or TypeError for invalid values."""
+        """Decode the result of `to_dict`. Raises KeyError or TypeError for invalid values."""
         sides = (tuple(LadderLevel(**level) for level in values[side]) for side in ("bids", "asks"))
         return cls(str(values["instrument"]), *sides)
 

@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 
 class Cut(IntEnum):
-    """A rule that reduced a target or an order. Targets stay 5 % inside each limit, which counts as that limit.
+    """A rule that reduced a target position or an order. The 5 % margin that targets keep to a limit counts as that
+    limit.
 
     The log stores these codes as bits of a 16-bit mask: never renumber them.
     """
@@ -27,7 +28,7 @@ class Cut(IntEnum):
     VALUE_AT_RISK = 7
     """The targets' value at risk exceeds the setting `target_var_fraction_max`."""
     BAND = 8
-    """The band around the target reduced or suppressed the order; `Targets(..., rebalance=False)` has no band."""
+    """The position is near its target, so the order was reduced or dropped; `rebalance=False` turns this off."""
     LOT_SIZE = 9
     """Rounding to the setting `lot_sizes` removed more than 1 % of the target or the order."""
     LIMIT_PRICE = 10
@@ -44,7 +45,7 @@ class TradeCut(NamedTuple):
 
 
 def cut_masks(cuts: Iterable[TradeCut]) -> dict[int, int]:
-    """Return the cuts as a bit mask for each instrument that has any."""
+    """Return a bit mask of `Cut` codes for each instrument that has any; code k is bit k - 1."""
     masks: dict[int, int] = {}
     for instrument, cut in cuts:
         masks[instrument] = masks.get(instrument, 0) | 1 << (cut - 1)
@@ -52,5 +53,4 @@ def cut_masks(cuts: Iterable[TradeCut]) -> dict[int, int]:
 
 
 def cuts_in(mask: int) -> list[int]:
-    """Return the `Cut` codes in one mask of `cut_masks`."""
     return [bit + 1 for bit in range(mask.bit_length()) if mask >> bit & 1]

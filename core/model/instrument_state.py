@@ -1,7 +1,7 @@
-"""The state of one instrument of a live market, and its cause.
+"""Whether an instrument of a live market is traded, and if not, why.
 
-A cause travels in the log in place of the instrument's bar (`core.model.proposals.absent_bar`), so the nodes agree on
-it exactly as they agree on prices. Causes are numbers: no text from an exchange or from a leader enters the log.
+The log carries the cause in place of the instrument's bar (`core.model.proposals.absent_bar`), so the nodes agree on it
+exactly as they agree on prices. Causes are numbers: no text from an exchange or from a leader enters the log.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Cause(IntEnum):
     NO_BAR = 1
     DELISTED = 2
     INACTIVE = 3
-    """Any status of the exchange that has no member of its own."""
+    """Any exchange status that this enumeration does not list."""
     HALT = 4
     BREAK = 5
     END_OF_DAY = 6

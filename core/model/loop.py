@@ -1,7 +1,7 @@
 """Describes a source of cycles: its spans, its switches, and which parts of the monitor apply to it.
 
 The swarm is one loop; a program under `tradetui profile` is another. A program chooses its own span names, so they are
-outside text: never use one as markup, SQL or a column name.
+untrusted: never use one as markup, SQL or a column name.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NAME_CHARACTERS_MAX: Final = 200
 
 
 def span_name(text: str) -> str:
-    """Make a valid span name from outside text: printable, not empty, of bounded length, and not `UNTIMED`."""
+    """Make a valid span name from untrusted text: printable, not empty, of bounded length, and not `UNTIMED`."""
     name = "".join(c if c.isprintable() else "?" for c in text[: NAME_CHARACTERS_MAX + 1]).strip()
     if len(name) > NAME_CHARACTERS_MAX:
         return f"{name[: NAME_CHARACTERS_MAX - 1]}…"
@@ -40,10 +40,9 @@ class Span:
 
     name: str
     parent: str = ""
-    """The span in which this one runs; empty for the root. A function with several callers is listed under one."""
+    """Name of the enclosing span; empty for the root. A function with several callers is listed under one of them."""
     meaning: str = ""
     file: str = ""
-    """The source file; empty if it is unknown."""
     line: int = 0
     overlaps: bool = False
     """True once the span has run concurrently with another that is neither its ancestor nor its descendant. Making it
@@ -121,7 +120,6 @@ class SpanTree:
 
     @cached_property
     def depths(self) -> tuple[int, ...]:
-        """The nesting depths by index; the root's is 0."""
         return tuple(sum(1 for _ in self.ancestors(name)) for name in self.names)
 
     def ancestors(self, name: str) -> Iterator[str]:

@@ -28,5 +28,4 @@ def market_time(time_ns: int, *, daily: bool | None = None) -> str:
 
 
 def is_date(time_ns: int) -> bool:
-    """Return whether a timestamp is midnight UTC, as those of daily bars are."""
     return time_ns % _DAY_NS == 0

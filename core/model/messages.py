@@ -47,7 +47,7 @@ class Control(IntEnum):
     """Profile the node's event loop. Body {"seconds": float}. The response has the profile's files, as bytes by name,
     and the number of decisions committed meanwhile."""
     PROOFS_WANTED = 3
-    """Node to node, after restoring a peer's snapshot: request the certificates of open decisions. No body."""
+    """Node to node, no body: after restoring a peer's snapshot, request the commit certificates of open decisions."""
     PROOFS = 4
     """The response to PROOFS_WANTED; the body comes from `core.state.snapshot.proofs_of`."""
     EPOCH = 5
@@ -75,12 +75,12 @@ class Control(IntEnum):
     LADDER = 13
     """To the gateway, body {"instrument": str, "levels": int}: request the order book (`core.model.book_ladder`)."""
     CLAIM = 12
-    """Take or give up control (`core.model.messages.Claim`)."""
+    """Take or give up the right to change the swarm; the body is a `Claim`."""
     TIMERS = 15
     """Body {"on": bool}: time every span of a cycle, or only the whole cycle. Affects only the receiving node."""
     CYCLES = 16
-    """Body {"cycles": int}: raise the total number of cycles to trade before resting. Affects only the receiving node,
-    until it restarts. Ignored if the node has a higher limit or none."""
+    """Body {"cycles": int}: raise the number of cycles after which the node stops trading. Affects only the receiving
+    node, until it restarts. Ignored if the node has a higher limit or none."""
     CHART = 18
     """Request the latest prices and equity (`core.model.price_chart`). Body {"instrument": str, "steps": int}."""
     ORDER = 19
@@ -92,8 +92,8 @@ class Control(IntEnum):
     PROCESS = 20
     """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40
-    """To the gateway. Body {}: list the orders in doubt, response {"orders"}. Body {"resolution"}: end one of them,
-    response {"text"}. See `core.model.resolution`."""
+    """To the gateway, about orders whose outcome at the venue is unknown (`core.model.resolution`). Body {}: list them,
+    response {"orders"}. Body {"resolution"}: end one of them, response {"text"}."""
     RECORDER = 60
     """Recorder to node. Body {"note": bytes}: a note for the other recorders. The response {"notes"} holds theirs."""
     DISK = 30
@@ -132,7 +132,7 @@ class OrderKind(IntEnum):
     CLOSED = 5
     REPORTS_SINCE = 6
     REPORTS = 7
-    """Gateway to node: execution reports as records. The body is their signature, and `step` is the generation."""
+    """Gateway to node: execution reports, with their signature as body and the gateway's active period as `step`."""
     REFUSED = 8
     VENUE = 9
     MEMBERS = 10
@@ -178,7 +178,7 @@ class NodeReport:
     signed_ns: int = 0
     """Timestamp of the newest operator change that this node has applied; a new change needs a later one."""
     claimed_ns: int = 0
-    """Timestamp of the newest claim to control that this node has received."""
+    """Timestamp of the newest request by an operator to take control that this node has received."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,13 +200,13 @@ class GatewayReport:
     changes: tuple[ChangeCount, ...] = ()
     """Orders that the gateway or the venue denied, or that ended unfilled, by reason."""
     generation: int = 0
-    """The gateway's generation; 0 on a standby, and under log versions 1 and 2."""
+    """Number of the gateway's active period, raised by each takeover; 0 on a standby, and before log version 3."""
     standby: bool = False
-    """Whether the gateway waits for an appointment. It then has no link to the venue."""
+    """Whether the gateway is waiting to take over from the active gateway. It then has no connection to the venue."""
     orders_in_doubt: int = 0
-    """Orders that the venue may or may not have received; their instruments are not traded."""
+    """Number of orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
-    """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
+    """Number of `orders_in_doubt` that have no deadline at the venue, and so may need `tradetui resolve`."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:
@@ -224,7 +224,7 @@ def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:
 
 
 def epoch_from_dict(values: dict[str, Any]) -> Epoch:
-    """Undo `epoch_to_dict`; raises KeyError, ValueError for other values."""
+    """Decode the result of `epoch_to_dict`. Raises KeyError or ValueError for invalid values."""
     epoch = make_epoch(
         values["number"],
         Mode(values["mode"]),
@@ -250,7 +250,6 @@ def unpack(body: bytes) -> Any:
 
 
 def application(channel: Channel, kind: int, values: Any = None, *, request_id: int = 0) -> Application:
-    """Build an application message with a MessagePack body and no records."""
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
@@ -287,18 +286,16 @@ def cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
 
 
 def report_message(report: NodeReport | GatewayReport) -> Application:
-    """Build a status push. It is encoded directly from the records, as each monitor gets up to ten per second."""
+    """Build a status message for monitors. It skips intermediate dictionaries, as each monitor gets ten per second."""
     kind = Telemetry.STATUS if isinstance(report, NodeReport) else Telemetry.GATEWAY
     return Application(Channel.TELEMETRY, kind, 0, 0, 0, b"", _REPORTS.encode(report))
 
 
 def node_report(body: bytes) -> NodeReport:
-    """Decode the body of a node's `report_message`. Raises ValueError if it is malformed."""
     return _report(_NODE_REPORT, body)
 
 
 def gateway_report(body: bytes) -> GatewayReport:
-    """Decode the body of a gateway's `report_message`. Raises ValueError if it is malformed."""
     return _report(_GATEWAY_REPORT, body)
 
 

@@ -51,7 +51,7 @@ class PeerLink:
     connected: bool
     round_trip_ms: float
     resumed: bool
-    """The connection came back by 0-RTT resumption."""
+    """Whether the connection was restored by 0-RTT resumption."""
     shed: int
     """Number of messages dropped because the peer was too slow or unreachable."""
     refused: str
@@ -64,7 +64,7 @@ class Accusation:
 
     culprit: int
     reason: str
-    """Reason given by the first proof, or by the first suspicion while there is no proof."""
+    """The reason given by the first proof or, while there is no proof, by the first suspicion."""
     proven: bool
     """True if the culprit signed two contradictory statements; False if only the accuser observed the misbehaviour."""
     count: int
@@ -72,8 +72,6 @@ class Accusation:
 
 @dataclass(frozen=True, slots=True)
 class PeerNews:
-    """The latest gossip that a node has received about another node."""
-
     node: int
     age_s: float
     """Seconds since new gossip about that node arrived."""
@@ -84,8 +82,6 @@ class PeerNews:
 
 @dataclass(frozen=True, slots=True)
 class LogEnd:
-    """A node's commit index and last log index at one moment."""
-
     commit_index: int
     last_index: int
 
@@ -118,9 +114,9 @@ class InstrumentStatus:
     """A value of `core.model.instrument_state.InstrumentState`."""
     reason: str
     since_step: int
-    """The step at which it stopped trading; -1 if the log does not record that."""
+    """The step at which the instrument stopped trading; -1 if the log does not record that."""
     is_notable: bool = True
-    """Whether it deserves an alert: False if it is late only briefly, or if another alert covers it."""
+    """Whether to raise an alert: False if the instrument is late only briefly, or if another alert covers it."""
 
     def as_dict(self) -> dict[str, str | int | None]:
         """Return the fields for `status --json` and reports."""
@@ -153,7 +149,7 @@ class MarketStatus:
     refusal_status: int = 0
     """The HTTP status with which the exchange recently refused a request of this node's host; 0 if none or unknown."""
     refusal_pause_s: float = 0.0
-    """The whole length of the pause that this refusal began; 0 without a recent refusal."""
+    """Total length of the pause in requests that the exchange recently demanded; 0 if there was none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +158,7 @@ class RuleNotice:
 
     instrument: str
     kind: str
-    """The kind of the alert to raise; empty if another alert covers it."""
+    """The kind of alert to raise; empty if another alert covers this notice."""
     text: str
     is_change: bool
     """True for a change of the rules; False for a position that is too small to sell."""
@@ -206,7 +202,7 @@ class NodeStatus:
 
     @property
     def duty(self) -> Duty | None:
-        """The duty that `activity` names; None while the node follows, waits or is paused."""
+        """What the node is doing as leader, parsed from `activity`; None while it follows, waits or is paused."""
         return next((duty for duty in Duty if self.activity.startswith(duty)), None)
 
     @property

@@ -25,21 +25,20 @@ class ChartFill:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PriceChart:
-    """The price and equity history of one instrument. All arrays have shape [k], oldest first."""
+    """The price and equity history of one instrument. Each array has one item per step, oldest first."""
 
     instrument: str
     steps: NDArray[np.int64]
-    """Market steps, ascending; negative for the history before a lap's first step."""
+    """Market steps, ascending; negative for the warm-up before the first trading step."""
     times_ns: NDArray[np.int64]
     """Unix time at which each step was complete, in the recording or at the exchange."""
     closes: NDArray[np.float64]
-    """Closing prices in the quote currency."""
     equity: NDArray[np.float64]
     """Equity in the quote currency after each step's decisions; NaN where it is unknown."""
     fills: tuple[ChartFill, ...] = ()
 
     def until(self, step: int) -> PriceChart:
-        """Return the chart up to `step` of the same lap. Raises ValueError if that step is older than the chart."""
+        """Return the chart up to `step` of the same pass through the data. Raises ValueError if `step` is too old."""
         count = int(np.searchsorted(self.steps, step, side="right"))
         if not count or self.steps[count - 1] < min(step, 0):
             raise ValueError("cannot draw the chart: prices that old are no longer available")
@@ -62,7 +61,7 @@ class PriceChart:
 
     @classmethod
     def from_dict(cls, values: dict[str, Any], fills: Iterable[ChartFill] = ()) -> PriceChart:
-        """Undo `to_dict`. Raises KeyError, TypeError or ValueError for invalid values."""
+        """Decode the result of `to_dict`. Raises KeyError, TypeError or ValueError for invalid values."""
         arrays = {name: np.frombuffer(values[name], kind) for name, kind in _ARRAYS.items()}
         if len({len(array) for array in arrays.values()}) != 1 or not arrays["steps"].size:
             raise ValueError("a chart's arrays must be non-empty and of equal length")

@@ -25,7 +25,7 @@ class ProfitHistory:
     packed: bytes
     """The encoded points. Point i belongs to step i * stride; the last point belongs to the latest step."""
     buy_and_hold: float | None
-    """The benchmark's latest return; None if the node missed the first prices of a live market."""
+    """The latest return of buying and holding; None if the node missed the first prices of a live market."""
     first_ns: int
     last_ns: int
     """Market time of the first and the latest step."""
@@ -33,7 +33,7 @@ class ProfitHistory:
     """Completed passes through recorded prices."""
 
     def points(self) -> NDArray[np.float64]:
-        """Return float64 [k, 3]: profit, buy-and-hold, and the deepest drawdown since the point before."""
+        """Return float64 [points, 3]: profit, buy-and-hold return, and deepest drawdown since the last point."""
         return np.frombuffer(self.packed, _POINT, len(self.packed) // _POINT.itemsize).astype(np.float64)
 
 
@@ -47,7 +47,6 @@ class ProfitSampler(msgspec.Struct):
     """Deepest drawdown since the last point."""
 
     def see(self, equity: float) -> None:
-        """Update the high and the drawdown with the equity of the next step."""
         self.high = max(self.high, equity)
         self.drawdown = max(self.drawdown, 1.0 - equity / self.high if self.high > 0.0 else 0.0)
 
@@ -55,7 +54,7 @@ class ProfitSampler(msgspec.Struct):
         return step // self.stride >= len(self.packed) // _POINT.itemsize
 
     def add(self, step: int, profit: float, buy_and_hold: float | None) -> None:
-        """Add the point of a step that is due. Points of steps that were never seen stay unknown."""
+        """Add the point for `step` if one is due. The points of skipped steps are NaN."""
         while step // self.stride >= POINTS_MAX:
             self._halve()
         if self.is_due(step):

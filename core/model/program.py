@@ -24,7 +24,6 @@ class OpenSpan:
 
     name: str
     started_ns: int
-    """Unix time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,7 @@ class ProgramStatus:
     open_spans: tuple[OpenSpan, ...] = ()
     """The oldest open cycle, under the root's name, followed by its open stages from the outermost to the innermost."""
     counted_from_cycle: int = 0
-    """The first cycle in which all current stages were timed. Shares leave out earlier cycles once it has ended."""
+    """The first cycle in which all current stages were timed. Once it has ended, time shares ignore earlier cycles."""
     notes: tuple[str, ...] = ()
     """Lines to show until the first cycle has ended, such as candidates for `--cycle`."""
     warnings: tuple[str, ...] = ()
@@ -52,7 +51,7 @@ class ProgramStatus:
     errors: tuple[str, ...] = ()
     """The `warnings` that make the command fail, such as a name that was not found."""
     untimed_note: str = ""
-    """A sentence that says where the samples put the untimed time, if there is much of it."""
+    """A sentence that says, from stack samples, where the time outside all spans went; empty if there is little."""
 
     @property
     def outcome(self) -> str:

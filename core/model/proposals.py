@@ -40,7 +40,7 @@ class Reason(IntEnum):
     NEWS = 6
     REDUCE_RISK = 7
     END_OF_LAP = 8
-    """The last step of a lap closes every position, so that no price is carried across."""
+    """The recording's last step closes every position, because playback then restarts at unrelated prices."""
 
 
 class Veto(IntEnum):
@@ -77,13 +77,13 @@ class Veto(IntEnum):
     BAR_DIFFERS = 16
     """Live markets only: the peer received different prices for that step from the exchange."""
     REPLACED_GATEWAY = 30
-    """The decision names a gateway generation that is not the appointed one."""
+    """The decision is addressed to a gateway's active period that is not the current one."""
     IN_DOUBT = 31
     """An earlier order of the instrument may or may not have reached the venue."""
 
 
 _VETO_MAX: Final = max(int(veto) for veto in Veto if veto < Veto.REPLACED_GATEWAY)
-"""The highest code that counts in a peer's opinion. Only the state machine assigns higher codes."""
+"""The highest `Veto` code that is valid in a peer's opinion. Only the state machine assigns higher codes."""
 
 STOP_REASONS: Final = frozenset(map(int, (Reason.STOP_LOSS, Reason.TAKE_PROFIT, Reason.TRAILING_STOP)))
 
@@ -133,7 +133,7 @@ BAR_VALUES: Final = ("open", "high", "low", "close", "volume")
 
 
 def bar_rows(steps: NDArray[np.int64], instruments: NDArray[Any], bars: NDArray[np.int64]) -> NDArray[np.void]:
-    """Build BAR_DTYPE[k] from `steps` int64[k], `instruments` [k] and `bars` int64[k, 5] in `BAR_VALUES` order."""
+    """Build an array of BAR_DTYPE from parallel arrays. Each row of `bars` holds the five `BAR_VALUES`."""
     rows: NDArray[np.void] = np.zeros(len(bars), BAR_DTYPE)
     rows["step"], rows["instrument"] = steps, instruments
     for at, name in enumerate(BAR_VALUES):
@@ -149,7 +149,7 @@ def absent_bar(cause: int) -> tuple[int, int, int, int, int]:
 
 
 def is_absent(bars: NDArray[np.void]) -> NDArray[np.bool_]:
-    """Return which BAR_DTYPE rows are an `absent_bar`."""
+    """Mark the BAR_DTYPE rows that stand in for an instrument that is not traded (see `absent_bar`)."""
     absent: NDArray[np.bool_] = bars["volume"] < 0
     return absent
 

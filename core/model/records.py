@@ -56,7 +56,6 @@ class CycleRecord:
     epoch: int
     term: int
     started_ns: int
-    """Unix time."""
     wall_ms: float
     untimed_ms: float
     toggles: Toggles
@@ -117,8 +116,6 @@ def program_cycle(
 
 
 class OrderState(StrEnum):
-    """The life cycle of an order."""
-
     INITIALISED = "initialised"
     SUBMITTED = "submitted"
     ACCEPTED = "accepted"
@@ -159,7 +156,7 @@ class PositionRow:
     average_price: float
     mark_price: float
     realised: float
-    """Profit of closed quantity after fees, quote currency, this session."""
+    """Profit after fees from the quantity closed in this session, in the quote currency."""
     unrealised: float
 
 
@@ -183,9 +180,9 @@ class ResultsRow:
     orders_open: int = 0
     """Orders whose end is not in the log yet."""
     changes: tuple[ChangeCount, ...] = ()
-    """Changed trades by reason. A node reports the counts from the log; a `SwarmSnapshot` adds the gateway's."""
+    """Counts of cut, denied or unfilled trades by reason. A `SwarmSnapshot` adds the gateway's to the log's."""
     are_changes_complete: bool = False
-    """False if the node missed log entries, or the log does not hold the cuts (log versions 1 and 2)."""
+    """Whether `changes` is complete. It is not if the node missed log entries, or under log versions 1 and 2."""
     history: ProfitHistory | None = None
     """The profit curve; None before the first decision, and from earlier releases."""
 
@@ -220,9 +217,9 @@ class InControl:
     operator: int
     name: str
     label: str
-    """The name that the operator gave itself."""
+    """The operator's self-chosen name, such as `ann@desk`."""
     claimed_ns: int
-    """Unix time of the claim on the operator's clock; the latest claim wins."""
+    """When the operator asked for control, in Unix time on its own clock. The latest request wins."""
 
     def __str__(self) -> str:
         return f"{self.name} ({self.label})" if self.label else self.name
@@ -230,8 +227,6 @@ class InControl:
 
 @dataclass(frozen=True, slots=True)
 class ProcessUse:
-    """The memory and processor use of a process."""
-
     memory_mb: float
     """Resident memory; 0 if the operating system does not report it."""
     processor_s: float
@@ -247,7 +242,7 @@ class GatewayRow:
     state: str
     """`active`, `standby` or `away`."""
     generation: int
-    """The generation of an active gateway; otherwise 0."""
+    """Number of the gateway's active period, which rises with each takeover; 0 if the gateway is not active."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -296,7 +291,7 @@ class SwarmSnapshot:
     phase: str = ""
     """The phase that the supervisor reports (`core.runtime.session.SupervisorStatus`); empty if unknown."""
     trading: str = "active"
-    """The `core.state.signed_changes.TradingState` that the gateway enforces; the log's if it is unreachable."""
+    """The `core.state.signed_changes.TradingState` that the gateway enforces; without a gateway, the log's."""
     trading_reason: str = ""
     limits: dict[str, float] = field(default_factory=dict)
     """The limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
@@ -309,9 +304,9 @@ class SwarmSnapshot:
     denials: tuple[tuple[str, int], ...] = ()
     """Number of denied decisions by reason since the reporting node started, the most frequent first."""
     orders_in_doubt: int = 0
-    """Orders that the venue may or may not have received; their instruments are not traded."""
+    """Number of orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
-    """The orders in doubt that have no deadline at the venue, and so may need `tradetui resolve`."""
+    """Number of `orders_in_doubt` that have no deadline at the venue, and so may need `tradetui resolve`."""
     coordination: tuple[CoordinationSample, ...] = ()
     """The coordination times that the recorder has sampled since it started; only in recordings."""
     recorded_ns: int = field(default=0, compare=False)
@@ -319,7 +314,7 @@ class SwarmSnapshot:
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:
-        """Changed trades by reason. Earlier releases counted only the `denials`."""
+        """Counts of cut, denied or unfilled trades by reason. Earlier releases counted only the `denials`."""
         if self.results is not None and (self.results.step >= 0 or self.results.changes):
             return self.results.changes
         changes = TradeChanges()
@@ -350,7 +345,7 @@ class SwarmSnapshot:
 
 SLOW_MS: Final = 20.0
 INJECTED_FAULT: Final = "injected fault"
-"""Start of the event about an injected fault. A replay finds the faults in a stored recording by it."""
+"""Prefix of the event text about an injected fault. A replay searches a stored recording for this prefix."""
 
 
 class Fault(StrEnum):

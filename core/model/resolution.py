@@ -1,4 +1,4 @@
-"""An operator's signed instruction to end an order in doubt, and the list that the operator chooses from."""
+"""Orders that the venue may or may not have received, and an operator's signed instruction to end one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class OrderInDoubt:
     limit_price: str
     reason: str
     expires_ms: int | None
-    """The venue's Unix time at which the doubt ends by itself; None if it needs an operator."""
+    """The venue's Unix time after which the order can no longer arrive; None if an operator must resolve it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Resolution:
     order: str
     signer: int
     filled: str = ""
-    """The filled quantity that the operator found; empty to rely on the venue, whose report always wins."""
+    """The filled quantity that the operator found; empty to rely on the venue. The venue's report takes precedence."""
     price: str = ""
     """The average price of `filled`."""
     fee: str = ""

@@ -13,11 +13,11 @@ RULES_OF_OWN_UNITS: Final = 2
 RULES_OF_STRATEGY_STATE: Final = 3
 """The first version that replicates what a user's strategy needs between steps, such as its stops."""
 RULES_OF_GENERATIONS: Final = 3
-"""The first version in which the log appoints the one gateway generation that may send each decision."""
+"""The first version in which the log names the only gateway, and its active period, that may send each decision."""
 RULES_OF_LOGGED_CUTS: Final = 3
 """The first version in which decisions carry the reasons why they are smaller than the strategy asked for."""
 RULES_OF_SINGLE_ROUND: Final = 3
-"""The first version in which the opinions on a decision may follow its entry."""
+"""The first version in which a decision may be committed before the nodes' opinions on it are."""
 RULES_OF_PROCESSOR_TIME: Final = 3
 """The first version whose monitors accept a cycle's processor time and run-queue wait."""
 RULES_OF_VENUE_RULES: Final = 3
@@ -35,7 +35,6 @@ class UnknownRulesError(ValueError):
 
 
 def check_known(rules: int) -> None:
-    """Raise UnknownRulesError if this release does not support the log version `rules`."""
     if rules > NEWEST_RULES:
         raise UnknownRulesError(
             f"the session uses version {rules} of the log rules, which needs a newer release of tradetui; this release "

@@ -16,7 +16,7 @@ class DecimalScale:
     __slots__ = ("_format", "_multiple", "_places", "_unit", "step")
 
     def __init__(self, step: str | float | Decimal) -> None:
-        """`step` is text, or the float that prints as it. Raises ValueError unless it is positive and finite."""
+        """A float `step` means the decimal that it prints as. Raises ValueError unless it is positive and finite."""
         try:
             self.step = Decimal(str(step)).normalize()
         except InvalidOperation:
@@ -60,17 +60,16 @@ class DecimalScale:
         return self.count(f"{value.normalize():f}")
 
     def count_rounded(self, text: str) -> int:
-        """Return the whole steps in `text`, rounding towards zero, as accounts may hold dust. Raises
-        ArithmeticError."""
+        """Return the number of steps in `text`, rounded towards zero to ignore dust. Raises ArithmeticError."""
         return int(Decimal(text) / self.step)
 
     def count_nearest(self, value: Decimal) -> int:
-        """Return the nearest number of steps, rounding half to even: outside venues use finer units."""
+        """Return the nearest number of steps, rounding half to even, for values from venues with finer units."""
         return int((value / self.step).to_integral_value(ROUND_HALF_EVEN))
 
 
 class _EachItsOwn(DecimalScale):
-    """Replaces a market's shared tick or lot size if its instruments differ. Any use raises AttributeError."""
+    """A placeholder for the shared tick or lot size if instruments differ. Any use raises AttributeError."""
 
     __slots__ = ()
 

@@ -69,7 +69,6 @@ class Toggles:
         return dict(_shown(self))
 
     def is_on(self, key: str) -> bool:
-        """Return whether the user's switch on `key`, t to w, is on."""
         return bool(getattr(self, SWITCH_OF_KEY[key]))
 
     def label(self) -> str:
@@ -93,7 +92,7 @@ FIELD_OF_KEY = {
     "d": "dtw_kernel",
 }
 SWITCH_OF_KEY = {"t": "switch_t", "u": "switch_u", "v": "switch_v", "w": "switch_w"}
-"""The keys of a strategy's own switches, in the order in which its class names them."""
+"""Field name by key for a strategy's own switches, in the order in which the strategy declares them."""
 ANY_FIELD_OF_KEY = FIELD_OF_KEY | SWITCH_OF_KEY
 TOGGLE_KEYS = (*ANY_FIELD_OF_KEY, "0", "9")
 
@@ -115,7 +114,7 @@ def name_of(key: str, switches: Sequence[OwnSwitch] = ()) -> str:
 
 
 def word_of(toggles: Toggles, key: str, switches: Sequence[OwnSwitch] = ()) -> str:
-    """Return `on`, `off`, the value's name in settings, or the strategy's word for it."""
+    """Return a toggle's value for display: `on`, `off`, its name in settings, or the strategy's label for it."""
     value = getattr(toggles, ANY_FIELD_OF_KEY[key])
     if not isinstance(value, bool):
         return str(value)
@@ -273,7 +272,7 @@ def _assign(toggles: Toggles, key: str, value: str, off: bool) -> Toggles:
 
 
 def from_dict(values: dict[str, bool | str]) -> Toggles:
-    """Undo `Toggles.as_dict`. Raises ValueError or TypeError for an unknown field or value."""
+    """Decode the result of `Toggles.as_dict`. Raises ValueError or TypeError for an unknown field or value."""
     kinds: dict[str, Any] = {field.name: type(getattr(BASELINE, field.name)) for field in fields(Toggles)}
     unknown = set(values) - set(kinds)
     if unknown:
@@ -282,7 +281,7 @@ def from_dict(values: dict[str, bool | str]) -> Toggles:
 
 
 class Links(Protocol):
-    """The switches of a `net.transport.endpoint.Endpoint`."""
+    """The methods of `net.transport.endpoint.Endpoint` through which toggles change the transport."""
 
     def set_codec(self, kind: CodecKind) -> None: ...
     def set_multiplexing(self, on: bool) -> None: ...
@@ -291,7 +290,7 @@ class Links(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LinkToggles:
-    """The toggles `s`, `x` and `z`. They control only sending, so the ends of a link may switch separately."""
+    """The toggles of the transport. They control only sending, so the two ends of a link may switch separately."""
 
     serialization: Serialization
     stream_multiplexing: bool
@@ -303,7 +302,7 @@ class LinkToggles:
 
     @classmethod
     def from_dict(cls, values: dict[str, Any]) -> LinkToggles:
-        """Undo `to_dict`. Raises KeyError, TypeError or ValueError for other values."""
+        """Decode the result of `to_dict`. Raises KeyError, TypeError or ValueError for invalid values."""
         serialization = Serialization(values["serialization"])
         return cls(serialization, bool(values["stream_multiplexing"]), bool(values["zero_rtt"]))
 

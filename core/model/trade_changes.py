@@ -71,7 +71,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
 """Meaning and controlling settings, by kind and reason."""
 
 BY_GATEWAY: Final = "gateway: "
-"""Prefix of a reason for which the gateway denied an order. A `Veto` name after it keeps its meaning."""
+"""Prefix of the reasons for which the gateway denied an order. It may be followed by the name of a `Veto`."""
 
 INCOMPLETE: Final = (
     "the counts are incomplete: the session ran under rules 1 or 2, or the reporting node missed a part of the log"
@@ -80,7 +80,7 @@ INCOMPLETE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class ChangeCount:
-    """How often trades were changed for one reason. Each instrument counts once per market step."""
+    """How often trades differed from the strategy's request for one reason. An instrument counts once per step."""
 
     kind: str
     """One of `KINDS`."""
@@ -113,7 +113,7 @@ class ChangeCount:
 
 
 class TradeChanges:
-    """Counts changed trades by kind and reason."""
+    """Counts the trades that were cut, vetoed, denied or unfilled, by reason."""
 
     def __init__(self, counts: Iterable[ChangeCount] = ()) -> None:
         self._counts: Counter[tuple[str, str]] = Counter()
@@ -128,7 +128,7 @@ class TradeChanges:
             self._counts[CUT, _CUT_REASONS.get(code) or f"code {code}"] += times
 
     def add_vetoes(self, codes: Iterable[int]) -> None:
-        """Count the `Veto` codes of proposed orders. A duplicate changes no trade: its step was decided before."""
+        """Count the `Veto` codes of proposed orders. DUPLICATE is skipped, because its step was already decided."""
         for code in codes:
             if code and code != Veto.DUPLICATE:
                 reason = _VETO_REASONS.get(code, f"code {code}")

@@ -11,7 +11,7 @@ NOT_A_SANDBOX = (
 )
 
 FEW_CALLS = 150
-"""With fewer compared calls, a difference in 1 call of 50 is missed in over 5 % of the runs."""
+"""With fewer compared calls, over 5 % of the runs would miss a difference that affects 1 call in 50."""
 
 Speed = Literal["faster", "slower", "no clear difference", "unknown"]
 

@@ -40,7 +40,7 @@ class Credentials:
     secret: str = field(repr=False)
     """An HMAC secret shared with the exchange, or the PEM text of an Ed25519 private key registered there."""
     passphrase: str = field(default="", repr=False)
-    """Required with each key by some exchanges."""
+    """An additional secret that some exchanges require with each key."""
 
 
 def load_or_create_credentials(path: Path, *, ed25519: bool = False) -> Credentials:
@@ -107,7 +107,6 @@ def _signed_text(params: Mapping[str, object]) -> bytes:
 
 
 def is_ed25519(secret: str) -> bool:
-    """Return whether `secret` is a PEM private key rather than a shared HMAC secret."""
     return secret.startswith(_PEM)
 
 

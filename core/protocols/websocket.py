@@ -89,7 +89,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._short_bytes_max = min(limit, _SHORT_BYTES_MAX)
         self._is_open = False
         self._unread = b""
-        """The start of a short frame, or of any frame's header, whose rest has not arrived."""
+        """Received bytes that do not yet form a whole short frame, or a whole header of a longer one."""
         self._library_bytes = 0
         """Bytes of the current frame that have yet to be passed to the library."""
         self._is_fragmented = False
@@ -99,7 +99,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._fragments = bytearray()
         self._delivers = False
-        """True from a successful handshake until a message is refused. Either can happen in the middle of a read."""
+        """Whether received messages go to the handler: from a successful handshake until a message is refused."""
         self._reason = ""
         self._reading = False
         self._flush_due = False

@@ -34,7 +34,7 @@ _ENCODING: Final = INDEX["quic_message_serialization"], INDEX["quic_network_send
 
 
 def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Intervals]:
-    """Return the intervals of each of `PARTS`, in ns; empty unless the nodes' records cover the whole cycle."""
+    """Return the (start, end) intervals in ns of each of `PARTS`; empty unless all nodes' records cover the cycle."""
     spans = np.array(cycle.intervals, np.int64).reshape(-1, 3)
     whole = spans[spans[:, 0] == _COORDINATION, 1:]
     nodes = {each.node for each in trace.activity}
@@ -70,7 +70,7 @@ def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Interv
 
 
 def _covered(edges: NDArray[np.int64], intervals: NDArray[np.int64]) -> NDArray[np.bool_]:
-    """Return for each segment between two `edges` whether one of `intervals`, [k, 2], covers it."""
+    """Return whether each segment between consecutive `edges` lies in one of `intervals`, rows of (start, end)."""
     begun, ended = (np.searchsorted(np.sort(column), edges[:-1], "right") for column in intervals.T)
     return begun > ended
 
@@ -78,7 +78,7 @@ def _covered(edges: NDArray[np.int64], intervals: NDArray[np.int64]) -> NDArray[
 async def with_steps_timed(
     work: Coroutine[Any, Any, _Result], record: Callable[[tuple[int, int, int]], None]
 ) -> _Result:
-    """Await `work`, and record each stretch in which it runs, rather than waits, as HANDLING."""
+    """Await `work`, and record (HANDLING, start, end) for each interval in which it runs rather than waits."""
     return await _timed_steps(work, record)
 
 

@@ -23,9 +23,9 @@ from net.frozen import dataclass
 CYCLES_KEPT = 20
 WORK_KEPT = 4_096
 OFF_CPU: Final = -1
-"""A kind of `Activity` interval, in addition to those of the transport."""
+"""The kind of an `Activity` interval in which a node waited for the disk or for a CPU core."""
 APART_NS = 1_000_000_000
-"""Monotonic clocks that differ by less than this are taken to be the same. Other machines' differ by far more."""
+"""Monotonic clocks that differ by less than this count as one machine's. Those of two machines differ by far more."""
 GATEWAY_PID, VENUE_PID = 100, 101
 """Process ids in the Chrome trace; a node uses its node number."""
 
@@ -45,7 +45,7 @@ class Stage(IntEnum):
     """Stages of a cycle's orders at the gateway and the venue."""
 
     PREPARE = 0
-    """The gateway builds the orders of a payload that is being voted on."""
+    """The gateway builds the orders of a log entry that is still being voted on."""
     EXECUTE = 1
     """The gateway checks a committed entry, journals its orders and queues them for sending."""
     PLACE = 2
@@ -99,7 +99,7 @@ class OrderInterval:
     step: int
     """The market step of the decisions; -1 at the venue, which knows an order by its client order id alone."""
     orders: tuple[str, ...]
-    """Client order ids. Empty for refused orders, and for PREPARE, where the log index and so the ids are not final."""
+    """Client order ids. Empty for refused orders, and for PREPARE, because ids depend on the final log index."""
     error_type: str = ""
     """The kind of failure, as named by the venue or by our code; empty on success."""
     problem: str = ""
@@ -113,7 +113,7 @@ class Activity:
     since_ns: int
     """Start of the period that `intervals` covers completely."""
     intervals: bytes
-    """int64[k, 3]: kind (`net.transport.settings.SENDING` and the following), start and end in ns."""
+    """Packed int64 rows of (kind, start in ns, end in ns). A kind is, e.g., `net.transport.settings.SENDING`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +226,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
 
 
 def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
-    """Return `gathered(answers)`, cut to the latest `CYCLES_KEPT` cycles and the work done since they began."""
+    """Combine trace responses like `gathered`, but keep only the latest `CYCLES_KEPT` cycles and the work since."""
     trace = gathered(answers)
     newest = trace.cycles[-CYCLES_KEPT:]
     since_ns = newest[0].start_ns if newest else 0
@@ -239,9 +239,9 @@ def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
 
 
 _OWN_TRACK: Final = 90
-"""Track of the user's strategy; the tracks of its parts follow."""
+"""Thread id of the user's strategy in the Chrome trace; the strategy's parts use the next id."""
 _THREADS_MAX: Final = 1_000
-"""Offset in thread id between the lanes that show overlapping spans of one kind. Exceeds every track number."""
+"""Added to a Chrome trace's thread id to make an extra row for overlapping spans. It exceeds every ordinary id."""
 
 
 def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:

@@ -297,7 +297,7 @@ class CounterStarts:
         """By name: the start time, and the time and value of the last point."""
 
     def start_ns(self, name: str, value: int, now_ns: int) -> int | None:
-        """Return the start time of a new point, or None if the point is to be left out."""
+        """Return the start time for a counter's new data point, or None if the point must not be exported."""
         # The first point starts at its own time, which tells the collector that the true start is unknown.
         start_ns, last_ns, last = self._series.get(name, (now_ns, now_ns, 0))
         if value < last:

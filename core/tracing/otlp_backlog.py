@@ -33,7 +33,7 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True)
 class PlacedInterval:
-    """An interval of the gateway or venue, with the gateway's EXECUTE interval that is its parent, if known."""
+    """An interval of the gateway or the venue. `release` is its parent, the gateway's EXECUTE interval, if known."""
 
     interval: OrderInterval
     release: OrderInterval | None = None
@@ -57,9 +57,9 @@ class TracedCycle:
 
 
 class TraceBacklog:
-    """The export queue. Add data with `hear`, export what `ready` returns, and confirm with `sent`.
+    """The export queue. Add data with `hear`, export the result of `ready`, and confirm the export with `sent`.
 
-    Whatever is not confirmed is returned by `ready` again.
+    `ready` returns unconfirmed data again.
     """
 
     def __init__(self) -> None:

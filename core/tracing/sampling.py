@@ -24,7 +24,7 @@ INTERVAL_S = 0.001
 SECONDS_MAX = 60.0
 
 _Sample: TypeAlias = tuple[list[str], float]
-"""A stack, outermost frame first, and its seconds."""
+"""A sampled stack, outermost frame first, and the seconds attributed to it."""
 _IDLE_FILES: Final = ("asyncio/runners.py", "uvloop/__init__.py", "selectors.py")
 """Files in which the innermost Python frame lies while the event loop is idle."""
 _PACKAGE: Final = re.compile(r".*-packages/[^/]+/?")
@@ -96,7 +96,7 @@ def _file(frame: str) -> str:
 
 
 def _without_wrappers(session: ProfileSession) -> ProfileSession:
-    """Return a copy without the frames between a thread and its work: those above the event loop, and `threading`."""
+    """Return a copy of the profile without the frames above the event loop and those of `threading`."""
     start = [frame.partition(ATTRIBUTES)[0] for frame in session.start_call_stack]
     loop = max((depth for depth, frame in enumerate(start) if _file(frame).endswith("asyncio/runners.py")), default=0)
 
@@ -115,8 +115,8 @@ def _without_wrappers(session: ProfileSession) -> ProfileSession:
 def _library_files(session: ProfileSession) -> list[str]:
     """Return the sampled files that pyinstrument may collapse as library code.
 
-    By default it collapses all installed code, which may include tradetui and the package of the user's strategy. The
-    paths are those of the sampled host, so both are recognised from the stacks.
+    By default it collapses all installed code, which may include tradetui and the package of the user's strategy. Those
+    two are recognised from the stacks, because the profile may come from a host with other paths.
     """
     calls = {call for stack, _ in session.frame_records for call in pairwise(map(_file, ["", *stack]))}
     samplers = (frame for frame in session.start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))

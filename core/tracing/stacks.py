@@ -53,7 +53,6 @@ def stacks(folded: bytes) -> list[tuple[list[str], int]]:
 
 
 def self_times_us(folded: bytes) -> dict[str, int]:
-    """Return each function's self time in µs. Raises ValueError for malformed stacks."""
     found: Counter[str] = Counter()
     for stack, us in stacks(folded):
         found[stack[-1]] += us

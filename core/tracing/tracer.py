@@ -29,7 +29,7 @@ _DEPTH_ARRAY[[_SERIALIZATION, _SEND]] += 1
 
 @dataclass(frozen=True, slots=True)
 class CycleTimes:
-    """The times of one cycle, one value per span of `core.model.spans.NAMES`; milliseconds."""
+    """The times of one cycle in milliseconds. Each array has one value per span of `core.model.spans.NAMES`."""
 
     wall_ms: float
     untimed_ms: float
@@ -127,7 +127,8 @@ class CycleTracer:
     def timed(self, name: str, start_ns: int, count: int = 1) -> int:
         """Record a span from `start_ns` until now, and return its end for use as the next span's start.
 
-        This costs one call, whereas `span` costs four. A `count` of 0 marks a part of a call that is counted elsewhere.
+        This is cheaper than `span`: one function call instead of four. Pass `count` 0 for part of an operation that is
+        counted elsewhere.
         """
         if not self.timing:
             return start_ns

@@ -1,4 +1,4 @@
-"""One account: exact lots per instrument and cash quanta, and the exposure of its open orders."""
+"""One account at the venue: its exact holdings and cash, and the exposure of its open orders."""
 
 from __future__ import annotations
 
@@ -41,7 +41,6 @@ class VenueOrder:
 
     @property
     def name(self) -> str:
-        """The order's current client order id."""
         return self.cancel_id or self.client_order_id
 
     @property
@@ -76,7 +75,7 @@ class VenueOrder:
 
 
 class Account:
-    """Balances of one owner. `base[i]` lots of instrument i; negative is a short position (margin accounts only)."""
+    """One owner's balances. `base[i]` is the lots held of instrument i; negative is short (margin accounts only)."""
 
     def __init__(self, owner: int, instruments: int, cash_quanta: int) -> None:
         self.owner = owner
@@ -117,7 +116,7 @@ class Account:
         return self._open_lots[SELL][instrument]
 
     def locked_cash(self, settings: ExchangeSettings) -> int:
-        """Return the quanta reserved by open buy orders, assuming the higher of the maker and taker fees."""
+        """Return the cash reserved by open buy orders, assuming the higher of the maker and taker fees."""
         return sum(self._cost(o.leaves * o.price_ticks, settings) for o in self.open_orders.values() if o.side == BUY)
 
     @staticmethod
@@ -137,7 +136,7 @@ class Account:
         settings: ExchangeSettings,
         extra_lots: int = 0,
     ) -> bool:
-        """Return whether the account can afford an order of `lots` that is worth at most `value` quanta.
+        """Return whether the account can afford an order of `lots` that is worth at most `value` (lots times ticks).
 
         `extra_lots`, which may be negative, is added to the instrument's holding in `base`.
         """

@@ -29,7 +29,7 @@ ARCHIVE_NAME: Final = "archive.sqlite"
 FORMAT: Final = 1
 """Format version of the tables and of `ExchangeState.checkpoint`. Other versions are rebuilt from the journal."""
 EVENTS_BETWEEN: Final = 250
-"""Events between checkpoints, per 100 instruments. Writing them takes about 3 ms, which blocks all requests."""
+"""Events between checkpoints, per 100 instruments. A checkpoint blocks all requests for about 3 ms."""
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS orders (
@@ -141,7 +141,7 @@ class OrderArchive:
         return None if found is None else Checkpoint(Position(found[0], found[1]), found[2])
 
     def write(self, checkpoint: Checkpoint, ended: Ended) -> None:
-        """Store the checkpoint and the ended records in one transaction."""
+        """Store the checkpoint and the finished orders and trades in one transaction."""
         orders = [(o.order_id, o.owner, o.instrument, encode(_order_fields(o))) for o in ended.orders]
         names = [(owner, name, order_id) for (owner, name), order_id in ended.names.items()]
         trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
@@ -173,7 +173,6 @@ class OrderArchive:
         return None if found is None else int(found[0])
 
     def orders(self, owner: int) -> list[VenueOrder]:
-        """Return all ended orders of `owner`, sorted by order id."""
         return self._orders("SELECT row FROM orders WHERE owner = ? ORDER BY order_id", owner)
 
     def page(self, owner: int, instrument: int, first: int | None, limit: int) -> list[VenueOrder]:
@@ -192,13 +191,11 @@ class OrderArchive:
         return _trade(found[0])
 
     def trades(self, owner: int, instrument: int, from_id: int, limit: int) -> list[Traded]:
-        """Return up to `limit` trades of `owner` with a trade id of at least `from_id`, oldest first."""
         of = "SELECT row FROM trades WHERE owner = ? AND instrument = ? AND trade_id >= ?"
         found = self._all(f"{of} ORDER BY trade_id, place LIMIT ?", owner, instrument, from_id, limit)
         return [_trade(row) for (row,) in found]
 
     def newest_of(self, owner: int, instrument: int) -> Iterator[Traded]:
-        """Yield the trades of `owner` in one instrument, newest first."""
         query = "SELECT row FROM trades WHERE owner = ? AND instrument = ? ORDER BY trade_id DESC, place DESC"
         with self._failing():
             for (row,) in self._db.execute(query, (owner, instrument)):

@@ -18,7 +18,7 @@ BNB_SHARE: Final = Decimal("0.75")
 
 
 class Assets:
-    """Numbers the assets. A base asset has its instrument's index; BNB, if not traded, has the next free index."""
+    """Gives each asset a number: its instrument's index or, for BNB if it is not traded, the next free index."""
 
     def __init__(self, scale: MarketScale, settings: ExchangeSettings) -> None:
         self._scale = scale
@@ -34,7 +34,6 @@ class Assets:
         return (name.removesuffix(self._scale.quote_asset) or name) if self._settings.as_documented else name
 
     def number(self, name: str) -> int:
-        """Return an asset's number. Raises ValueError for an unknown asset."""
         names = [self.name(at) for at in range(len(self._scale.instruments) + 1)]
         if name not in names:
             raise ValueError(f"there is no asset {name}; this market has {', '.join(names[:20])}")
@@ -48,7 +47,7 @@ class Assets:
     def commission(
         self, order: VenueOrder, account: Account, closes: Sequence[int], price: int, lots: int, is_maker: bool
     ) -> tuple[int, int, int]:
-        """Return a trade's fee as (quanta, amount in units of 1e-8, asset). The asset is -1 for a fee in quanta."""
+        """Return a trade's fee as (amount in cash units, amount of an asset in 1e-8, that asset's number or -1)."""
         settings, scale = self._settings, self._scale
         fee_quanta = settings.fees.fee(price * lots, is_maker)
         if settings.commission is Commission.BNB:

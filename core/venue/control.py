@@ -42,7 +42,7 @@ USAGE: Final = {
 """The arguments of each fault. The `Control` method with the fault's name applies it."""
 TIME_MS_MAX: Final = 86_400_000
 SIZE_MAX: Final = 10**12
-"""Largest tick, lot or minimum value, in the market's own units."""
+"""Largest tick size, lot size or minimum value that a fault can set, in the recording's smallest units."""
 
 
 def parse_fault(text: str) -> tuple[str, list[str]]:
@@ -66,7 +66,7 @@ def initial_skew_ms(faults: Iterable[str]) -> int:
 
 
 class Control:
-    """The injected faults of one exchange. A refused fault changes nothing."""
+    """Injects faults into one exchange, and reports the active ones. An invalid fault changes nothing."""
 
     def __init__(
         self, api: SpotApi, market: PublicMarket, server: VenueServer, rest: RestServer, clock: SkewedClock, key: str
@@ -84,7 +84,7 @@ class Control:
         self._changed: set[int] = set()
         self._shutdown_task: asyncio.Task[None] | None = None
         self.has_started = False
-        """Until this is set, a new tick or lot size also applies to the price history."""
+        """Whether the exchange is running. Before that, a new tick or lot size also applies to the price history."""
         self.on_injected: Callable[[str], None] = lambda text: None
 
     def answer(self, request: RestRequest) -> HttpAnswer:
@@ -101,7 +101,6 @@ class Control:
         return 200, as_json(self.status()), {}
 
     def inject(self, text: str) -> None:
-        """Apply one fault. Raises ValueError that says what is wrong with it."""
         name, arguments = parse_fault(text)
         self._now_ms()
         getattr(self, f"_{name.replace('-', '_')}")(*arguments)

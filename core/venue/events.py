@@ -64,7 +64,7 @@ class OrderAccepted:
 
 @dataclass(frozen=True, slots=True)
 class Traded:
-    """One account's side of a trade. The side of the house (the venue's own liquidity) is not recorded."""
+    """One account's side of a trade. The side of the venue's own liquidity is not recorded."""
 
     number: int
     time_ms: int
@@ -77,7 +77,7 @@ class Traded:
     commission_e8: int = 0
     """Commission paid in an asset other than the quote currency, in units of 1e-8."""
     commission_asset: int = -1
-    """The asset of `commission_e8`: an instrument's index for its base asset, or the next index for untraded BNB."""
+    """The commission's asset: an instrument's index for its base asset, or the instrument count for untraded BNB."""
 
 
 @dataclass(frozen=True, slots=True)

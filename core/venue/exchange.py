@@ -44,14 +44,14 @@ PRICE_TICKS_MAX: Final = 1 << 40
 QUANTITY_LOTS_MAX: Final = 1 << 48
 NOTIONAL_QUANTA_MAX: Final = 1 << 60
 EVENTS_AT_RESTART: Final = 50_000
-"""Events between checkpoints while the archive is rebuilt. No client is waiting, and fewer checkpoints are cheaper."""
+"""Events between checkpoints while the archive is rebuilt. Fewer are cheaper, and no client is waiting."""
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
 RecordedBook = Callable[[int], tuple[Sequence[Level], Sequence[Level]]]
 """Returns an instrument's recorded (bids, asks) at the current step, best first."""
 
 RecordTrade = Callable[[int, int, int, bool, int], int]
-"""Takes instrument, price in ticks, lots, whether the buyer is the maker, and the time; returns the trade id."""
+"""Records a trade and returns its id. Takes instrument, price in ticks, lots, whether the buyer is maker, time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ class Exchange(ExchangeState):
         self._quoted = [-1] * count  # the `_price_number` at which the house last quoted
         self._house_quotes: list[list[int]] = [[] for _ in range(count)]
         self._unposted: list[dict[int, Iterator[Level]]] = [{} for _ in range(count)]
-        """By instrument and side, the levels of the house's ladder that no order has needed yet."""
+        """By instrument and side, the modelled levels that are not in the book yet, as no order needed them."""
         self._resting = [0] * count  # number of accounts' orders in each book
         self._next_house_id = -1
         self._happened: list[Happened] = []
@@ -257,7 +257,7 @@ class Exchange(ExchangeState):
     # Operations for the venue process
 
     def open_account(self, owner: int, cash_quanta: int, now_ms: int, base_lots: tuple[int, ...] = ()) -> None:
-        """Open an account. Raises ValueError for the house's id or an account that is already open."""
+        """Open an account. Raises ValueError if `owner` is `HOUSE` or already has an account."""
         if owner == HOUSE or owner in self.accounts:
             raise ValueError(
                 f"account {owner} cannot be opened: it is reserved for the venue's own liquidity or already open"
@@ -488,9 +488,9 @@ class Exchange(ExchangeState):
         return trade_id
 
     def _quote(self, instrument: int, now_ms: int, taker: NewOrder | None = None) -> None:
-        """Replace the house's quotes if the price has changed, and post any ladder levels that are not yet posted.
+        """Replace the venue's own quotes if the price has changed, and post any of their levels that are still missing.
 
-        If `taker` is given (an order that cannot rest), only enough levels of a modelled ladder to fill it are posted.
+        If `taker` is given (an order that cannot rest), only enough levels of modelled liquidity to fill it are posted.
         """
         if instrument in self._stopped:
             return
@@ -518,7 +518,7 @@ class Exchange(ExchangeState):
                 self._post(instrument, side, remaining, now_ms, 0 if taker is None else taker.quantity_lots)
 
     def _post(self, instrument: int, side: int, levels: Iterable[Level], now_ms: int, enough_lots: int = 0) -> None:
-        """Post the house's quotes at these levels; with `enough_lots`, only until they offer that quantity."""
+        """Post the venue's own quotes at `levels`. With `enough_lots`, stop once they offer that quantity."""
         book, posted = self._books[instrument], 0
         # Quote whole multiples only; otherwise the remainder of a partly filled order would be an invalid quantity.
         least = self.rules[instrument].order_lots
@@ -539,7 +539,7 @@ class Exchange(ExchangeState):
                 return
 
     def _house_levels(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        """Return the bids and asks that the house quotes at the current price."""
+        """Return the bids and asks of the venue's own liquidity at the current price."""
         if self.is_halted(instrument):
             return [], []
         bids, asks = (

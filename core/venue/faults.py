@@ -17,7 +17,7 @@ DELAYED_MAX: Final = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """The injected outcome of one request."""
+    """The injected outcome of one request: whether the venue processes it, responds, and drops the connection."""
 
     acts: bool = True
     answers: bool = True

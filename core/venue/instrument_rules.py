@@ -27,7 +27,7 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class InstrumentRules:
-    """One instrument's status and order rules. Sizes count the market's own ticks, lots and quanta, which are fixed."""
+    """One instrument's status and order rules. Sizes are in the recording's smallest units, which never change."""
 
     order_lots: int
     """The quantity of an order is a multiple of this."""

@@ -57,10 +57,9 @@ BEGINNING: Final = Position(len(MAGIC), zlib.crc32(MAGIC))
 
 
 class VenueJournal:
-    """One open journal. Only one process may hold it (an advisory lock refuses a second)."""
+    """The venue's open event journal. An advisory lock keeps a second process from opening it."""
 
     def __init__(self, path: Path, sync: bool = False, segment_bytes: int = SEGMENT_BYTES) -> None:
-        """Open or create the journal. Raises JournalError, or OSError if the folder is unusable."""
         self.path = path
         self._sync = sync
         self._segment_bytes = segment_bytes
@@ -122,7 +121,7 @@ class VenueJournal:
         self._compressing.start()
 
     def _rotate(self) -> None:
-        """Replace the file such that `path` is never missing or unlocked, and never refers to missing events."""
+        """Archive the current file and start its successor. `path` stays present and locked; no event is lost."""
         archived, successor = _segment_file(self.path, self._start.end), self.path.with_suffix(".next")
         archived.parent.mkdir(mode=0o700, exist_ok=True)
         for leftover in (archived, successor):
@@ -234,7 +233,10 @@ def _read_header(file: BinaryIO, path: Path) -> Position:
 
 
 def _requests(file: BinaryIO, path: Path, start: Position, at: int) -> Iterator[tuple[bytes, list[VenueEvent]]]:
-    """Yield each frame and its events from position `at` onward. `file` must be at its first frame, at `start`."""
+    """Yield each frame and its events from journal position `at` onward, including those in archived files.
+
+    `file` is the current file. It must be positioned at its first frame, whose journal position is `start`.
+    """
     size = os.fstat(file.fileno()).st_size
     while at < start.end:
         name, before = _segment_file(path, at), at

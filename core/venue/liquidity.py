@@ -16,7 +16,7 @@ Level = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class LiquiditySettings:
-    """The shape of the modelled book around the close. It is rebuilt whenever the venue reprices."""
+    """The shape of the modelled order book around the close. The book is rebuilt whenever the price changes."""
 
     spread_bps: float = 2.0
     """Distance between best bid and best ask; both are rounded outward to ticks."""
@@ -51,7 +51,7 @@ def ladder(close_ticks: int, quantum_value: float, settings: LiquiditySettings) 
 
 
 def ladder_side(direction: int, close_ticks: int, quantum_value: float, settings: LiquiditySettings) -> Iterator[Level]:
-    """Yield the asks of `ladder` if `direction` is 1, or its bids if it is -1."""
+    """Yield the modelled asks if `direction` is 1, or the bids if it is -1, best first. See `ladder`."""
     half = close_ticks * settings.spread_bps / BPS / 2
     best_bid = int(close_ticks - half)
     best = best_bid if direction < 0 else max(math.ceil(close_ticks + half), best_bid + settings.spread_ticks_min)

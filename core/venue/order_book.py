@@ -41,8 +41,6 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BookTrade:
-    """One execution of an incoming order against a resting order."""
-
     maker_order_id: int
     maker_owner: int
     price_ticks: int
@@ -133,7 +131,7 @@ class OrderBook:
         return [(order.order_id, order.owner, order.leaves) for order in level.values()] if level else []
 
     def cost(self, side: int, quantity: int, limit: int | None = None) -> tuple[int, int]:
-        """Return the (lots, quanta) that an order on `side` could fill now, ignoring self-trade prevention."""
+        """Return the lots that an order could fill now and their value in lots times ticks. Ignores self-trades."""
         lots = value = 0
         opposite = self._sides[-side]
         for price in opposite.from_best():

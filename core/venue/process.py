@@ -64,7 +64,7 @@ class PriceSource(Protocol):
 
     @property
     def recorded_book(self) -> RecordedBook | None:
-        """A function that returns the depth at the current step; None if liquidity is modelled."""
+        """A function that returns an instrument's bids and asks at the current step; None if liquidity is modelled."""
 
 
 class Venue:
@@ -115,7 +115,7 @@ class Venue:
         self.market = None if tape is None else PublicMarket(self.exchange, tape, settings.injection.history_lag_ms)
         self._make_servers(credentials)
         self.control: Control | None = None
-        """Injects faults into a public exchange."""
+        """The fault injector; only `tradetui exchange` has one."""
         if self.market is not None:
             self.control = Control(self.api, self.market, self.server, self.rest, skewed, credentials.api_key)
             self.rest.control, self.api.active_faults = self.control.answer, self.control.captions
@@ -165,7 +165,7 @@ class Venue:
             self._make_history(tape, settings.older_trades)
 
     def _make_history(self, tape: Tape, count: int) -> None:
-        """Add `count` past trades, one second apart, that cycle through the instruments; each buy is sold at cost."""
+        """Add `count` past trades, one second apart, cycling through the instruments. Each buy is sold at cost."""
         instruments = len(self.exchange.scale.instruments)
         for at in range(count):
             pair, instrument = divmod(at, instruments)
@@ -184,7 +184,7 @@ class Venue:
                 limits.count_orders(-1 if order.executed_lots == event.quantity_lots else 0, event.time_ms)
 
     def now_ms(self) -> int:
-        """Return the venue's time. A public exchange also advances its market to that time."""
+        """Return the venue's time. If prices come from a `Tape`, first advance the market to that time."""
         now_ms = self._clock_ms()
         return now_ms if self.market is None else self.market.catch_up(now_ms)
 
@@ -224,7 +224,7 @@ class Venue:
         return self.exchange.step
 
     async def start(self) -> int:
-        """Start the WebSocket, REST and FIX servers (a public exchange has no FIX), and return the WebSocket port."""
+        """Start the WebSocket, REST and FIX servers (no FIX with a `Tape`), and return the WebSocket port."""
         if self.control is not None:
             self.control.has_started = True
             self.rest_port = await self.server.start(
@@ -239,7 +239,7 @@ class Venue:
         return await self.server.start(self.settings.host, self.settings.port)
 
     async def _beat(self) -> None:
-        """Advance the market, requote any live books and update the streams at every tenth of a second on the clock."""
+        """Every 100 ms, advance the market to the clock, requote any live order books and update the streams."""
         with contextlib.suppress(JournalError):  # `serve_until` raises it
             while True:
                 await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
@@ -273,7 +273,6 @@ class Venue:
 
 
 def journal_path(directory: Path) -> Path:
-    """Return the path of the venue's journal, which `core.venue.journal.read_events` can read."""
     return directory / JOURNAL_NAME
 
 

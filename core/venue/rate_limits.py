@@ -47,7 +47,6 @@ class RateLimit:
         return f"{self.number}{self.letter.upper()}"
 
     def row(self, kind: str) -> dict[str, Any]:
-        """Return this limit as an entry of `rateLimits`."""
         interval = _UNITS[self.letter][0]
         return {"rateLimitType": kind, "interval": interval, "intervalNum": self.number, "limit": self.limit}
 
@@ -68,8 +67,6 @@ class LimitSettings:
 
 
 class _Count:
-    """The usage of one limit in its current interval."""
-
     def __init__(self, limit: RateLimit) -> None:
         self.limit = limit
         self._interval = -1
@@ -123,7 +120,6 @@ class RateLimits:
         return {"rateLimits": rows, "refused": dict(self._refusals), "bans": self._bans}
 
     def rows(self) -> list[dict[str, Any]]:
-        """Return the `rateLimits` list of exchangeInfo."""
         kinds = (
             ("REQUEST_WEIGHT", self.settings.weights),
             ("ORDERS", self.settings.orders),
@@ -206,7 +202,6 @@ class RateLimits:
 
 
 def weight_of(method: str, params: Params) -> int:
-    """Return the weight of a request, identified by its method name in the WebSocket API."""
     found = WEIGHTS.get(method, 1)
     return found if isinstance(found, int) else found(params)
 

@@ -47,13 +47,12 @@ class ReplayedPrices:
         self._has_depth = data.spec.has_depth
 
     def advance_to(self, step: int) -> Sequence[int]:
-        """Return the closes at `step`, in ticks. Steps are counted across all laps."""
+        """Return the closes at `step`, in ticks. Step numbers keep counting when the recording starts again."""
         closes: list[int] = self._feed.advance_to(step).close.tolist()
         return closes
 
     @property
     def recorded_book(self) -> RecordedBook | None:
-        """A function that returns the recorded depth at the current step; None if liquidity is modelled."""
         return self._book if self._has_depth else None
 
     def _book(self, instrument: int) -> tuple[list[Level], list[Level]]:

@@ -51,7 +51,6 @@ API_KEY = -2015
 
 
 def filter_failure(name: str) -> VenueReject:
-    """Return error -1013 for the named filter, such as PRICE_FILTER or LOT_SIZE."""
     return VenueReject(FILTER, f"Filter failure: {name}")
 
 
@@ -72,7 +71,6 @@ def would_take() -> VenueReject:
 
 
 def unsupported_order(kind: str) -> VenueReject:
-    """Return error -2010 for an unsupported order type, such as STOP_LOSS_LIMIT."""
     return VenueReject(NEW_ORDER, f"{kind.replace('_', ' ').capitalize()} orders are not supported for this symbol.")
 
 

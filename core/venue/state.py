@@ -34,7 +34,6 @@ class ExchangeState:
 
     def __init__(self, instruments: int, archive: OrderArchive | None = None) -> None:
         self.step = -1
-        """The current market step; -1 before the first."""
         self.closes: tuple[int, ...] = ()
         self.events_total = 0
         self.accounts: dict[int, Account] = {}
@@ -76,12 +75,10 @@ class ExchangeState:
         return found[-limit:] if first is None else found[:limit]
 
     def open_orders(self, owner: int, instrument: int | None = None) -> list[VenueOrder]:
-        """Return the open orders of `owner`, oldest first."""
         found = self.accounts[owner].open_orders.values()
         return [order for order in found if instrument is None or order.instrument == instrument]
 
     def trades_of(self, order: VenueOrder) -> list[Traded]:
-        """Return an order's trades, oldest first."""
         return [self._trade(order.instrument, place) for place in order.trades]
 
     def trades(self, owner: int, instrument: int, from_id: int = 0, limit: int = 500) -> list[Traded]:
@@ -242,7 +239,7 @@ class ExchangeState:
 
     @property
     def is_checkpoint_due(self) -> bool:
-        """Whether enough has happened to justify rewriting every open order and the tables of every instrument."""
+        """Whether enough new events justify a checkpoint, which rewrites every open order and instrument."""
         if self._archive is None:
             return False
         spare = self._events_since_checkpoint - self._archive.events_between * (1 + self._instruments // 100)

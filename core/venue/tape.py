@@ -42,7 +42,7 @@ class Pace:
 
 @dataclass(frozen=True, slots=True)
 class PublicTrades:
-    """Consecutive trades of one instrument, oldest first. The arrays are int64 [n], except for `buyer_is_maker`."""
+    """Consecutive trades of one instrument, oldest first. Each array has one item per trade, in ticks and lots."""
 
     first_id: int
     time_ms: _Array
@@ -71,7 +71,7 @@ class Bar:
 
 @dataclass(slots=True)
 class _Prints:
-    """The recorded trades of one instrument. `time_us` is each trade's time since the start of a lap."""
+    """The recorded trades of one instrument. `time_us` is each trade's time since the start of the recording."""
 
     price: _Array
     lots: _Array
@@ -91,7 +91,7 @@ class _Own:
 
 @dataclass(slots=True)
 class _Edits:
-    """Changes to the recorded trades of one instrument. Positions count recorded trades over all laps."""
+    """Changes to one instrument's recorded trades. A position is a trade's index, across repeats of the data."""
 
     gaps: list[tuple[int, int]] = field(default_factory=list)
     """Ranges of positions skipped during halts, oldest first. The range of an ongoing halt ends at `_NEVER`."""
@@ -160,14 +160,14 @@ class Tape:
         return self.pace.start_ms + (place_us - self._origin_us) // self._us_per_ms
 
     def rows_over(self, time_ms: int) -> int:
-        """Return the number of rows that have ended by `time_ms`, across all laps."""
+        """Return the number of rows that have ended by `time_ms`, including earlier passes through the recording."""
         lap, rest = divmod(self._place_us(time_ms), self._lap_us)
         return lap * len(self._row_ends_us) + int(np.searchsorted(self._row_ends_us, rest, side="right"))
 
     # Prices
 
     def advance_to(self, step: int) -> tuple[int, ...]:
-        """Return the current prices. `step` is ignored: a tape has one step, within which prices follow the clock."""
+        """Return the current prices. `step` is ignored, because the prices follow the clock."""
         return self.closes(self.now_ms)
 
     def closes(self, time_ms: int) -> tuple[int, ...]:
@@ -240,7 +240,6 @@ class Tape:
         return self._recorded_before(instrument, time_ms) + bisect_left(self._own[instrument].time_ms, time_ms)
 
     def trades(self, instrument: int, first: int, stop: int) -> PublicTrades:
-        """Return the trades with ids first..stop-1."""
         first = max(0, first)
         stop = max(first, stop)
         own = self._own[instrument]
@@ -314,7 +313,10 @@ class Tape:
         return 0 if lap < 0 else lap * len(times_us) + int(np.searchsorted(times_us, rest, side="left"))
 
     def _recorded(self, instrument: int, first: int, stop: int) -> _Prints:
-        """Return recorded trades, numbered as `_recorded_before` counts them; their times include earlier laps."""
+        """Return the recorded trades first..stop-1, not counting those skipped in halts, with any rounding applied.
+
+        Their times include the duration of earlier passes through the recording.
+        """
         prints, edits = self._prints[instrument], self._edits.get(instrument)
         positions = np.arange(first, stop, dtype=np.int64)
         for gap_first, gap_stop in edits.gaps if edits else ():
@@ -350,9 +352,10 @@ def _bar(found: PublicTrades, first: int, stop: int) -> Bar:
 
 
 def _prints_of_bars(rest: _Array, close: _Array, least: int, row_ends_us: _Array, bar_us: int) -> _Prints:
-    """Return the fewest trades that reproduce each bar: the open, the low and high in the order that a rise or fall
-    suggests, then the close with the remaining volume. A bar without volume has trades only if its price moves, as in
-    a file of exchange rates, or if it is the first bar, which must set a price.
+    """Return the fewest trades that reproduce each bar: the open, the two extremes, then the close.
+
+    The low comes first in a rising bar, and the high in a falling one. The close gets the remaining volume. A bar
+    without volume has trades only if its price moves, as in a file of exchange rates, or if it is the first bar.
     """
     first, high, low, volume = rest.T
     rises = close >= first

@@ -1,4 +1,4 @@
-"""Chooses a panel's steps when some instruments lack prices, and detects jumps that look like splits."""
+"""Chooses a price table's steps when some instruments lack prices, and detects jumps that look like splits."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def rows_to_play(
     """Select the rows to play, starting at the first row by which every instrument has traded.
 
     Depending on `choices.gaps`, keep only the rows with a price for every instrument, or keep all and forward-fill.
-    `close` is int64 [rows, n], with 0 for a missing price. Return the row indices, their closes, and notices for the
-    user. Raises MarketDataError if too few rows remain.
+    `close` is int64 [rows, instruments], with 0 for a missing price. Return the row indices, their closes, and notices
+    for the user. Raises MarketDataError if too few rows remain.
     """
     step, instrument = np.nonzero(close > 0)
     rows, said = steps_to_play(source, ts_ns, symbols, step, instrument, choices)
@@ -40,9 +40,9 @@ def closes_at(
     instrument: NDArray[np.int64],
     price: NDArray[np.int64],
 ) -> NDArray[np.int64]:
-    """Build the table int64 [rows, width] of the steps `rows`; a gap gets the instrument's last price.
+    """Return the closes of `width` instruments at the steps `rows`, int64 [rows, width], forward-filling any gaps.
 
-    step, instrument, price: int64 [prices], with prices above 0.
+    `step`, `instrument` and `price` are parallel arrays with one item per recorded price, which must be above 0.
     """
     close = np.zeros((len(rows), width), np.int64)
     played, row = rows_of_steps(rows, step)
@@ -61,7 +61,7 @@ def closes_at(
 def rows_of_steps(
     rows: NDArray[np.int64], step: NDArray[np.int64]
 ) -> tuple[NDArray[np.bool_] | slice, NDArray[np.int64]]:
-    """Select the prices whose step is one of `rows`, and return the index in `rows` of each selected price."""
+    """Return a selector for the items of `step` that occur in `rows`, and each selected item's index in `rows`."""
     steps = int(step.max()) + 1
     if len(rows) == steps:
         return slice(None), step
@@ -80,9 +80,10 @@ def steps_to_play(
     choices: Choices,
     steps_min: int = STEPS_LEAST,
 ) -> tuple[NDArray[np.int64], tuple[str, ...]]:
-    """Choose the steps as `rows_to_play` does, from the step and instrument of each price, int64 [prices].
+    """Return the steps to play and notices for the user, chosen as in `rows_to_play`.
 
-    No table of all steps by all instruments is built: for a sparse panel it would be far larger than the file.
+    `step` and `instrument` have one item per recorded price. A full table of steps by instruments is avoided, because
+    for sparse data it would be far larger than the file.
     """
     first_of_each = np.full(len(symbols), len(ts_ns) - 1)
     np.minimum.at(first_of_each, instrument, step)
@@ -137,6 +138,5 @@ def day(ts_ns: np.int64 | int) -> str:
 
 
 def named(names: Sequence[str]) -> str:
-    """Join the first five names with commas, and count the rest."""
     rest = len(names) - _NAMED_MOST
     return ", ".join(names[:_NAMED_MOST]) + (f" and {rest} more" if rest > 0 else "")

@@ -52,8 +52,6 @@ _COLUMNS: Final = {
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Parts:
-    """One symbol's tables."""
-
     trades: Table
     quotes: Table | None
     depth: Table | None
@@ -66,7 +64,7 @@ def capture_part(path: Path) -> tuple[str, str] | None:
 
 
 def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recording: Recording) -> MarketData:
-    """Load a capture: trades for each symbol, plus quotes and depth for all symbols or none.
+    """Load a capture (recorded exchange streams): each symbol's trades, plus quotes and depth for all or none.
 
     There is one step per second, from the first second by which every symbol has traded to the last second with a
     trade. Raises MarketDataError.
@@ -115,7 +113,6 @@ def load_capture(connection: duckdb.DuckDBPyConnection, files: list[Path], recor
 
 
 def _read_parts(connection: duckdb.DuckDBPyConnection, files: list[Path], source: str) -> dict[str, _Parts]:
-    """Read and validate each symbol's tables, and return them by symbol in alphabetical order."""
     found: dict[str, dict[str, Path]] = {}
     for path in sorted(files):
         named = capture_part(path)
@@ -169,7 +166,6 @@ def _read_symbol(connection: duckdb.DuckDBPyConnection, paths: dict[str, Path]) 
 
 
 def _check_rising(quotes: Table) -> None:
-    """Raise MarketDataError unless the update ids are strictly increasing."""
     quotes.check_unique("u", quotes["u"], "update id")
     found = first_true(quotes["u"][1:] < quotes["u"][:-1])
     if found is not None:

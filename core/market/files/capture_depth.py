@@ -14,8 +14,8 @@ from core.market.files.limits import CELLS_PER_ROW_MAX
 from core.market.files.table import Table, first_true
 
 FIRST_UPDATE_ID: Final = "first_u"
-"""Optional column with an update's first id (the exchange's `U`). Without it, a gap in the updates is detected only if
-it causes a crossed book or best prices that differ from the quotes."""
+"""Optional column with an update's first id (Binance's `U`). Without this column, missing updates are detected only if
+they cause a crossed book or best prices that differ from the quotes."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -19,7 +19,7 @@ NESTING_MAX: Final = 32
 VALUE_BYTES_MAX: Final = 1_000
 """Maximum length of an instrument's name, or of a time or number that Parquet stores as text."""
 INSTRUMENTS_MAX: Final = 65_535
-"""A decision record stores the instrument's index in 16 bits."""
+"""The limit exists because a decision record stores the instrument's index in 16 bits."""
 CELLS_PER_ROW_MAX: Final = 30
 """Maximum number of cells (steps times instruments) per recorded row."""
 CELLS_FREE: Final = 10_000_000
@@ -30,14 +30,13 @@ class UnpackBudget:
     """Limits the total unpacked size of one market's files."""
 
     def __init__(self, packed_bytes: int, *, stored: bool = False) -> None:
-        """Set `stored` if an existing session trades these files; then only the ratio limit applies."""
+        """Set `stored` if an existing session trades these files; `UNPACKED_BYTES_MAX` then does not apply."""
         self.stored = stored
         self._packed_bytes = packed_bytes
         self._allowed_bytes = max(UNPACKED_FREE_BYTES, UNPACK_RATIO_MAX * packed_bytes)
         self._used_bytes = 0
 
     def check(self, path: Path, size_bytes: int, *, is_text: bool = True) -> None:
-        """Raise MarketDataError unless a file of this unpacked size fits."""
         remedy = "Unpack it yourself and give the unpacked file" if is_text else "Save it as CSV and give that file"
         if self._used_bytes + size_bytes > self._allowed_bytes:
             problem = (
@@ -84,7 +83,6 @@ def check_columns(source: str | Path, count: int) -> None:
 
 
 def check_readable(path: Path) -> None:
-    """Raise MarketDataError if the file cannot be opened."""
     try:
         path.open("rb").close()
     except OSError as error:

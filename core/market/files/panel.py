@@ -34,7 +34,10 @@ _UNITS_NS: Final = (
 
 
 def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording, time: str) -> MarketData:
-    """Load the columns `time` (`date` or `ts_ns`), `instrument` and `close` literally. Raises MarketDataError."""
+    """Load a file with exactly named columns: `time` (`date` or `ts_ns`), `instrument` and `close`.
+
+    Raises MarketDataError.
+    """
     kinds = {time: Kind.DATE if time == "date" else Kind.INTEGER, "instrument": Kind.TEXT, "close": Kind.FLOAT}
     table = read_table(connection, path, kinds)
     symbols = tuple(sorted(set(table["instrument"])))
@@ -45,7 +48,7 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
-    """Merge unsorted price files into a panel, and return it with notices of omitted data. Raises MarketDataError."""
+    """Merge unsorted price files into one recording. Also return notices of omitted data. Raises MarketDataError."""
     symbols = chosen_symbols(files, recording.source, choices)
     numbers = {symbol: place for place, symbol in enumerate(symbols)}
     tables = [_chosen(prices, symbols, numbers) for prices in files]
@@ -87,7 +90,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 def _rest_of_bars(
     table: Table, units: Instruments, row: NDArray[np.int64], instrument: NDArray[np.int64], close: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Return int64 [steps, n, 4]: open, high and low in ticks (0 for an invalid bar), and volume in lots."""
+    """Return open, high and low in ticks (0 for an invalid bar) and volume in lots: int64 [steps, instruments, 4]."""
     ticks, lots = np.array(units.tick_sizes)[instrument], np.array(units.lot_sizes)[instrument]
     rest = np.zeros((*close.shape, 4), np.int64)
     with np.errstate(invalid="ignore"):
@@ -156,7 +159,7 @@ def _joined(source: str, tables: Sequence[Table]) -> Table:
 def _units_of(
     recording: Recording, symbols: Sequence[str], prices: NDArray[np.float64], instrument: NDArray[np.int64]
 ) -> Instruments:
-    """Choose tick and lot sizes. `instrument` (int64 [n]) holds the instrument index of each price."""
+    """Choose tick and lot sizes. `instrument` holds the instrument index of each item of `prices`."""
 
     def each() -> list[PriceRange]:
         order = np.argsort(instrument, kind="stable")

@@ -1,4 +1,4 @@
-"""Converts a panel that is larger than memory into a memory-mapped array of closes by instrument.
+"""Converts a price table that is larger than memory into a memory-mapped array of closes by instrument.
 
 DuckDB sorts the recording by instrument and time within a memory limit, spilling to disk. The instruments are then
 validated, rounded to ticks and written one at a time. The values equal those from `core.market.load.load_market`.
@@ -38,7 +38,7 @@ class Partitions:
     """The on-disk closes of the rows that a recording reserves for the pattern library."""
 
     closes: NDArray[np.float64]
-    """[instruments, rows], memory-mapped, read-only."""
+    """Closes in the quote currency, [instruments, rows]; memory-mapped and read-only."""
     digest: str
     """Truncated SHA-256 of the shape and the closes; equal on all machines that have the same recording."""
     symbols: tuple[str, ...]
@@ -64,7 +64,7 @@ def open_partitions(folder: Path) -> Partitions:
 
 
 def partition_panel(path: Path, time: str, folder: Path) -> None:
-    """Write the pattern library's rows of a panel file as partitions into an empty folder.
+    """Write the closes that the pattern library uses from a price table into an empty folder, by instrument.
 
     `time` names the time column, and the rows may be in any order. Raises MarketDataError for invalid data, like
     `load_market`, or OSError.
@@ -79,7 +79,7 @@ def partition_panel(path: Path, time: str, folder: Path) -> None:
 
 
 class _Panel:
-    """Sorts a panel file by instrument and time into a temporary file, and reads that one instrument at a time."""
+    """Sorts a price table by instrument and time into a temporary file, then reads one instrument at a time."""
 
     def __init__(self, source: Source, time: str, sorted_file: Path) -> None:
         self.path = source.path

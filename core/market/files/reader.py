@@ -40,14 +40,14 @@ _NOTES_MOST: Final = 20
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Prices:
-    """The rows read from one file. A wide table is converted to one row per price."""
+    """The rows read from one file. A table with a column per instrument is converted to one row per price."""
 
     kind: Kind
     table: Table
     time: str
     """Name of the time column in `table`. `instrument`, `price` and `quantity` are also column names."""
     instrument: str | None
-    """This column holds indices into `symbols`, because millions of names would take gigabytes."""
+    """Name of the instrument column. It holds indices into `symbols`, as millions of names take gigabytes."""
     price: str
     quantity: str | None
     symbols: tuple[str, ...]
@@ -55,9 +55,9 @@ class Prices:
     said: tuple[str, ...]
     """Notices for the user about anything unexpected in how the file was read."""
     bars: tuple[str, ...] = ()
-    """Names of a panel's open, high, low and (if present) volume columns. Unreadable values in them are NaN."""
+    """Names of the open, high, low and (if present) volume columns. Their unreadable values are NaN."""
     may_be_local: bool = False
-    """The times were read as UTC only because neither the file nor the user named a zone."""
+    """Whether the times were read as UTC only because neither the file nor the user named a zone."""
     is_mid: bool = False
     """Whether the prices are midpoints of bid and ask."""
 
@@ -99,7 +99,7 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) ->
 
 
 def is_exact_panel(sheet: Sheet, time: str) -> bool:
-    """Return whether the first rows have the exact panel format that can be read in parts."""
+    """Return whether the sample has the plain columns `time`, `instrument` and `close`, so it can be read in parts."""
     try:
         form = sheet.form or recognise(sheet.names, sheet.sample)
     except Unrecognised:
@@ -219,7 +219,7 @@ class _Reader:
             raise MarketDataError(self._sheet.label, "; ".join(["there are no rows", *self._said]), remedy)
 
     def _check_lengths(self) -> None:
-        """Refuse nested or overlong Parquet values: a repeated text is stored once, so it can expand to gigabytes."""
+        """Refuse nested or overlong Parquet values. Parquet stores a repeated text once, so it can be huge."""
         form, sheet = self._form, self._sheet
         if sheet.is_text:
             return
@@ -303,7 +303,7 @@ class _Reader:
     def _melted(
         self, columns: list[NDArray[Any]], masks: list[NDArray[np.bool_]], rows: NDArray[np.int64] | None
     ) -> Prices:
-        """Convert a wide table to rows of time, instrument and price, skipping empty cells."""
+        """Convert a table with a column per instrument to rows of time, instrument and price, skipping empty cells."""
         times, closes = columns[0], np.column_stack(columns[1:])
         there = ~np.column_stack(masks[1:]) & ~np.isnan(closes)
         named = there.any(axis=0)

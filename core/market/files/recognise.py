@@ -35,17 +35,17 @@ _NO_INSTRUMENT: Final = {
     *("bid", "ask", "bid_price", "ask_price", "bid_qty", "ask_qty", "bid_size", "ask_size", "mid", "spread", "vwap"),
     *("last", "return", "returns", "change", "id", "side", "u", "trades", "count"),
 }
-"""Column names that indicate a field rather than a ticker of a wide table."""
+"""Column names that denote a field, and so are not tickers in a table with a column per instrument."""
 _BAR_TICKERS: Final = {"c", "o", "h", "l", "v", "u", "low"}
 _TICKERS_TOO: Final = {*_BAR_TICKERS, "open", "high", "vol", "px", "size", "sym", "tic", "mid", "bid", "ask", "id"}
 """Names of fields that are also tickers, such as C (Citigroup) and LOW (Lowe's)."""
 _FIELDS: Final = {*_NO_INSTRUMENT, *_TICKERS_TOO, "vw", "n", "oi"}
 _MANY_TICKERS: Final = 20
-"""A table with this many columns besides those named like fields is wide, whichever field names it has."""
+"""With this many columns not named like fields, a table is always read as having one column per instrument."""
 
 DUPLICATE_COLUMNS: Final = ("two columns have the same name", "Rename or remove one of the duplicate columns")
 NO_VALUE: Final = ("", ".", "-", "na", "n/a", "nan", "null", "none")
-"""Cell texts that mark a missing price in a wide table."""
+"""Cell texts that mark a missing price."""
 _NUMBER: Final = re.compile(r"[-+]?(\d+([.,]\d*)?|[.,]\d+)([eE][-+]?\d+)?")
 _CLOCK: Final = re.compile(r"\d{1,2}:\d{2}(:\d{2}([.,]\d+)?)?( ?[AaPp][Mm])?|\d{6}|0")
 _DATE: Final = (
@@ -83,7 +83,7 @@ class Form:
     """The time-of-day column, if it is separate from the date."""
     instrument: int | None = None
     prices: tuple[int, ...] = ()
-    """The price column; a wide table has one per instrument."""
+    """The price column, or one column per instrument if `kind` is WIDE."""
     quantity: int | None = None
     aside: tuple[int, ...] = ()
     """Other columns that could have been used as the price."""
@@ -211,7 +211,7 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
 
 
 def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
-    """Return the columns of open, high, low and, if there is one, volume; none if one of the prices is missing."""
+    """Return the indices of the open, high, low and (if any) volume columns; empty if a price column is missing."""
     found = [_only_column(names, spellings) for spellings in _BAR_COLUMNS]
     if bar_close(names, close) is None or None in found[:3]:
         return ()
@@ -219,7 +219,7 @@ def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
 
 
 def bar_close(names: Sequence[str], close: int) -> int | None:
-    """Return the column of closes that belongs to open, high and low: the unadjusted one if `close` is adjusted."""
+    """Return the index of the close column that matches open, high and low: the unadjusted one, if there are two."""
     name = plain_name(names[close])
     if name in ADJUSTED:
         return _only_column(names, CLOSES)
@@ -263,7 +263,6 @@ class _Columns:
         return [text.strip() for row in self._sample if place < len(row) and (text := row[place])]
 
     def has_days(self, place: int) -> bool:
-        """Return whether the column holds only dates, without a time of day or at midnight."""
         return has_only_days(self.texts(place))
 
     def time(self) -> tuple[int | None, int | None]:
@@ -285,7 +284,7 @@ class _Columns:
         return bool(self._names[place].strip()) and 2 * numbers >= len(texts)
 
     def tickers_named_as_fields(self, places: Sequence[int]) -> list[str]:
-        """Return names such as C and LOW if the other columns show that they are tickers of a wide table."""
+        """Return the names, such as C and LOW, that look like fields but that the other columns show to be tickers."""
         fields = {self._plain[place]: place for place in places if self._plain[place] in _FIELDS}
         others = len(places) - len(fields)
         doubtful = [self._names[place] for name, place in fields.items() if name not in ("vw", "n", "oi")]

@@ -1,4 +1,4 @@
-"""Builds a recording's spec and layout: the last stage of loading any format."""
+"""Builds a recording's `MarketSpec` and `Layout`: the last stage of loading any format."""
 
 from __future__ import annotations
 

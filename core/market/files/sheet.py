@@ -43,7 +43,7 @@ _SAMPLE_ROWS: Final = 200
 _SAMPLE_CELLS: Final = 200_000
 _SAMPLE_LETTERS: Final = 100
 _PARQUET_ROW_BYTES: Final = 16
-"""Minimum size charged per row (a time and a price), because run-length encoding hides rows from declared sizes."""
+"""Minimum size counted per Parquet row (a time and a price), because run-length encoding can hide many rows."""
 _JSON_BRACKET: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[\[\]{}]')
 _JSON_GAP: Final = re.compile(r"[\s,]*")
 _JSON_REMEDY: Final = "Write one object per line, or one array of objects or of [time, open, high, low, close, volume]"
@@ -153,7 +153,6 @@ def open_sheet(
 
 
 def unreadable(path: str | Path, error: Exception) -> MarketDataError:
-    """Convert an error from DuckDB or a decompressor into a one-line MarketDataError."""
     text = str(error)
     if "Maximum line size" in text or "maximum_object_size" in text:
         return long_line(path)
@@ -177,7 +176,7 @@ def _only_member(path: Path) -> str:
 
 
 def check_parquet_size(connection: duckdb.DuckDBPyConnection, path: Path, budget: UnpackBudget) -> None:
-    """Charge a Parquet file's unpacked size to the budget. Raises MarketDataError."""
+    """Count a Parquet file's unpacked size against `budget`. Raises MarketDataError if it does not fit."""
     groups = (
         "SELECT sum(total_uncompressed_size) AS size, max(row_group_num_rows) AS height, max(num_values) AS longest "
         "FROM parquet_metadata(?) GROUP BY row_group_id"
@@ -191,7 +190,6 @@ def check_parquet_size(connection: duckdb.DuckDBPyConnection, path: Path, budget
 
 
 def is_nested(kind: str) -> bool:
-    """Return whether a DuckDB type holds several values, as a list does."""
     return kind.endswith("]") or kind.startswith(("STRUCT", "MAP", "UNION", "VARIANT"))
 
 
@@ -240,7 +238,7 @@ def _text(connection: duckdb.DuckDBPyConnection, path: Path, scratch: Path, budg
 
 
 def _head(path: Path) -> tuple[bytes, bool]:
-    """Return the first lines of a text file, and whether more may follow. Raises MarketDataError for a long line."""
+    """Return a text file's first lines, and whether more may follow. Raises MarketDataError for an overlong line."""
     with open_unpacked(path) as stream:
         head = piece = stream.read(_HEAD_BYTES)
         if _is_array(head):

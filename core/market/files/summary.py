@@ -14,13 +14,13 @@ from core.market.files.reader import Prices
 from core.market.files.recognise import Kind
 
 _SHARE_MOST: Final = 0.02
-"""Largest share of the cash that a minimum order should cost: positions are a few percent, traded in parts."""
+"""A minimum order should cost at most this share of the cash, because a position is only a few percent of it."""
 _FIXED_POINT_LEAST: Final = 1e8
 """Integer prices of at least this value are probably fixed-point numbers in units of 1e-9."""
 
 
 def unaffordable(data: MarketData, cash: float) -> str:
-    """Return a warning that names the instruments of which `cash` buys few orders or none, or '' if there are none."""
+    """Return a warning about instruments whose minimum order is too expensive for `cash`, or '' if there are none."""
     spec = data.spec
     row = min(data.layout.first_trading_row, spec.steps_total - 1)
     least = spec.price(data.events.closes(row, row + 1))[0]

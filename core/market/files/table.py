@@ -25,13 +25,13 @@ _MOST_UNITS: Final = 1 << 53
 
 
 class Kind(Enum):
-    """How a column is read; the value is the SQL over the quoted column name."""
+    """How a column is read. The value is an SQL template for the quoted column name."""
 
     INTEGER = "TRY_CAST({} AS BIGINT)"
     FLOAT = "TRY_CAST({} AS DOUBLE)"
     TEXT = "CAST({} AS VARCHAR)"
     DATE = "epoch_ns(TRY_CAST({} AS TIMESTAMP_NS))"
-    """Unix time of midnight UTC, in nanoseconds."""
+    """Converts a date to the Unix time of its midnight UTC, in nanoseconds."""
 
 
 _EXPECTED: Final = {
@@ -49,7 +49,7 @@ class Table:
     file: str
     columns: dict[str, NDArray[Any]]
     rows: NDArray[np.int64] | None = None
-    """The 0-based file row of each table row; None if they are the same."""
+    """The 0-based row in the file of each table row; None if no rows were skipped or reordered."""
 
     def __getitem__(self, column: str) -> NDArray[Any]:
         return self.columns[column]
@@ -58,7 +58,6 @@ class Table:
         return len(next(iter(self.columns.values())))
 
     def refuse(self, index: int, column: str, problem: str, remedy: str) -> NoReturn:
-        """Raise MarketDataError for the row at the 0-based `index`."""
         raise MarketDataError(self.file, problem, remedy, row=self.row(index), column=column)
 
     def row(self, index: int) -> int:
@@ -73,7 +72,6 @@ class Table:
             self.refuse(found + 1, column, "time goes back from the row before", "Sort the file by time")
 
     def check_above(self, column: str, *, zero_allowed: bool = False) -> None:
-        """Raise MarketDataError unless every value is finite and above 0, or at least 0 if `zero_allowed`."""
         values = self[column]
         good = np.isfinite(values) & ((values >= 0.0) if zero_allowed else (values > 0.0))
         found = first_true(~good)
@@ -127,7 +125,7 @@ def first_true(mask: NDArray[np.bool_]) -> int | None:
 
 
 def first_repeat(keys: NDArray[np.int64]) -> tuple[int, int] | None:
-    """Return the indices of the first repeated key in `keys` (int64 [n]) and of its previous occurrence, or None."""
+    """Return (index of the first repeated key, index of its previous occurrence), or None if all keys differ."""
     order = np.argsort(keys, kind="stable")
     repeats = np.flatnonzero(keys[order[1:]] == keys[order[:-1]])
     if not repeats.size:
@@ -137,7 +135,6 @@ def first_repeat(keys: NDArray[np.int64]) -> tuple[int, int] | None:
 
 
 def column_names(connection: duckdb.DuckDBPyConnection, path: Path) -> list[str]:
-    """Return the file's column names. Raises MarketDataError unless it is a readable Parquet or CSV file."""
     return list(open_source(connection, path).columns)
 
 

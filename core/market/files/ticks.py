@@ -26,7 +26,7 @@ NS_PER_SECOND: Final = 1_000_000_000
 
 
 def load_ticks(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:
-    """Load the columns `ts_ns`, `price` and `quantity` literally. Raises MarketDataError."""
+    """Load a file with the exactly named columns `ts_ns`, `price` and `quantity`. Raises MarketDataError."""
     table = read_table(connection, path, {"ts_ns": Kind.INTEGER, "price": Kind.FLOAT, "quantity": Kind.FLOAT})
     symbol = recording.symbol or path.stem.upper()
     prices = Prices(Form.TICKS, table, "ts_ns", None, "price", "quantity", (symbol,), ())
@@ -50,7 +50,7 @@ def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 
 
 def _by_instrument(prices: Prices, symbols: Sequence[str]) -> list[Table]:
-    """Split a file's trades by symbol. Its table is consumed, because two copies may not fit in memory."""
+    """Split a file's trades by symbol. This empties `prices.table`, because two copies may not fit in memory."""
     table, quantity = prices.table, prices.quantity
     assert quantity is not None
     names = {"time": prices.time, "price": prices.price, "quantity": quantity}

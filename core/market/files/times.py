@@ -96,7 +96,7 @@ class TimeColumn:
         return self._sheet
 
     def outside_span(self, times: NDArray[np.int64]) -> NDArray[np.bool_]:
-        """Mark the UTC times that only the margin of `keep_span` let through."""
+        """Mark the UTC times outside the user's chosen span, which `keep_span` filters only to within a day."""
         outside = np.zeros(len(times), np.bool_)
         if self._choices.start is not None:
             outside |= times < _ns(self._choices.start)
@@ -262,7 +262,7 @@ class TimeColumn:
 
 
 def _begins_earlier(times: NDArray[np.int64], bound: int, year: int) -> bool:
-    """Return whether some times precede `bound` and lie within a year of the later times, so are not outliers."""
+    """Return whether the times before `bound` continue into the later ones within a year, and so are not outliers."""
     early = times < bound
     return bool(early.any() and times[~early].min() - times[early].max() < year)
 

@@ -23,7 +23,7 @@ PACKED: Final = {".gz": "gzip", ".zst": "zstd"}
 _PIECE_BYTES: Final = 1 << 20
 _PROBE_BYTES: Final = 1 << 12
 _ZIP_PIECE_BYTES: Final = 1 << 12
-"""Kept small, because zipfile inflates a whole LZMA chunk at once, to up to a few thousand times its size."""
+"""Read size for zip members; small because zipfile inflates a whole LZMA chunk at once, a thousandfold or more."""
 
 
 @contextmanager
@@ -66,7 +66,6 @@ def unpacked_bytes(path: Path, budget: UnpackBudget, *, has_lines: bool) -> int:
 
 
 def member_names(path: Path) -> list[str]:
-    """List a zip archive. Raises MarketDataError."""
     with _archive(path) as archive:
         return archive.namelist()
 

@@ -31,7 +31,7 @@ USUAL_DATE: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d:\d\d([.]\d{1,9})?Z?)?"
 
 
 def usual_date(column: str) -> str:
-    """Return SQL like `date_text` for `USUAL_DATE` only: 8 times as fast for dates, twice as fast with a time."""
+    """Return SQL that parses only `USUAL_DATE`. It is 8 times as fast as `date_text`, or twice as fast with a time."""
     return (
         f"CASE WHEN {column} LIKE '____-__-__' THEN epoch_ns(TRY_CAST({column} AS TIMESTAMP_NS)) "
         f"WHEN regexp_full_match({column}, '{USUAL_DATE}') "
@@ -86,10 +86,10 @@ def year_last_evidence(column: str) -> str:
 
 
 def decimal_evidence(column: str, marks: str) -> str:
-    """Return SQL that counts the numbers with a decimal comma, with a decimal point, and that are ambiguous (1,234).
+    """Return four SQL expressions that show which decimal mark a column uses.
 
-    A fourth expression gives an example of an ambiguous number. `marks` lists the possible thousands separators: `,`,
-    or `.,` if the file may write 1234 as 1.234.
+    They count the numbers with a decimal comma, with a decimal point and with an ambiguous mark (1,234), and give an
+    ambiguous example. `marks` lists the possible thousands separators: `,`, or `.,` if 1234 may be written as 1.234.
     """
     text = CLEAN.format(column)
     comma = r",\d{1,2}$|,\d{4,}$|\.\d{3},|\.\d{3}\.|^-?0,"

@@ -29,18 +29,18 @@ FULL_PAGE_ROWS: Final = 50
 ANCHOR_STEPS_MAX: Final = 20
 """How many steps before a gap a request may start, in order to include a bar that the exchange lists."""
 UNHURRIED_MS: Final = 5_000
-"""Interval between an instrument's requests if steps are so short that a requested bar is too late to trade."""
+"""Interval between requests for one instrument if steps are so short that a requested bar arrives too late to trade."""
 REQUESTED_STEP_MS_MIN: Final = 15_000
 """Minimum step length that leaves time to wait for a bar that has to be requested."""
 FIRST_RETRY_MS: Final = 600
 RETRY_MS_MAX: Final = 30_000
-"""Longest back-off between requests. For steps over two minutes, a quarter of the step applies instead."""
+"""Longest back-off between requests. For steps over two minutes, the limit is a quarter of a step."""
 PATIENCE_MS: Final = 60_000
-"""How long a bar may be missing from the exchange's responses before `Gap.lost_until` gives it up."""
+"""How long a bar may be missing from the exchange's responses before the feed stops waiting for it."""
 GRACE_MS_MAX: Final = 5_000
-"""After a step's first bar, the others have a quarter of a step to arrive, and at most this long."""
+"""Longest wait for a step's other bars once its first has arrived. A quarter of a step applies if that is shorter."""
 PROBATION_STEPS: Final = 2
-"""A late instrument is waited for again after this many consecutive bars on time."""
+"""After an instrument was late, steps wait for it again only once this many consecutive bars were on time."""
 _STEPS_KEPT: Final = 8
 CONNECTING: Final = "connecting"
 """The feed's `problem` until its first connection succeeds or fails."""
@@ -56,9 +56,9 @@ class Gap:
     first: int = 0
     """The first step whose bar is missing and may still be fetched."""
     examined: int = 0
-    """Before this step, each missing bar was requested without success, or the nodes agreed that it is unknown."""
+    """Before this step, every missing bar was requested in vain, or the nodes agreed that it is unknown."""
     complete: int = 0
-    """Before this step, every bar has arrived or is covered by `examined`."""
+    """Before this step, every bar has either arrived or been given up for now (see `examined`)."""
     due_ms: int = 0
     stalled_ms: int | None = None
     """The time since which requests have returned no bars; None if they are not stalled."""
@@ -72,7 +72,7 @@ class Gap:
         self.due_ms, self.stalled_ms, self._retry_ms = due_ms, None, FIRST_RETRY_MS
 
     def hurry(self, step: int) -> None:
-        """End the back-off, once per step, if the closed `step` is known to have had a trade."""
+        """End the back-off if the stream showed a trade in `step`, so that its bar must exist. Acts once per step."""
         if step == self.begun != self._hurried:
             self._hurried = step
             self.restart()
@@ -106,7 +106,7 @@ class Punctuality:
         self._market = market
         self._grace_ms = min(market.step_ms // 4, GRACE_MS_MAX)
         self._steps: dict[int, tuple[int, set[int]]] = {}
-        """For each recent step that has a bar: its deadline, and the instruments that met it."""
+        """By recent step that has a bar: (deadline for its other bars, instruments that met the deadline)."""
 
     def arrived(self, step: int, instrument: int, now_ms: int) -> None:
         if step not in self._steps:
@@ -130,7 +130,7 @@ class Punctuality:
 
 
 class BarFeed:
-    """Fills `LiveBars` from one connection to the exchange. Implements `BarTeller`."""
+    """Fills `LiveBars` from the exchange's bar stream, and requests the bars that the stream misses."""
 
     def __init__(
         self,
@@ -164,7 +164,7 @@ class BarFeed:
         self._changed = asyncio.Event()
         self._has_shifted_bars = False
         self._priceless: set[int] = set()
-        """Instruments for which a bar without prices has been reported."""
+        """Instruments for which the warning about a bar without prices has been issued."""
         self.problem = CONNECTING
         """Why no data is arriving; empty while it is."""
         self.pass_on: Callable[[Callable[[Bar], None], Bar], None] = lambda take, bar: take(bar)
@@ -216,7 +216,7 @@ class BarFeed:
         self._offer(step, instrument, opened)
 
     def began(self, instrument: int, opening_ms: int) -> None:
-        """Note a bar that is still open, on a stream that reports its end only with the symbol's next trade."""
+        """Record that a bar is open. Some streams report a bar's end only with the symbol's next trade."""
         if self._market.step_ms >= REQUESTED_STEP_MS_MIN:
             self._gaps[instrument].begun = self._market.step_at(opening_ms)
 
@@ -246,7 +246,7 @@ class BarFeed:
     # Availability
 
     def _advance(self, instrument: int) -> Gap:
-        """Move an instrument's gap past the bars that have arrived, and record which steps that completes."""
+        """Move an instrument's gap past the bars that have arrived, and report their arrival to `punctuality`."""
         gap, bars, wanted = self._gaps[instrument], self._bars, max(self._wanted(), 0)
         before, gap.first = gap.first, max(gap.first, wanted)
         while not bars.lacks(bars.first + gap.first, instrument):
@@ -268,14 +268,17 @@ class BarFeed:
         return listings is not None and bool(listings.obstacles[instrument]) and listings.knows(instrument)
 
     def is_ready(self, step: int, instrument: int) -> bool:
-        """Return whether an instrument's bar has arrived, and no earlier bar still awaits its first fetch."""
+        """Return whether an instrument's bar has arrived, and every earlier missing bar was requested at least once."""
         return step < self._gaps[instrument].complete and not self._bars.lacks(self._bars.first + step, instrument)
 
     def has(self, step: int) -> bool:
         return all(self.is_ready(step, instrument) for instrument in self._instruments)
 
     def is_settled(self, step: int, also: Collection[int] = ()) -> bool:
-        """Return whether a step has some bars and awaits no more. Instruments in `also` are awaited even if late."""
+        """Return whether a step has some bars and need not wait for more.
+
+        The step waits for the instruments in `also` even if they were late recently.
+        """
         deadline_ms = self.punctuality.deadline_ms(step)
         if deadline_ms is None:
             return self.has(step)
@@ -296,7 +299,7 @@ class BarFeed:
         return self._gaps[instrument].stalled_ms is not None
 
     def carry(self, step: int) -> None:
-        """Make the wanted steps up to `step` readable, with the last known close in place of each missing bar."""
+        """Make the needed steps up to `step` readable, with the last known close in place of each missing bar."""
         self._bars.carry(self._bars.first + max(0, min(step, self._wanted()) - 1), self._bars.first + step + 1)
 
     def agreed_unknown(self, step: int, instrument: int) -> None:
@@ -422,7 +425,10 @@ class BarFeed:
         self._changed.set()
 
     def _anchor(self, instrument: int, missing: int) -> int:
-        """Return the last step before `missing` with a trade. A response that includes it confirms later empty bars."""
+        """Return the last step with a trade before `missing`, at which a request should start.
+
+        A response shows that a bar is empty only if it lists an earlier bar.
+        """
         for step in range(missing - 1, missing - ANCHOR_STEPS_MAX, -1):
             bar = self._bars.bar(self._bars.first + step, instrument)
             if bar is None or bar[4]:

@@ -43,14 +43,14 @@ FEE_PPM: Final = 1_000
 """Maker and taker fee without discounts. An account's actual rates are not available without its API key."""
 PAGE: Final = 1_000
 SETTLED_MS: Final = 1_500
-"""A response's last bar counts as final this long after its end, on exchanges that omit bars without trades."""
+"""On exchanges that omit bars without trades, a response's last bar counts as final this long after its end."""
 KLINE_SETTLED_MS: Final = 10_000
-"""Replaces `SETTLED_MS` for Binance, where the next kline normally follows at once unless its database lags."""
+"""A response's last kline counts as final this long after its end. The margin covers a lag of Binance's database."""
 SILENCE_S: Final = 20.0
 """A stream that has sent no event for this long after one was due is replaced."""
 ANSWER_BYTES_MAX: Final = RESPONSE_BYTES_MAX
 QUOTES_GATHER_S: Final = 0.1
-"""Delay that lets the first events of all symbols arrive, so that one request covers them all."""
+"""Delay before initial quotes are requested, so that one request covers all symbols."""
 QUOTES_RETRY_S: Final = 5.0
 _STREAMS_MAX: Final = 1_024
 _DEPTHS: Final = (5, 10, 20)
@@ -91,7 +91,6 @@ class BinanceMarket:
     # Requests
 
     async def get(self, path: str, params: Mapping[str, Any]) -> Any:
-        """Return the JSON response to a request. Raises SourceError."""
         return await self._client.get(path, params, is_repeated=self._traded is not None)
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
@@ -212,7 +211,7 @@ class BinanceMarket:
         return found
 
     def book_silence_s(self, instrument: int) -> float:
-        """Return how long an instrument's heartbeat has been missing; 0 on a host that sends none for any symbol."""
+        """Return the seconds since a symbol's last book or kline event; 0 if the host sends no klines as heartbeats."""
         return time.monotonic() - self._book_heard_s.get(instrument, 0.0) if self._has_heartbeats else 0.0
 
     async def _follow(
@@ -253,7 +252,7 @@ class FirstQuotes:
     """
 
     def __init__(self, fetch: Callable[[Sequence[int]], Awaitable[Mapping[int, Book]]], told: BookTeller) -> None:
-        """`fetch` returns the current quotes of some instruments, or raises SourceError."""
+        """`fetch` returns the current quotes of some instruments, or raises SourceError. `told` receives each quote."""
         self._fetch = fetch
         self._told = told
         self._quoted: set[int] = set()
@@ -261,7 +260,10 @@ class FirstQuotes:
         self._is_due = asyncio.Event()
 
     def streamed(self, instrument: int, *, is_quote: bool) -> None:
-        """Record a stream event. Silent symbols are never requested, because a delisted one would fail the request."""
+        """Record a stream event, and schedule a request if the instrument has no quote yet.
+
+        A symbol without any event is never requested, because it may be delisted, which would fail the whole request.
+        """
         if is_quote:
             self._quoted.add(instrument)
         elif instrument not in self._quoted:

@@ -13,11 +13,11 @@ from core.market.live.source import Book as Book
 from core.market.live.source import BookTeller, Level, MarketSource
 
 FRESH_S_LEAST: Final = 2.0
-"""Minimum time for which books stay fresh, even with shorter steps: a quiet quote stream pauses for a second."""
+"""Minimum time for which books count as fresh after a message, because a quiet quote stream pauses for a second."""
 HEARTBEAT_S_MAX: Final = 2.0
 """Maximum age of a symbol's heartbeat, which is sent every second regardless of the step length."""
 FROZEN_S: Final = 2.0
-"""A book that is unchanged for this long triggers a new reading of the listings."""
+"""If a book is unchanged for this long, the symbols' trading status is requested again."""
 CHECK_S: Final = 0.5
 
 NO_BOOK: Final[Book] = ((), ())
@@ -51,7 +51,6 @@ class LiveBooks:
         self._heard_s = 0.0
         self._problem = ""
         self.changes = 0
-        """Incremented on every change of a book."""
         self.quoted: BookTeller = lambda instrument, bids, asks: None
 
     @property
@@ -83,7 +82,7 @@ class LiveBooks:
             await self._source.close()
 
     async def _doubt_forever(self, listings: ListingWatch) -> NoReturn:
-        """Trigger a reading of the listings when a book freezes, or when a halted symbol's book changes."""
+        """Have the symbols' status checked early when a book freezes, or when a halted symbol's book changes."""
         while True:
             await asyncio.sleep(CHECK_S)
             for at, changed_s in enumerate(self._changed_s if self.is_fresh else ()):

@@ -33,7 +33,7 @@ def bounded_exchange(
     budget: CcxtBudget | None = None,
     is_direct: Callable[[str], bool] = lambda host: False,
 ) -> Any:
-    """Return `kind(config)` with limits. A request whose response is beyond them raises LimitError.
+    """Return the ccxt exchange `kind(config)` with size and rate limits. An oversized response raises LimitError.
 
     Hosts for which `is_direct` is true never use a proxy. Each WebSocket client gets the attributes `has_received`, and
     `is_expiring`, which is true once the exchange has announced that it will close the connection.

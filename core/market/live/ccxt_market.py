@@ -39,13 +39,13 @@ MARKETS_TIMEOUT_S: Final = 60.0
 SILENCE_S: Final = 120.0
 """Silence after which a stream fails. A stream without trades sends no data, but still responds to pings."""
 REQUEST_TIMEOUT_S: Final = WAIT_S_MAX + 20.0
-"""Includes the wait for the request's turn in the budget."""
+"""Timeout of a request, including the wait for the rate limit."""
 TAKEOVER_S: Final = 30.0
 """A new connection replaces the old one once it has delivered every symbol, or has been alive for this long."""
 CHECK_S: Final = 1.0
 CLOCK_EVERY_S: Final = 300.0
 _CLOCK_SHARE: Final = 0.005
-"""Share of the rate limit that a process spends on reading the time; it reads at least every `CLOCK_EVERY_S`."""
+"""Fraction of the rate limit that a process spends on time requests. It makes one at least every `CLOCK_EVERY_S`."""
 RESUBSCRIBE_S: Final = 60.0
 """Delay before subscribing again to a symbol that the exchange did not recognise."""
 PAGE_LEAST: Final = 100
@@ -122,7 +122,7 @@ class CcxtMarket:
         return bounded_exchange(self._kind, {"newUpdates": True, "options": options}, self._budget)
 
     def _copy_exchange(self) -> Any:
-        """Return a second ccxt object for the same markets: one object keeps one connection for each URL."""
+        """Return a second ccxt object for the same markets. One object can hold only one connection per URL."""
         exchange = self._new_exchange()
         exchange.urls = self._exchange.urls
         exchange.set_markets(self.facts["markets"])
@@ -153,7 +153,6 @@ class CcxtMarket:
             raise SourceError(f"{self._name} asked for a pause in requests of {wait_s:.0f} s", wait_s)
 
     async def _ask(self, work: Callable[[], Awaitable[Any]], timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
-        """Make a request, unless requests are paused. Raises SourceError."""
         self._refuse_paused()
         return await self._call(work, timeout_s)
 
@@ -219,7 +218,7 @@ class CcxtMarket:
         )
 
     async def clock_ms(self) -> int:
-        """See `MarketSource.clock_ms`. Between the rate-limited requests, or if there are none, return the estimate."""
+        """Return the exchange's time. The clock's estimate is used if no request is due, or none is supported."""
         asked_s = time.monotonic()
         if self._exchange.has.get("fetchTime") and asked_s >= self._clock_due_s:
             now_ms = await self._ask(self._exchange.fetch_time)

@@ -24,7 +24,7 @@ _ADDRESSES: Final = re.compile(rf"(http{_SERVER})/?(?:,\s*(ws{_SERVER})/?)?")
 
 @dataclass(frozen=True, slots=True)
 class ExchangeAddress:
-    """Base URLs without a path."""
+    """An exchange's base URLs, without a path, for requests and for streams."""
 
     requests: str
     streams: str
@@ -34,7 +34,6 @@ class ExchangeAddress:
         return _exchange_of(self.requests)
 
     def is_secure_link_to(self, exchange: str) -> bool:
-        """Return whether both requests and streams go to hosts of `exchange`, over TLS."""
         is_secure = self.requests.startswith("https:") and self.streams.startswith("wss:")
         return is_secure and self.exchange == _exchange_of(self.streams) == exchange
 

@@ -14,13 +14,13 @@ from typing import Final
 MEMORY_S: Final = 60.0
 CHECK_EVERY_S: Final = 30.0
 LATE_MS: Final = 200
-"""An older message means either a network delay or that the estimate is ahead; a time request settles which."""
+"""A message older than this triggers a time request, to see whether the network is slow or the estimate ahead."""
 PAUSES_S: Final = (1.0, 4.0)
 """The shortest and the longest pause between requests while messages are late or the exchange's time is unknown."""
 HOLD_MS: Final = 250
 """After a backward correction smaller than this, the clock holds still, so timestamps and nonces never decrease."""
 JUMP_MS_MAX: Final = 5_000
-"""A timestamp more than this above the upper bound does not move the clock, but triggers a time request."""
+"""A timestamp this far beyond the latest possible exchange time is ignored, and triggers a time request."""
 SUSPENDED_S_MIN: Final = 1.0
 _WITH_SLEEP: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 _WITHOUT_SLEEP: Final = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)
@@ -36,7 +36,7 @@ class ExchangeClock:
 
     def __init__(self) -> None:
         self._offsets_ms: tuple[float, float] | None = None
-        """Highest lower bound of the exchange's time minus monotonic time, in the last and the current minute."""
+        """Best lower bounds on the exchange's time minus monotonic time: (previous minute, current minute)."""
         self._upper_ms: float | None = None
         self._since_s = 0.0
         self._last_ms = 0
@@ -119,12 +119,11 @@ class ExchangeClock:
 
     @property
     def is_skewed(self) -> bool:
-        """Whether the skew calls for an alert."""
         self._is_skewed = self._certain_ms() > (SKEW_LIMIT_MS // 2 if self._is_skewed else SKEW_LIMIT_MS)
         return self._is_skewed
 
     def _certain_ms(self) -> float:
-        """Return the size of the smallest skew that fits both bounds."""
+        """Return the smallest absolute skew that fits the lower and upper bounds on the exchange's time."""
         ahead_ms = self.ahead_ms
         if ahead_ms >= 0 or self._offsets_ms is None or self._upper_ms is None:
             return abs(ahead_ms)
@@ -132,7 +131,6 @@ class ExchangeClock:
 
 
 def _suspended_s() -> float:
-    """Return how long the machine has been suspended since it started."""
     return clock_gettime(_WITH_SLEEP) - clock_gettime(_WITHOUT_SLEEP)
 
 

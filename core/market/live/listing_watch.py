@@ -17,15 +17,15 @@ from core.market.live.pause import Pause
 from core.market.live.source import DELISTED, Listing, MarketSource, SourceError, UnknownSymbolError
 
 BINANCE_INTERVALS_S: Final = (2.0, 60.0)
-"""The shortest time between two readings, and the time between routine ones."""
+"""Seconds between requests for Binance's listings: (minimum, routine)."""
 CCXT_INTERVALS_S: Final = (30.0, 900.0)
-"""ccxt can only download all of an exchange's markets, which takes seconds of processor time."""
+"""Like `BINANCE_INTERVALS_S`, but longer: ccxt can only download all markets, which takes seconds of processor time."""
 CHECK_S: Final = 0.1
 QUIET_SHARE: Final = 1 / 6
-"""While a book has been unchanged for this share of the routine interval, the listings are read at that period."""
+"""Fraction of the routine interval. If a book is unchanged for that long, the listings are read that often."""
 
 DOUBT_FACTOR: Final = 4
-"""Back-off factor between the readings that a persistent doubt triggers; there are three such readings."""
+"""Back-off factor between the early readings that one persistent symptom triggers; there are three such readings."""
 
 Listings: TypeAlias = list[Listing | None]
 """The listing of each instrument; None for a symbol that is not listed."""
@@ -34,7 +34,7 @@ Reader: TypeAlias = Callable[[list[list[str]]], Awaitable[dict[str, Listing]]]
 
 
 class ListingWatch:
-    """Reads the listings at a routine interval, and sooner when a caller has reason to doubt the last reading."""
+    """Reads the symbols' trading status at a routine interval, and sooner if a caller suspects that it has changed."""
 
     def __init__(
         self,
@@ -54,12 +54,12 @@ class ListingWatch:
         self._read_s = clock_s()
         self._retry_s = self._shortest_s
         self._doubts: dict[tuple[int, str], tuple[float, float, float]] = {}
-        """By instrument and reason: when it was last reported, when it last triggered a reading, and the back-off."""
+        """By (instrument, symptom): (time last seen, time it last triggered a reading, back-off)."""
         self.listings: Listings = [None] * len(symbols)
         self.obstacles = [""] * len(symbols)
         """Why each symbol is not traded (`Listing.obstacle` or `DELISTED`); empty if it is traded or unknown."""
         self.is_current = False
-        """Whether the latest reading succeeded."""
+        """Whether the latest request for the listings succeeded."""
         self.on_problem: Callable[[str], None] = lambda text: None
         """Called with a message for the first failure in a series."""
         self._has_failed = False
@@ -69,9 +69,10 @@ class ListingWatch:
         """When delisted symbols are next checked. Each needs its own request, so only some readings include them."""
 
     def doubt(self, instrument: int, reason: str = "", *, may_be_back: bool = False) -> None:
-        """Schedule an early reading. With `may_be_back`, it also checks whether a delisted symbol has returned.
+        """Schedule an early reading of the listings, because the symptom `reason` suggests that a status has changed.
 
-        A persistent reason triggers readings less and less often, and is then left to the routine readings.
+        With `may_be_back`, the reading also checks whether a delisted symbol has returned. A persistent symptom
+        triggers readings less and less often, and finally none.
         """
         now_s = self._clock_s()
         given_s, read_s, wait_s = self._doubts.get((instrument, reason), (now_s, now_s, 0.0))
@@ -85,12 +86,12 @@ class ListingWatch:
         self._doubts[instrument, reason] = now_s, read_s, wait_s
 
     def note_quiet(self, quiet_s: float) -> None:
-        """Read sooner if a trading symbol's book has long been unchanged: only its status can then reveal a halt."""
+        """Read the listings sooner if a book has been unchanged for `quiet_s`, because the symbol may be halted."""
         if quiet_s >= (interval_s := QUIET_SHARE * self._routine_s):
             self._due_s = min(self._due_s, self._read_s + interval_s)
 
     def delisted(self, instrument: int) -> None:
-        """Record that the exchange has refused another request because it does not know the symbol."""
+        """Mark a symbol as delisted, because the exchange refused some other request for not knowing the symbol."""
         if self.obstacles[instrument] != DELISTED:
             self._delisted_due_s = self._clock_s() + self._routine_s
             self.listings[instrument] = None
@@ -103,7 +104,7 @@ class ListingWatch:
         self._due_s = self._delisted_due_s = self._clock_s()
 
     def knows(self, instrument: int) -> bool:
-        """Return whether `obstacles` can be relied on for an instrument."""
+        """Return whether the instrument's entry in `obstacles` is up to date."""
         return instrument not in self._outdated and (self.is_current or bool(self.obstacles[instrument]))
 
     def _set(self, instrument: int, obstacle: str) -> None:
@@ -116,7 +117,6 @@ class ListingWatch:
         return self._clock_s() >= max(self._due_s, self._earliest_s)
 
     async def read(self) -> Listings:
-        """Read the listings now. Raises SourceError."""
         self._read_s = self._clock_s()
         self._due_s = self._read_s + self._routine_s
         self._outdated_since_request = set()
@@ -151,7 +151,7 @@ class ListingWatch:
 
 
 def watch_listings(market: LiveMarket, source: MarketSource, pause: Pause | None = None) -> ListingWatch:
-    """Return the watch for a session's market. `source` is the one that the process already uses for it."""
+    """Return the `ListingWatch` for a session's market. `source` is the process's existing market source."""
     symbols = market.traded.symbols
     if market.exchange == "binance":
         return ListingWatch(symbols, partial(read_listings, source))

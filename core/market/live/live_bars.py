@@ -30,12 +30,12 @@ class LiveBars:
     """
 
     def __init__(self, history: NDArray[np.int64]) -> None:
-        """`history` is int64 [rows, n, 5] in the layout of `Bar`, with `UNKNOWN_VOLUME` marking unknown bars."""
+        """`history` holds the initial bars, int64 [rows, instruments, 5] as in `Bar`; see also `UNKNOWN_VOLUME`."""
         self._history_known = history[:, :, 4] != UNKNOWN_VOLUME
         self._history = history.copy()
         self._history[~self._history_known, 4] = 0
         self.last_closes: NDArray[np.int64] = history[-1, :, 3].copy()
-        """Closes in ticks, int64 [n], that `carry` starts from if the previous row is not available."""
+        """Each instrument's close in ticks, which `carry` substitutes if the previous row is not available."""
         self.first = len(history)
         """Index of the first row after the initial history."""
         instruments = history.shape[1]
@@ -45,7 +45,7 @@ class LiveBars:
         self._agreed = np.zeros((ROWS_KEPT, instruments), np.bool_)
         self._is_filled = np.zeros(ROWS_KEPT, np.bool_)
         self._carried_until = self.first
-        """Rows before this one need no further `carry`."""
+        """In the rows before this one, `carry` has already filled every missing bar."""
         self._revised: int | None = None
 
     @property
@@ -54,7 +54,10 @@ class LiveBars:
         return ()
 
     def put(self, row: int, instrument: int, bar: Bar, *, agreed: bool = False) -> bool:
-        """Store a bar, and return whether anything changed. Only an agreed bar can replace one the swarm agreed on."""
+        """Store a bar, and return whether anything changed.
+
+        `agreed` marks a bar that the nodes have committed. Only another agreed bar can replace it.
+        """
         slot = row % ROWS_KEPT
         if not self._occupy(row) or (self._agreed[slot, instrument] and not agreed):
             return False
@@ -106,7 +109,7 @@ class LiveBars:
         return first, high, low, close, volume
 
     def known(self, first: int, stop: int) -> NDArray[np.bool_]:
-        """Return which bars of rows first..stop-1 come from the exchange, bool [rows, n]."""
+        """Return which bars of rows first..stop-1 came from the exchange, bool [rows, instruments]."""
         rows = np.arange(max(first, self.first), stop)
         slots = rows % ROWS_KEPT
         return np.concatenate(
@@ -114,7 +117,7 @@ class LiveBars:
         )
 
     def marked(self, first: int, stop: int) -> NDArray[np.int64]:
-        """Return `table` with `UNKNOWN_VOLUME` in the bars that are unknown."""
+        """Return rows first..stop-1, with `UNKNOWN_VOLUME` in each bar that the exchange did not supply."""
         table = self.table(first, stop)
         table[~self.known(first, stop), 4] = UNKNOWN_VOLUME
         return table
@@ -133,19 +136,20 @@ class LiveBars:
         return bool(self._rows[slot] == row and self._is_filled[slot]) or self.is_whole(row)
 
     def _row(self, row: int) -> NDArray[np.int64]:
-        """Return a row's bars, int64 [n, 5]."""
         found: NDArray[np.int64] = self._history[row] if row < self.first else self._bars[row % ROWS_KEPT]
         return found
 
     def table(self, first: int, stop: int) -> NDArray[np.int64]:
-        """Copy rows first..stop-1, int64 [rows, n, 5]. Raises LookupError if a row is neither complete nor carried."""
+        """Copy the bars of rows first..stop-1, int64 [rows, instruments, 5] as in `Bar`.
+
+        Raises LookupError if a bar is missing and `carry` has not filled it.
+        """
         missing = next((row for row in range(max(first, self.first), stop) if not self._is_readable(row)), None)
         if missing is not None:
             raise LookupError(f"the bars of row {missing} are missing or incomplete in the live price history")
         return np.stack([self._row(row) for row in range(first, stop)])
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
-        """See `Events`. Raises LookupError like `table`."""
         table = self._history[first:stop] if stop <= self.first else self.table(first, stop)
         closes: NDArray[np.int64] = table[:, :, 3]
         return closes
@@ -157,6 +161,5 @@ class LiveBars:
         return (stop - first) * int(self._bars.shape[1])
 
     def best(self, row: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Return zeros, because bars contain no quotes."""
         none = np.zeros(self._bars.shape[1], np.int64)
         return none, none

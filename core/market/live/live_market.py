@@ -27,7 +27,7 @@ HISTORY_LEAST: Final = 400
 INTERVALS_MS: Final = (1_000, 86_400_000)
 """The shortest and the longest step. Weeks and months are excluded because their definitions vary."""
 _ENDLESS: Final = 1 << 50
-"""Nominal row count of a live market, so large that the first lap never ends."""
+"""Nominal row count of a live market, so large that playback never starts again from the first row."""
 _YEAR_MS: Final = 365.25 * 86_400_000
 _UNITS: Final = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000))
 _MARKET, _HISTORY = "market.json", "history.npy"
@@ -79,7 +79,6 @@ class LiveMarket:
     """Start of step 0 in exchange time. The bar of step N opens N steps after it."""
     traded: Instruments
     quote: str
-    """The currency that all instruments are priced in."""
     maker_ppm: int
     """Maker fee in millionths of the traded value; `taker_ppm` has the same unit."""
     taker_ppm: int
@@ -102,7 +101,7 @@ class LiveMarket:
         return (time_ms - self.start_ms) // self.step_ms
 
     def save(self, folder: Path, history: NDArray[np.int64]) -> None:
-        """Write the market and `history` (int64 [rows, n, 5]: the bars before step 0, oldest first) to `folder`."""
+        """Write the market and `history`, the bars before step 0 (int64 [rows, instruments, OHLCV]), to `folder`."""
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         values = asdict(self)
         del values["traded"]  # the session stores it in `instruments.json`
@@ -144,7 +143,8 @@ class LiveMarket:
     def data(self, folder: Path, since: NDArray[np.int64] | None = None) -> MarketData:
         """Return the market data: the history stored in `folder`, followed by the bars in `since`.
 
-        `since` is int64 [steps, n, 5] and starts at step 0. Add later bars to the result's `events`, a `LiveBars`.
+        `since` is int64 [steps, instruments, OHLCV] and starts at step 0. Add later bars to the result's `events`, a
+        `LiveBars`.
         """
         try:
             # Mapping checks the header's shape against the size of the file before anything is allocated.

@@ -23,7 +23,7 @@ class MarketFile:
     """Appends complete steps in order. A partial step left by a killed process is removed on opening."""
 
     def __init__(self, path: Path, market: LiveMarket, history: NDArray[np.int64]) -> None:
-        """Resume the file, or start a new one with `history` (int64 [rows, n, 5]). Raises OSError."""
+        """Resume the file, or start a new one with `history` (int64 [rows, instruments, OHLCV]). Raises OSError."""
         self._market = market
         self._file: BinaryIO = path.open("r+b" if path.exists() else "w+b")
         self._places = [len(f"{size:.12f}".rstrip("0").partition(".")[2]) for size in market.traded.tick_sizes]
@@ -56,7 +56,7 @@ class MarketFile:
         return None
 
     def append(self, bars: NDArray[np.int64]) -> None:
-        """Append the next step's bars, int64 [n, 5]. Raises OSError."""
+        """Append the next step's bars, int64 [instruments, OHLCV]. Raises OSError."""
         traded, ends_ns = self._market.traded, self._market.closing_ms(self.next_step) * 1_000_000
         lines = []
         for at, (symbol, bar) in enumerate(zip(traded.symbols, bars.tolist(), strict=True)):
@@ -76,7 +76,7 @@ class MarketFile:
 
 
 def read_steps(path: Path, market: LiveMarket) -> NDArray[np.int64]:
-    """Read the bars from step 0 onward, int64 [steps, n, 5]. The result is empty if the file does not exist yet.
+    """Read the bars from step 0 onward, int64 [steps, instruments, OHLCV]; empty if the file does not exist yet.
 
     An unknown bar repeats the last known close, with `UNKNOWN_VOLUME`.
     """

@@ -1,4 +1,4 @@
-"""Fetches from an exchange, once per session, everything that the session later needs offline."""
+"""Fetches a live market's listings and price history once, when its session is created."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ BEHIND_MS: Final = 2_000
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OpenedMarket:
-    """A live market with its history, int64 [rows, n, 5] (`core.market.live.live_bars.Bar`)."""
+    """A live market with its past bars, int64 [rows, instruments, OHLCV] in ticks and lots."""
 
     market: LiveMarket
     history: NDArray[np.int64]
@@ -54,7 +54,6 @@ def source_of(
 
 
 def source_for(market: LiveMarket, pause: Pause | None = None) -> MarketSource:
-    """Return the market source for an existing session. Raises SourceError."""
     return source_of(market.exchange, market.address, market.traded, market.step, pause, market.facts)
 
 
@@ -142,7 +141,7 @@ def _aligned(market: LiveMarket, pages: Sequence[Page]) -> LiveMarket:
 
 
 def _history(market: LiveMarket, listing: Listing, pages: Sequence[Page]) -> NDArray[np.int64]:
-    """Return the bars before step 0, int64 [rows, 5]. Raises ValueError.
+    """Return one instrument's bars before step 0, int64 [rows, OHLCV]. Raises ValueError.
 
     A step without a bar repeats the close before it: with volume 0 if a page confirms that nothing traded, and
     otherwise with `UNKNOWN_VOLUME`.

@@ -11,7 +11,7 @@ from core.market.live.responses import PAUSE_S_MAX
 
 BANNED: Final = 418
 REPORTED_S: Final = 10.0
-"""A refusal is still reported this long after its pause, so that a short pause raises an alert too."""
+"""A refusal is still reported this long after the pause has ended, so that a short pause raises an alert too."""
 
 
 class Pause:
@@ -33,7 +33,6 @@ class Pause:
         return 0.0, 0, 0.0
 
     def left_s(self) -> float:
-        """Return the remaining time of the pause, or 0 if there is none."""
         return min(max(0.0, self._until_s - time.monotonic(), self._shared()[0]), PAUSE_S_MAX)
 
     def refusal(self) -> tuple[int, float]:
@@ -42,7 +41,7 @@ class Pause:
         return (status, length_s) if left_s > -REPORTED_S else (0, 0.0)
 
     def begin(self, wait_s: float, status: int = 0) -> None:
-        """Begin a pause of `wait_s`, unless a longer one is running. `status` is that of the refusal, if known."""
+        """Begin a pause of `wait_s`, unless a longer one is running. `status` is the HTTP status, if known."""
         left_s = self.left_s()
         if wait_s <= left_s and status != BANNED:
             return

@@ -40,7 +40,7 @@ MESSAGE_BYTES_MAX: Final = 4 << 20
 PAUSE_S: Final = 60.0
 """Length of a pause if the refusal has no Retry-After header."""
 PACE_WAIT_S_MAX: Final = 5.0
-"""Longest time that a paced request waits for its turn; if the wait would be longer, the request fails."""
+"""A request fails if the rate limit would make it wait longer than this."""
 _FIREWALL: Final = 403
 _REFUSALS: Final = (_FIREWALL, 418, 429)
 _SHUTDOWN: Final = "!serverShutdown"
@@ -92,7 +92,7 @@ class PublicClient:
             raise SourceError(f"the exchange asked for a pause in requests of {ceil(wait_s)} s", wait_s)
 
     def _check_status(self, status: int, headers: Mapping[str, str]) -> None:
-        """Raise SourceError for a refusal, and pause after a rate limit: a client that keeps sending is banned."""
+        """Raise SourceError for a refusal. After a rate limit, also pause all requests to avoid a ban."""
         if status == REGION_BLOCKED:
             raise SourceError(REGION_BLOCKED_TEXT, PAUSE_S)
         if status not in _REFUSALS:
@@ -112,7 +112,7 @@ class PublicClient:
         return LISTINGS if is_repeated and path == "exchangeInfo" else None
 
     async def _book(self, path: str, is_repeated: bool) -> int:
-        """Charge a request to the budget, and return the exchange's time. Raises SourceError if the budget is spent."""
+        """Count a request against the rate limits, and return the exchange's time. Raises SourceError."""
         weight, is_backfill = WEIGHTS.get(path, 1), path == "klines"
         while True:
             self._refuse_paused()

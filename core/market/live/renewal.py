@@ -16,19 +16,19 @@ from core.market.live.source import SourceError
 LIFETIME_S: Final = 23 * 3_600.0
 """Age at which a connection is replaced. Binance and others close a connection after 24 hours."""
 LIFETIME_SPREAD: Final = 0.02
-"""A session's connections open together, so each is replaced early by a random share of its lifetime, up to this."""
+"""Each connection is replaced early by a random fraction of its lifetime, up to this, so that not all renew at once."""
 OVERLAP_S: Final = 2.0
 """The old connection stays open for this long, to deliver what was sent before the new one had subscribed."""
 
 
 @dataclass(slots=True, eq=False)
 class StreamLink:
-    """One connection of a stream. Its reader sets the events."""
+    """One connection of a stream. The task that reads it sets `ready` and `expiring`."""
 
     number: int
     """0 for the first connection, higher for each replacement."""
     is_retry: bool = False
-    """Whether it replaces a connection whose shutdown was announced as soon as it had opened."""
+    """Whether the previous connection was told to shut down as soon as it had opened."""
     ready: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once this connection delivers everything that the previous one does."""
     expiring: asyncio.Event = field(default_factory=asyncio.Event)
@@ -36,7 +36,7 @@ class StreamLink:
 
 
 class NewestLink:
-    """Filters updates that overwrite each other, such as order books, while two connections deliver them."""
+    """Drops order book updates from an old connection once its replacement has delivered the same book."""
 
     def __init__(self) -> None:
         self._numbers: dict[object, int] = {}
@@ -94,7 +94,6 @@ async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoRetu
 async def _first_of(
     *tasks: asyncio.Task[Any], event: asyncio.Event | None = None, timeout_s: float | None = None
 ) -> None:
-    """Wait until one of `tasks` ends, `event` is set, or `timeout_s` has passed."""
     with contextlib.ExitStack() as stack:
         if event is not None:
             tasks = (*tasks, asyncio.create_task(event.wait()))

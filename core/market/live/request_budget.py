@@ -57,7 +57,7 @@ LIMITS_MAX: Final = 64
 _INTERVAL_COUNT_BOUND: Final = 1_000_000
 
 QUESTIONS_SHARE: Final = 0.8
-"""Share of the weight limit for queries; the rest is kept for urgent requests and other clients on this address."""
+"""Fraction of the weight limit for queries; the rest is kept for urgent requests and other clients on this address."""
 
 
 class Limit(NamedTuple):
@@ -85,8 +85,6 @@ class _Interval:
 
 
 class RequestBudget:
-    """The rate limits of one exchange, and their current usage."""
-
     def __init__(self, limits: Iterable[Mapping[str, Any]] = ()) -> None:
         """`limits` has the format of exchangeInfo's `rateLimits`. More limits are learned from later responses."""
         self._intervals: dict[tuple[str, int], _Interval] = {}

@@ -42,7 +42,7 @@ async def read_body(chunks: AsyncIterable[bytes]) -> bytearray:
 
 
 def check_value_count(text: bytes | bytearray | str) -> None:
-    """Refuse JSON that would take too much memory to parse. Separators inside strings count too."""
+    """Refuse JSON that would take too much memory to parse. The values are estimated from the separators."""
     if len(text) > VALUES_MAX:
         count = sum(map(text.count, ",:[")) if isinstance(text, str) else sum(map(text.count, b",:["))
         if count > VALUES_MAX:
@@ -71,7 +71,6 @@ def decimal_of(value: object) -> Decimal:
 
 
 def integer_of(value: object, least: int = 0, bound: int = INTEGER_BOUND) -> int:
-    """Return `value` if it is an integer from `least` up to but excluding `bound`."""
     if type(value) is not int or not least <= value < bound:
         raise ValueError(f"invalid response from the exchange: {value!r:.40} is not an integer in the expected range")
     return value

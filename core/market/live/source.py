@@ -19,7 +19,7 @@ Level: TypeAlias = tuple[int, int]
 Book: TypeAlias = tuple[Sequence[Level], Sequence[Level]]
 """Bids and asks, best first."""
 DELISTED: Final = "delisted"
-"""Stands in for `Listing.obstacle` when the exchange no longer lists a symbol."""
+"""The reason given for not trading a symbol that the exchange no longer lists (compare `Listing.obstacle`)."""
 _EXPONENT_MAX: Final = 18
 """A number with a smaller decimal exponent fits in 64 bits. Testing the exponent is cheaper than the value."""
 
@@ -34,7 +34,7 @@ class SourceError(RuntimeError):
 
 
 class UnknownSymbolError(SourceError):
-    """The exchange does not list a symbol, or no longer does."""
+    """The exchange does not list a symbol."""
 
     def __init__(self, text: str, symbol: str) -> None:
         super().__init__(text)
@@ -61,7 +61,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class OpenedBar:
-    """A closed bar with its opening time."""
+    """A final bar with its opening time."""
 
     opening_ms: int
     bar: Bar
@@ -78,8 +78,8 @@ class Page:
 
     bars: list[OpenedBar]
     until_ms: int
-    """From the first of `bars` until this time, an interval without a bar had no trade. A page confirms nothing about
-    the time before its first bar: exchanges forget old bars, and some ignore the requested start."""
+    """From the first of `bars` until this time, an interval without a bar had no trade. Nothing is known about earlier
+    intervals, because exchanges drop old bars and some ignore the requested start."""
     searched_ms: int = 0
     """If not 0, the exchange may have searched only up to this past time, so later bars may exist."""
 
@@ -131,7 +131,7 @@ class MarketSource(Protocol):
 
 @contextmanager
 def reading(subject: str) -> Iterator[None]:
-    """Turn whatever a malformed response raises into a SourceError."""
+    """Convert the exceptions that parsing a malformed response raises into a SourceError."""
     try:
         yield
     except MALFORMED as error:
@@ -160,12 +160,11 @@ class UnitScale:
         return int(lots)
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:
-        """Convert a bar's `prices` (open, high, low, close) and volume."""
         first, high, low, close = (self._bar_price(instrument, each) for each in prices)
         return first, high, low, close, self.quantity(instrument, volume)
 
     def _bar_price(self, instrument: int, text: str | float) -> int:
-        """Return at least one tick for a positive price: a bar at 0 would invalidate the step for every instrument."""
+        """Round a price to ticks, but never down to 0, which would invalidate the step for every instrument."""
         return self.price(instrument, text) or int(Decimal(str(text)) > 0)
 
     def book(

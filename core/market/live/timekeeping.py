@@ -1,4 +1,4 @@
-"""Synchronises a market source's clock with the exchange, by requesting the time regularly and when in doubt."""
+"""Synchronises a market source's clock by requesting the exchange's time regularly, or if messages seem late."""
 
 from __future__ import annotations
 

@@ -35,10 +35,10 @@ class OrderRequest:
     instrument: int
     """Index into `MarketSpec.instruments`."""
     side: int
-    """core.model.proposals.Side: +1 buy, -1 sell."""
+    """+1 for a buy, -1 for a sell."""
     quantity_lots: int
     limit_ticks: int
-    """0 is a market order, which must be IOC or FOK."""
+    """Limit price; 0 for a market order, which must be IOC or FOK."""
     time_in_force: TimeInForce
     step: int
     """Market step of the decision."""
@@ -48,7 +48,7 @@ class OrderRequest:
     position: int
     """Row of the decision within its entry."""
     deadline_ms: int = field(default=0, compare=False)
-    """Unix time after which the order must not reach the venue; 0 for none. The log keeps it, the journal does not."""
+    """Unix time after which the order must not reach the venue; 0 for none. Not stored in the gateway's journal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ class Order:
     state: OrderState
     cumulative_quantity: int = 0
     value_quanta: int = 0
-    """Exact value of the fills in cash quanta: the sum of lots times ticks."""
+    """Exact value of the fills: the sum of lots times price in ticks."""
     fee_quanta: int = 0
     trade_ids: frozenset[int] = frozenset()
     venue_order_id: int = 0
@@ -235,7 +235,7 @@ PREFIX: Final = "tt-"
 
 
 TRANSFER: Final = "transfer"
-"""Replaces the client order id in a report of a balance change that none of our orders caused. In such a report,
+"""Used as the client order id in a report of a balance change that none of our orders caused. In such a report,
 `last_price_ticks` is the change in lots and `fee_quanta` is the decrease in cash."""
 
 

@@ -18,7 +18,7 @@ from core.model.trade_changes import BY_GATEWAY, DENIED, UNFILLED
 LATE_VETO_REASONS: Final = {
     veto.value: f"vetoed after the commit: {veto.name.lower().replace('_', ' ')}" for veto in Veto if veto
 }
-"""The reason that the gateway journals for each `Veto` of single-round execution. The nodes count these orders."""
+"""The journalled reason for each `Veto` that arrives after its decision was committed. The nodes count these orders."""
 LATE_VETOES: Final = {reason: code for code, reason in LATE_VETO_REASONS.items()}
 
 NEVER_REACHED: Final = "never reached the venue"
@@ -53,16 +53,16 @@ class Cause(Enum):
     """The causes of an order's end that need special handling."""
 
     LATE_VETO = auto()
-    """The nodes vetoed the order after a single round had committed its decision."""
+    """The nodes vetoed the order after its decision had been committed without waiting for their opinions."""
     NEVER_REACHED = auto()
     FORGOTTEN = auto()
     """The venue acknowledged the order, but a later lookup did not find it."""
     NEVER_COMMITTED = auto()
-    """An earlier release denied an order that was prepared for a decision that never came."""
+    """An earlier release denied the order because the decision for which it was prepared was never committed."""
 
 
 def cause_of(reason: str) -> Cause | None:
-    """Parse the journalled reason of an order. Return None for any other cause."""
+    """Return the `Cause` in an order's journalled reason, or None if the reason needs no special handling."""
     if reason in LATE_VETOES:
         return Cause.LATE_VETO
     if reason.startswith(NEVER_REACHED):
@@ -76,7 +76,7 @@ def may_follow_rule_change(reason: str) -> bool:
 
 
 def why_not_filled(order: Order) -> tuple[str, str]:
-    """Return kind and reason for an order that was denied, rejected, cancelled or has expired."""
+    """Classify an order that ended unfilled as (kind, reason), in the terms of `core.model.trade_changes`."""
     text = order.reason.lower()
     if order.state is OrderState.DENIED:
         return DENIED, BY_GATEWAY + _matching(_GATEWAY, text)

@@ -48,7 +48,6 @@ class DeniedDecision:
     quantity: float
     limit_price: float
     veto: str
-    """The reason for the denial."""
     decision: Decision
 
 
@@ -80,7 +79,6 @@ class OrderHistory:
     sent_ns: int
     answered_ns: int
     changes: tuple[OrderChange, ...]
-    """The order's state changes, oldest first."""
     decision: Decision | None = None
     decision_note: str = ""
 
@@ -89,12 +87,11 @@ class OrderHistory:
 
     @classmethod
     def from_dict(cls, values: object) -> OrderHistory:
-        """Undo `to_dict`. Raises ValueError for invalid values."""
+        """Decode the result of `to_dict`. Raises ValueError for invalid values."""
         return _converted(values, cls)
 
 
 def denied_decisions(values: object) -> list[DeniedDecision]:
-    """Convert plain values to a list of denied decisions. Raises ValueError for invalid values."""
     return _converted(values, list[DeniedDecision])
 
 

@@ -19,7 +19,7 @@ STATUS_CHARACTERS_MAX: Final = 100
 _EXPONENT_MAX: Final = 40
 _DIGITS_MAX: Final = 100
 _COUNT_MAX: Final = 1 << 62
-"""Cap for steps and minimums. No order reaches this many ticks, lots or quanta, so capping changes nothing."""
+"""Cap on step sizes and minimums. No order reaches this many ticks, lots or cash units, so capping changes nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class InstrumentRules:
     quantity_min: Decimal
     value_min: Decimal
     status: str = ""
-    """The venue's reason for taking no orders; empty while it takes them."""
+    """Why the venue accepts no orders for the instrument; empty while it accepts them."""
 
     def __post_init__(self) -> None:
         """Raise ValueError for a number that is negative, or so long that arithmetic on it would block a node."""
@@ -44,7 +44,7 @@ class InstrumentRules:
 
 
 class OrderGrid(NamedTuple):
-    """The orders that the venue accepts for one instrument, in the session's units."""
+    """The valid quantities and prices of one instrument's orders at the venue, in the session's ticks and lots."""
 
     order_lots: int
     """An order's quantity must be a multiple of this."""

@@ -1,4 +1,4 @@
-"""A FIX connection as an asyncio protocol: passes received messages to the session, and performs its effects."""
+"""A FIX connection as an asyncio protocol: passes received messages to a `FixSession`, and does the I/O it asks for."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ class FixConnection(asyncio.Protocol):
                 self._close(effect.reason)
 
     def _resend_later(self) -> None:
-        """Schedule the next slice of a resend, so that other work runs in between and the peer's pace is respected."""
+        """Schedule the next batch of resent messages, so that other work can run and the peer can keep up."""
         if self.session is None or not self.session.is_resending or self._resend_timer is not None:
             return
         waiting = self._transport.get_write_buffer_size() if self._transport is not None else 0

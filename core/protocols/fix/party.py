@@ -41,7 +41,6 @@ class Counterparty:
     """Seconds between heartbeats; 0 uses the gateway's setting."""
 
     def logon_fields(self, keys: Credentials, sequence: int, sent: str) -> Pairs:
-        """Return the authentication fields for a Logon with this MsgSeqNum and SendingTime."""
         if self.logon == "password":
             return [(553, keys.api_key), (554, keys.secret)]
         signature = logon_signature(keys.secret, self.sender, self.target, sequence, sent)

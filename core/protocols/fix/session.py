@@ -37,10 +37,10 @@ CLOCK_TOLERANCE_S: Final = 120.0
 LOGOUT_WAIT_S: Final = 2.0
 
 RESEND_SLICE: Final = 256
-"""Number of messages resent at a time; see `FixSession.resend_more`."""
+"""Number of messages resent in one batch; see `FixSession.resend_more`."""
 
 EARLY_MAX: Final = 1_024
-"""Maximum number of messages queued until a gap is filled. Further ones are dropped, since they will be resent."""
+"""Maximum number of out-of-order messages queued until a gap is filled. Others are dropped, as they will be resent."""
 
 EARLY_FIELDS_MAX: Final = 256
 EARLY_BYTES_MAX: Final = 16_384
@@ -68,7 +68,7 @@ class SendBytes:
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """Effect: pass a new application message to the owner, who then calls `FixSession.done`.
+    """Effect: pass a new application message to the session's caller, who must then call `FixSession.done`.
 
     An initiator also receives the Rejects of its own messages this way.
     """
@@ -103,7 +103,7 @@ class SessionIdentity:
     heartbeat_s: int = 30
     reset_on_logon: bool = False
     resends: bool = True
-    """Whether lost messages are resent or gap-filled. An order sender must gap-fill: a late order is harmful."""
+    """Whether our lost messages are resent rather than gap-filled. Order senders gap-fill: late orders do harm."""
 
 
 class FixSession:
@@ -130,7 +130,6 @@ class FixSession:
         self._logout_s: float | None = None
         self._check = check
         self.peer_logout_text = ""
-        """The text of the peer's last Logout."""
         self.has_received_too_low = False
         """Whether this side has ended a connection because the peer's sequence number was too low."""
         self._leaving = ""
@@ -419,7 +418,7 @@ class FixSession:
         return self._resending is not None
 
     def resend_more(self, now: float) -> list[Effect]:
-        """Resend the next slice. Call it while `is_resending`, whenever the connection has accepted the last slice."""
+        """Resend the next batch of messages. Call it while `is_resending`, whenever the last batch has been written."""
         return [] if self._resending is None else self._resend_slice(*self._resending, now)
 
     def _resend(self, message: FixMessage, now: float) -> list[Effect]:

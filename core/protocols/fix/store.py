@@ -18,7 +18,7 @@ CREATE TABLE IF NOT EXISTS sent (
 CREATE TABLE IF NOT EXISTS numbers (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 """
 SENT_MAX: Final = 20_000
-"""How many of the latest sequence numbers keep their messages, even while the peer is disconnected. A peer that misses
+"""Number of recent sent messages that are kept for resending, even while the peer is disconnected. A peer that misses
 older messages gets a gap fill, and must query the orders, trades and positions instead."""
 RESERVED: Final = 1_000
 """Number of outgoing sequence numbers reserved at a time."""

@@ -70,7 +70,7 @@ class ApiSession:
     """The API state of one connection."""
 
     subscribed: int | None = None
-    """Owner whose executionReports are pushed on this connection."""
+    """The account whose executionReports are pushed on this connection; None if there is no subscription."""
     shows_limits: bool = True
     """Whether responses include rate limit usage by default; a request can override this."""
     opened_ms: int = 0
@@ -78,12 +78,10 @@ class ApiSession:
     authorized_ms: int | None = None
     omits_responded: bool = False
     responded: dict[int, int] = field(default_factory=dict)
-    """By order id, the number of the last event covered by a response. The server clears this after pushing."""
+    """By order id, the number of the last event that a response already contained, and that need not be pushed."""
 
 
 class SpotApi:
-    """Handles the API requests for one exchange."""
-
     def __init__(
         self,
         exchange: Exchange,
@@ -158,7 +156,6 @@ class SpotApi:
         return as_json(answer)
 
     def charge(self, method: str, params: Params, now_ms: int) -> None:
-        """Count a request against the rate limits. Raises VenueReject if it exceeds one."""
         if self.limits is not None:
             self.limits.request(weight_of(method, params), now_ms)
 
@@ -219,14 +216,12 @@ class SpotApi:
         return method in self._public
 
     def public(self, method: str, params: Params, now_ms: int) -> Any:
-        """Run a public method and return its result. Raises VenueReject."""
         if not self.exchange.settings.as_documented:
             return self._public[method](params, now_ms)
         check_symbols(params, self.exchange)
         return filter_by_status(method, params, self._public[method](params, now_ms), self.exchange)
 
     def signed(self, method: str, params: Params, owner: int, now_ms: int) -> Any:
-        """Run a signed method for the authenticated `owner` and return its result. Raises VenueReject."""
         if self.exchange.settings.as_documented:
             check_symbols(params, self.exchange)
         return self._signed[method](params, owner, now_ms)
@@ -378,7 +373,6 @@ class SpotApi:
         return [self.answers.status(order) for order in self.exchange.open_orders(owner, instrument)]
 
     def _recent_trades(self, params: Params, now_ms: int) -> Any:
-        """Return a symbol's latest public trades, oldest first."""
         instrument = self._instrument(params)
         return [self.answers.public_trade(*found) for found in self.exchange.recent(instrument, limit(params))]
 

@@ -74,7 +74,7 @@ class Histories:
         return [self._answers.trade(self._exchange.order(owner, t.order_id, None), t) for t in trades]
 
     def _span(self, params: Params, now_ms: int) -> tuple[int | None, int | None]:
-        """Return `startTime` and `endTime`, with the end capped by any history lag."""
+        """Return `startTime` and `endTime`. With an injected history lag, the end is at least that far in the past."""
         since = moment_ms(params, "startTime") if "startTime" in params else None
         until = moment_ms(params, "endTime") if "endTime" in params else None
         if since is not None and until is not None and until - since > DAY_MS:
@@ -93,6 +93,5 @@ def _pages(page: Callable[[int], list[_Row]], number: Callable[[_Row], int], fir
 
 
 def _first(rows: Iterator[_Row], since: int, until: int | None, count: int) -> list[_Row]:
-    """Return the first `count` rows whose time is from `since` to `until`, inclusive."""
     there = (row for row in rows if row.time_ms >= since and (until is None or row.time_ms <= until))
     return list(islice(there, count))

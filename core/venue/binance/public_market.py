@@ -73,7 +73,7 @@ class PublicMarket:
             for price in self.tape.extremes(at, before_ms, now_ms):
                 if price != self.exchange.closes[at]:
                     self.exchange.reprice((*closes[:at], price, *closes[at + 1 :]), now_ms)
-        # The house replenishes its quotes every second.
+        # # The venue's own liquidity is replenished every second.
         if is_new_second or closes != self.exchange.closes:
             self.exchange.reprice(closes, now_ms)
         return now_ms
@@ -140,7 +140,7 @@ class PublicMarket:
         ]
 
     def stream_trades(self, at: int, first: int, stop: int) -> list[tuple[dict[str, Any], int, int]]:
-        """Return trades first..stop-1 as (row in the short stream format, price in ticks, lots)."""
+        """Return trades first..stop-1 as (fields of a `trade` stream event, price in ticks, lots)."""
         found = self.tape.trades(at, first, stop)
         numbers = zip(found.price.tolist(), found.lots.tolist(), strict=True)
         return [(self._short(at, found, row), price, lots) for row, (price, lots) in enumerate(numbers)]
@@ -336,7 +336,6 @@ class PublicMarket:
         return self._each(params, lambda at: {"symbol": self.symbol(at), "price": self.price(at, closes[at])})
 
     def book_ticker(self, at: int, now_ms: int) -> dict[str, Any]:
-        """Return the best bid and ask, with zeros for an empty side."""
         return self._answers.book_ticker(at, *self.exchange.depth(at, 1, now_ms))
 
     def _book_ticker(self, params: Params, now_ms: int) -> Any:
@@ -364,7 +363,7 @@ class PublicMarket:
 
 
 def aggregate(row: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a trade in the short stream format to an aggregate of one trade."""
+    """Convert the fields of a `trade` stream event to an `aggTrade` that holds this one trade."""
     number = row["t"]
     return {"a": number, "p": row["p"], "q": row["q"], "f": number, "l": number, **{k: row[k] for k in ("T", "m", "M")}}
 

@@ -175,7 +175,6 @@ class Answers:
         }
 
     def public_trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
-        """Return a row of trades.recent for a trade and its order."""
         scale, value = self.scale, trade.price_ticks * trade.quantity_lots
         return {
             "id": trade.trade_id,
@@ -188,7 +187,6 @@ class Answers:
         }
 
     def aggregate_trade(self, order: VenueOrder, trade: Traded) -> dict[str, Any]:
-        """Return a row of trades.aggregate for a trade and its order."""
         row = self.public_trade(order, trade)
         number = {"a": row["id"], "f": row["id"], "l": row["id"]}
         return number | {"p": row["price"], "q": row["qty"], "T": row["time"], "m": row["isBuyerMaker"], "M": True}
@@ -343,7 +341,7 @@ class Answers:
         return filters
 
     def _documented(self) -> dict[str, Any]:
-        """Return the extra symbol fields that a public exchange reports, and a session's venue does not."""
+        """Return the extra symbol fields that `tradetui exchange` reports, but a session's own venue does not."""
         off = ("icebergAllowed", "ocoAllowed", "otoAllowed", "opoAllowed", "allowTrailingStop", "cancelReplaceAllowed")
         return {
             "baseCommissionPrecision": 8,

@@ -117,7 +117,7 @@ class RestServer:
         return None
 
     def _answer_or_not(self, request: RestRequest) -> HttpAnswer | Fate:
-        """Return the response to a request, or its `Fate` if an injected fault suppresses the response."""
+        """Return the response to a request, or the injected fault (`Fate`) that suppresses the response."""
         if request.path == CONTROL_PATH and self.control is not None:
             return self.control(request)
         fate = self._faults.fate()
@@ -232,7 +232,7 @@ class HttpError(ValueError):
 
 class HttpParser:
     def __init__(self, *, upgrades: bool = False) -> None:
-        """With `upgrades`, parsing stops at a WebSocket handshake, which is put in `upgrade` with all later bytes."""
+        """With `upgrades`, parsing stops at a WebSocket handshake, and `upgrade` holds it with all later bytes."""
         self._buffer = bytearray()
         self._upgrades = upgrades
         self.upgrade = b""
@@ -295,9 +295,10 @@ class HttpConnection(asyncio.Protocol):
         closed: Callable[[HttpConnection], None],
         upgrade: Callable[[str], asyncio.Protocol | HttpAnswer] | None = None,
     ) -> None:
-        """`answer` returns a request's response, or its `Fate` if it gets none.
+        """`answer` returns a request's response, or the injected fault (`Fate`) that suppresses the response.
 
-        The connection is then dropped or stays silent, because a later response would be mistaken for the lost one.
+        After such a fault the connection is dropped or stays silent, because a later response would be mistaken for the
+        lost one.
         """
         self._answer = answer
         self._closed = closed

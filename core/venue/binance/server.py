@@ -28,7 +28,7 @@ COMBINED_PATH: Final = "/stream"
 """Path for combined market streams, which wrap each event with the name of its stream."""
 CONNECTIONS_MAX: Final = ConnectionRules().connections_max
 ENGINE_TIMEOUT_S: Final = 10.0
-"""How long a late order may take before its client gets a timeout response."""
+"""An order that an injected fault delays for longer than this gets a timeout response."""
 
 
 class _Client:
@@ -135,7 +135,7 @@ class VenueServer:
         return {owner for owner in found if owner is not None}
 
     def add_listener(self, listener: Callable[[list[Happened]], None]) -> None:
-        """Register another front end's callback, which receives events once they are journalled."""
+        """Register a callback that receives events once they are journalled, such as the FIX server's."""
         self._listeners.append(listener)
 
     def publish(self) -> None:

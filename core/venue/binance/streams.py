@@ -28,7 +28,7 @@ ALL: Final = -1
 """Instrument index of a stream that covers all instruments."""
 _KINDS: Final = ("trade", "bookTicker", "depth")
 _PAST: Final = ("trade", "aggTrade", "kline")
-"""Stream kinds that continue during a break, to report the trades from before it."""
+"""Stream kinds that continue while a symbol has the status BREAK, to report its earlier trades."""
 _PARTIAL: Final = {"depth5": 5, "depth10": 10, "depth20": 20}
 _WINDOWS: Final = ("1h", "4h", "1d")
 _SLOW_MS: Final = 1_000
@@ -94,7 +94,7 @@ class MarketStreams:
         self._told: dict[Stream, tuple[int, Levels]] = {}
         """For each depth stream, the update id and the book as last published."""
         self._last: dict[Stream, Any] = {}
-        """For each other stream, the last value used to detect a change."""
+        """For each stream other than depth, the last published value or position, used to detect a change."""
         self._beaten_ms = 0
 
     @property
@@ -239,7 +239,7 @@ class MarketStreams:
         self._beaten_ms = now_ms
 
     def _begin(self, stream: Stream) -> None:
-        """Record the current state as a new stream's baseline, so that only later changes are published."""
+        """Record the current state for a new stream, so that only later changes are published."""
         if stream.kind == "depth":
             self._told[stream] = self._book(stream.instrument)
         elif self._market is not None:

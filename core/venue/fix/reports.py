@@ -36,7 +36,7 @@ _STATUS: Final = {
 }
 
 _EXECUTION_TYPES: Final[dict[type, str]] = {Traded: "F", OrderAccepted: "0", OrderReplaced: "5"}
-"""ExecType (150) by event. For an order that has ended, it equals the order's status."""
+"""ExecType (150) by event. For `OrderEnded`, the ExecType equals the order's OrdStatus."""
 _TIME_IN_FORCE: Final = {"GTC": "1", "IOC": "3", "FOK": "4", "POST_ONLY": "1"}
 
 _REJECT_REASONS: Final = {
@@ -45,7 +45,7 @@ _REJECT_REASONS: Final = {
     rejects.insufficient_balance().message: 3,
     rejects.duplicate_order().message: 6,
 }
-"""OrdRejReason (103) by rejection. The error code cannot be the key: Binance uses -2010 for three of these."""
+"""OrdRejReason (103) by error message. The error code cannot be the key: Binance uses -2010 for three of these."""
 
 
 class FixReports:

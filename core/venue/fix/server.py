@@ -81,8 +81,6 @@ class _Client:
 
 
 class FixServer:
-    """Accepts FIX sessions for one exchange."""
-
     def __init__(
         self,
         exchange: Exchange,
@@ -250,7 +248,6 @@ class FixServer:
         """Do nothing: each request's events were journalled when it was handled."""
 
     def closed(self, connection: FixConnection, reason: str) -> None:
-        """Detach a closed connection from its session, which is kept."""
         owner = self._owners.pop(connection, None)
         self._writers.pop(connection, None)
         for client in self._clients.values():

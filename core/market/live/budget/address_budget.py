@@ -18,7 +18,7 @@ from core.market.live.request_budget import QUESTIONS_SHARE, Counted, Limit, Req
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """A token bucket, in shares of a limit. At most `rate + burst` of the limit passes in any one interval."""
+    """A token bucket, sized in fractions of a rate limit. At most `rate + burst` of it is used per interval."""
 
     name: str
     rate: float
@@ -27,17 +27,17 @@ class Bucket:
 
 STREAMS: Final = Bucket("streams", rate=0.25, burst=0.25)
 STREAM_RETRIES: Final = Bucket("streams", rate=0.25, burst=0.1)
-"""The `STREAMS` bucket with a smaller burst. The reserve lets all streams reconnect at once after an outage."""
+"""The `STREAMS` bucket with a smaller burst for retries. The rest lets all streams reconnect after an outage."""
 ORDER_CONNECTIONS: Final = Bucket("order connections", rate=0.15, burst=0.15)
 BACKFILL: Final = Bucket("backfill", rate=0.4, burst=0.2)
 BACKFILL_WITHOUT_STREAM: Final = Bucket("backfill", rate=0.4, burst=0.05)
-"""Leaves a reserve for the last gap, which a node must fill before it can trade once its stream is back."""
+"""The `BACKFILL` bucket while the stream is down. Its smaller burst saves requests for when the stream is back."""
 LISTINGS: Final = Bucket("listings", rate=0.2, burst=0.15)
 """Keeps the sessions' repeated readings of the symbols' status from crowding out backfill requests."""
 
 BACKFILL_SHARE: Final = 0.6
 MARKET_SHARE: Final = 0.7
-"""Requests for market data stop at these shares of the weight limit; a gateway's queries stop at `QUESTIONS_SHARE`."""
+"""Fractions of the request weight limit at which backfill and other market data requests stop."""
 CCXT_MARKET_RATE: Final = 0.6
 """Share of ccxt's request rate for market data."""
 _GATEWAY_LEAD_S: Final = 1.0
@@ -73,7 +73,10 @@ class AddressBudget:
     # Connections
 
     def connect(self, limits: RequestBudget, *, is_retry: bool = False) -> float:
-        """Book a connection attempt. It counts as a retry until some stream connects after `note_failure`."""
+        """Reserve a connection attempt and return 0, or return the seconds to wait.
+
+        After `note_failure`, every attempt counts as a retry until some stream has connected.
+        """
         with self._counters.synced():
             is_retry = is_retry or self._failed_s > self._counters.get("connected")
             bucket = ORDER_CONNECTIONS if self._is_gateway else STREAM_RETRIES if is_retry else STREAMS
@@ -84,7 +87,7 @@ class AddressBudget:
             self._failed_s = self._counters.now_s
 
     def note_success(self) -> None:
-        """Note that a stream has connected, so that the other processes' streams may use the reserve."""
+        """Record that a stream has connected, so that other processes' attempts stop counting as retries."""
         self._failed_s = 0.0
         with self._counters.synced():
             self._counters.raise_to("connected", self._counters.now_s, _CONNECTED_LIFETIME_S)
@@ -92,12 +95,15 @@ class AddressBudget:
     # Requests with a weight
 
     def pace(self, bucket: Bucket, limits: RequestBudget, weight: int) -> float:
-        """Take `weight` from a bucket. The request must pass `spend` as well."""
+        """Take `weight` from a bucket and return 0, or return the seconds to wait. Call `spend` for the request too."""
         with self._counters.synced():
             return self._take(bucket, limits.limits(Counted.WEIGHT), weight)
 
     def spend(self, limits: RequestBudget, weight: int, now_ms: int, share: float = QUESTIONS_SHARE) -> float:
-        """Book a request unless it would exceed `share` of a limit. `now_ms` is on the exchange's clock."""
+        """Count a request and return 0, or return the seconds to wait if it would exceed `share` of a limit.
+
+        `now_ms` is on the exchange's clock.
+        """
         counters = self._counters
         with counters.synced():
             for limit in limits.limits(Counted.WEIGHT):
@@ -123,10 +129,10 @@ class AddressBudget:
             return wait_s
 
     def occupy(self, cost_s: float, unit_s: float) -> float:
-        """Charge a request, or return the seconds to wait.
+        """Count a request that costs `cost_s` seconds of the rate limit and return 0, or return the seconds to wait.
 
-        A market data request needs an empty backlog. A gateway may run ahead by two requests of `unit_s`, or by
-        `_GATEWAY_LEAD_S` if that is longer.
+        A market data request waits until the cost of all earlier requests has elapsed. A gateway may run ahead by two
+        requests of `unit_s`, or by `_GATEWAY_LEAD_S` if that is longer.
         """
         with self._counters.synced():
             lead_s = max(_GATEWAY_LEAD_S, 2 * unit_s) if self._is_gateway else 0.0

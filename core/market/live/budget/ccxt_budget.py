@@ -1,4 +1,4 @@
-"""Applies the host's budget to a ccxt exchange's requests and connections; ccxt only throttles per object."""
+"""Applies the rate limits that a host's processes share to ccxt, which itself only throttles each object separately."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _POLL_S: Final = 1.0
 
 
 class CcxtBudget:
-    """The budget of one exchange, for any number of ccxt objects of one client."""
+    """One client's share of an exchange's rate limits. It may serve any number of ccxt objects."""
 
     def __init__(self, name: str, *, is_gateway: bool = False, is_urgent: Callable[[], bool] = lambda: False) -> None:
         """`is_urgent` returns whether the current task places or cancels an order; such requests ignore pauses."""
@@ -62,7 +62,8 @@ class CcxtBudget:
     ) -> None:
         """Open a WebSocket client of ccxt when the budget allows it, unless it is no longer wanted by then.
 
-        It waits rather than fails, because a stream may need several connections and ends with the first that fails.
+        This waits instead of failing, because a stream may need several connections, and one failure ends the whole
+        stream.
         """
         while is_wanted():
             if wait_s := self.shared.paused_s() or self.shared.connect(self._limits):
@@ -85,7 +86,7 @@ class CcxtBudget:
 
 
 class SharedThrottler:
-    """Takes the place of a ccxt exchange's `throttler`: its own throttle comes first, then the host's budget."""
+    """Replaces a ccxt exchange's `throttler`. It applies ccxt's own throttle, then the limits shared on this host."""
 
     def __init__(self, exchange: Any, budget: CcxtBudget) -> None:
         self._own = exchange.throttler

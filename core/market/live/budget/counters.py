@@ -33,17 +33,16 @@ class SharedCounters:
     """Named numbers with a lifetime. Read and change them inside `with counters.synced()`."""
 
     def __init__(self, file: Path | None, clock_s: Callable[[], float] = time.time) -> None:
-        """Without `file`, the counters belong to this object alone."""
+        """Without `file`, the counters are not shared with other processes."""
         self._file = file
         self._clock_s = clock_s
         self._entries: dict[str, _Entry] = {}
         self._impatient_until_s = 0.0
         self._has_warned = False
         self.now_s = clock_s()
-        """The time of the latest `synced`."""
+        """Unix time of the latest call of `synced`."""
 
     def get(self, name: str) -> float:
-        """Return a counter's value; 0 if it does not exist or has expired."""
         return self._entries[name][0] if name in self._entries else 0.0
 
     def raise_to(self, name: str, value: float, lifetime_s: float) -> None:

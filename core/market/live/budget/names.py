@@ -20,7 +20,7 @@ _BY_DOMAIN: Final = {
     "binance.com": "binance",
     "binance.us": "binanceus",
 }
-"""The first match counts. Names follow ccxt's ids, so that its clients and ours share a budget."""
+"""Exchange name by domain; the first match counts. The names are ccxt's ids, so ccxt clients share our budgets."""
 
 
 def exchange_at(host: str, port: int) -> str:
@@ -33,7 +33,7 @@ def exchange_at(host: str, port: int) -> str:
 
 
 def budget_file(exchange: str) -> Path:
-    """Return the file of an exchange's budget. By default it is in the cache folder, which services may write too."""
+    """Return an exchange's rate-limit file. The default is in the cache folder, which services can write to."""
     home = os.environ.get("TRADETUI_HOME")
     folder = Path(home) if home else platformdirs.user_cache_path("tradetui")
     return folder / "budgets" / re.sub(r"[^\w.-]", "_", exchange, flags=re.ASCII)[:200]
