@@ -27,6 +27,7 @@ from core.client.source import program_snapshot
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
 from core.model.toggles import Toggles
+from core.probe.agent.spans import Role, State
 from core.profiling import wire
 from core.profiling.cycles import load_kernel
 from core.profiling.explanations import NO_PROBE, one_sentence, untimed_sentence
@@ -226,9 +227,9 @@ class Collector:
     def _explain_untimed(self) -> str:
         seen = self.observation
         spans = seen.program.spans.values() if seen.program and seen.cycles else ()
-        if not spans or any(span.role == "marked" for span in spans):  # A sample does not show which block is open.
+        if not spans or any(span.role == Role.MARKED for span in spans):  # A sample does not show which block is open.
             return ""
-        stages = {span.name for span in spans if span.state == "timed"}
+        stages = {span.name for span in spans if span.state == State.TIMED}
         return untimed_sentence(seen.samples.outside_stages(stages), seen.samples.inside.total())
 
     def _end_at_limit(self) -> None:

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from core.model.loop import SPANS_MAX, Span, SpanTree, span_name
 from core.model.records import CycleRecord, program_cycle
 from core.model.toggles import SWITCH_OF_KEY, Toggles
+from core.probe.agent.spans import Role
 from core.profiling import wire
 from core.tracing.cycle_trace import CycleTrace
 from kernels.timeline import span_times
@@ -22,10 +23,10 @@ OTHERS: Final = "other stages"
 TRACED_CALLS_MAX: Final = 2_000
 FILE_CHARACTERS_MAX: Final = 1_000
 MEANING_OF_ROLE: Final = {
-    "cycle": "one pass of the loop",
-    "named": "a function named by a flag or a recipe",
-    "found": "a function that was found automatically",
-    "marked": "a block that the program marks with span()",
+    Role.CYCLE: "one pass of the loop",
+    Role.NAMED: "a function named by a flag or a recipe",
+    Role.FOUND: "a function that was found automatically",
+    Role.MARKED: "a block that the program marks with span()",
 }
 
 _TOGGLES: Final = tuple(
@@ -77,7 +78,7 @@ class CycleBuilder:
 
     def add_background(self, span: wire.Span, time_ns: int) -> None:
         """Add time that `span` ran outside cycles to the next record."""
-        if span.role != "found" or span_name(span.name) in self.tree:
+        if span.role != Role.FOUND or span_name(span.name) in self.tree:
             self._background_ms[self.index_of(span)] += time_ns / 1e6
 
     def take_background_ms(self) -> NDArray[np.float64]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+from core.probe.agent.spans import State
 from core.profiling import wire
 from core.profiling.finder import Candidate
 from core.profiling.plan import Plan
@@ -63,10 +64,10 @@ def name_errors(plan: Plan, spans: Iterable[wire.Span]) -> list[str]:
     """Return a sentence for each function that a flag names and the probe cannot time."""
     errors, flags = [], plan.flags
     for span in spans:
-        if span.name in flags and span.state in ("missing", "refused"):
-            verdict = "was not found" if span.state == "missing" else "cannot be timed"
+        if span.name in flags and span.state in (State.MISSING, State.REFUSED):
+            verdict = "was not found" if span.state == State.MISSING else "cannot be timed"
             near = f"; did you mean {', '.join(span.near)}?" if span.near else ""
-            if not near and "never imported" in span.reason:
+            if not near and span.never_imported:
                 near = "; check the module's name, and note that child processes of a Python program are not profiled"
             errors.append(one_sentence(f"{flags[span.name]} {span.name} {verdict}: {span.reason}{near}"))
     return errors

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from core.probe.agent.spans import Role
 from core.profiling.messages import Command, Cycle, Cycles, Decoder, Frame, Message, Progress, Samples, Stack
 
 DECIDE_S = 0.1
@@ -180,11 +181,11 @@ class Finder:
         self._decide_at_s = now_s + DECIDE_S
         spans = self._program.spans.values()
         if not self._has_cycled:
-            if any(span.role == "cycle" and span.state == "timed" for span in spans):
+            if any(span.is_timed_as(Role.CYCLE) for span in spans):
                 return []
             waited = now_s - self._started_s >= CANDIDATES_AFTER_S
             return self._sample_finely(now_s) + (self._time_candidates() if waited else [])
-        if not self._finds_stages or any(span.role == "marked" for span in spans):
+        if not self._finds_stages or any(span.role == Role.MARKED for span in spans):
             return []  # A program that marks its own stages needs no others.
         seen = self._seen()
         commands = self._untime_costly() + self._untime_helpers(seen) + self._time_stages(seen)
@@ -219,21 +220,21 @@ class Finder:
         return seen
 
     def _untime_helpers(self, seen: dict[str, _Seen]) -> list[Command]:
-        found = [span.name for span in self._program.spans.values() if span.role == "found" and span.state == "timed"]
+        found = [span.name for span in self._program.spans.values() if span.is_timed_as(Role.FOUND)]
         shared = [seen[name] for name in found if name in seen and len(seen[name].callers) > 1]
         names = [each.frame.name for each in shared if sum(c.count >= SAMPLES_MIN for c in _all_of(each, seen)) > 1]
         reason = "it does all the work of several stages"
         return [{"type": "untime", "names": names, "reason": reason}] if names else []
 
     def _time_stages(self, seen: dict[str, _Seen]) -> list[Command]:
-        spans = [span for span in self._program.spans.values() if span.role != "candidate"]
+        spans = [span for span in self._program.spans.values() if span.role != Role.CANDIDATE]
         known = self._asked | {span.name for span in spans}
-        room = STAGES_MAX - len(known - {span.name for span in spans if span.state != "timed" or span.role != "found"})
+        room = STAGES_MAX - len(known - {span.name for span in spans if not span.is_timed_as(Role.FOUND)})
         ranked = sorted(seen.values(), key=lambda each: (each.depth > 1, -each.ns))
         names = [each.frame.name for each in ranked if each.frame.name not in known and self._is_stage(each, seen)]
         names = names[: max(room, 0)]
         self._asked.update(names)
-        return [{"type": "time", "names": names, "role": "found"}] if names else []
+        return [{"type": "time", "names": names, "role": Role.FOUND}] if names else []
 
     def _is_stage(self, function: _Seen, seen: dict[str, _Seen]) -> bool:
         frame, share = function.frame, function.ns / max(self._sampled_ns, 1)
@@ -261,7 +262,7 @@ class Finder:
         for index, (count, ns) in list(self._calls.items()):
             span = self._program.spans[index]
             is_costly = count > 20 * self._cycles and count * CALL_COST_NS > COST_SHARE_MAX * self._wall_ns
-            if span.role == "found" and span.state == "timed" and is_costly and ns < 3 * CALL_COST_NS * count:
+            if span.is_timed_as(Role.FOUND) and is_costly and ns < 3 * CALL_COST_NS * count:
                 names.append(span.name)
                 del self._calls[index]
         reason = "its calls are too short and too many to time"
@@ -275,7 +276,7 @@ class Finder:
         new = [each.frame for each in frequent[:CANDIDATES_MAX] if each.frame.name not in self._candidates]
         new = new[: max(STAGES_MAX - len(self._candidates), 0)]
         self._candidates |= {frame.name: frame for frame in new}
-        return [{"type": "time", "names": [frame.name for frame in new], "role": "candidate"}] if new else []
+        return [{"type": "time", "names": [frame.name for frame in new], "role": Role.CANDIDATE}] if new else []
 
     def candidates(self) -> list[Candidate]:
         """Return the functions that could be the cycle, most likely first; nothing once a cycle has run.

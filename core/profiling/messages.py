@@ -16,7 +16,10 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from core.probe.probe import FRAMES_MAX, NODES_MAX, SPANS_MAX, SWITCHES_MAX, VERSION
+from core.probe.agent.link import VERSION
+from core.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
+from core.probe.agent.sampler import FRAMES_MAX
+from core.probe.agent.spans import Role, State
 
 MESSAGE_BYTES_MAX = 256 << 20
 NEAR_MATCHES = 5
@@ -44,11 +47,8 @@ class Span(msgspec.Struct, frozen=True):
 
     id: Annotated[int, msgspec.Meta(ge=0, le=2 * SPANS_MAX)]
     name: str
-    role: Literal["cycle", "named", "found", "marked", "candidate"]
-    """Why the span is timed. A candidate is timed only until the first cycle, to test whether it could be the cycle."""
-    state: Literal["waiting", "timed", "missing", "refused", "removed"]
-    """A span is `waiting` until its module is imported. After some seconds, or at exit, it becomes `missing`, but it
-    can still become `timed` later."""
+    role: Role
+    state: State
     file: str = ""
     line: Count = 0
     reason: str = ""
@@ -57,6 +57,11 @@ class Span(msgspec.Struct, frozen=True):
     """For a missing span, existing functions with similar names, best first."""
     first_cycle: Count = 1
     """The first cycle in which every call was timed."""
+    never_imported: bool = False
+    """Whether the span is missing because the program ended without importing its module."""
+
+    def is_timed_as(self, role: Role) -> bool:
+        return self.role == role and self.state == State.TIMED
 
 
 class Switches(msgspec.Struct, frozen=True):

@@ -21,6 +21,7 @@ from core.model.program import OpenSpan
 from core.model.records import CycleRecord
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.model.tries import TryResult
+from core.probe.agent.spans import Role, State
 from core.profiling import wire
 from core.profiling.cycles import CycleBuilder, described, mask_of, timeline, toggles_of
 from core.profiling.explanations import candidate_lines, name_errors, one_sentence
@@ -173,7 +174,7 @@ class Observation:
         """Score how likely a process is the user's target: first by the named functions it has, then by its age."""
         flags = self._plan.flags
         named = [span for span in process.program.spans.values() if span.name in flags]
-        known = sum(2 if span.state in ("timed", "refused") else bool(span.near) for span in named)
+        known = sum(2 if span.state in (State.TIMED, State.REFUSED) else bool(span.near) for span in named)
         return known, process.sampled_ns.bit_length()
 
     def _notice(self, text: str) -> None:
@@ -186,13 +187,13 @@ class Observation:
             self.samples.add(samples)
 
     def _take_span(self, span: wire.Span) -> None:
-        if span.role != "found":
+        if span.role != Role.FOUND:
             return
         name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
-        if span.state == "timed" and span.first_cycle > 1:
+        if span.state == State.TIMED and span.first_cycle > 1:
             self._late[name] = _LateStage(first_cycle)
             self._totals.split(first_cycle)
-        elif span.state == "removed" and name in self.tree:
+        elif span.state == State.REMOVED and name in self.tree:
             self._late.pop(name, None)
             self.removed[name] = one_sentence(
                 f"{name} is no longer timed from cycle {self._ended + 1:,}: {span.reason}"
@@ -202,8 +203,8 @@ class Observation:
 
     def _take_progress(self, process: _Process, progress: wire.Progress) -> None:
         spans, now_ns = process.program.spans, time.time_ns()
-        opened = sorted(progress.open, key=lambda each: (spans[each[0]].role != "cycle", -each[1]))
-        if opened and spans[opened[0][0]].role == "cycle":
+        opened = sorted(progress.open, key=lambda each: (spans[each[0]].role != Role.CYCLE, -each[1]))
+        if opened and spans[opened[0][0]].role == Role.CYCLE:
             names = {self.tree.root: opened[0][1]} | {span_name(spans[id_].name): ns for id_, ns in opened[::-1]}
             ordered = sorted(names.items(), key=lambda each: -each[1])
             process.progress = tuple(OpenSpan(name, now_ns - min(max(ns, 0), now_ns)) for name, ns in ordered)
@@ -211,7 +212,7 @@ class Observation:
             process.progress = ()
         if self._builder is not None and process is self._main:
             for span, _, time_ns in progress.background:
-                if spans[span].role != "candidate":
+                if spans[span].role != Role.CANDIDATE:
                     self._builder.add_background(spans[span], time_ns)
 
     def _take_cycles(self, process: _Process, cycles: wire.Cycles) -> list[CycleRecord]:
@@ -331,7 +332,7 @@ class Observation:
             return Summary(1, 0.0, {})
         flags = self._plan.flags
         for span in self._main.program.spans.values():
-            if span.name in flags and span.state == "timed":
+            if span.name in flags and span.state == State.TIMED:
                 self._builder.index_of(span)
         self._totals.add_background(self._builder.take_background_ms())
         return self._totals.summary(self._builder.tree, self._changes)

@@ -1,4 +1,4 @@
-"""The receiving end of the probe (`core/probe/probe.py`, which documents the protocol).
+"""The receiving end of the probe (`core/probe/agent/link.py` documents the protocol).
 
 `Listener` prepares the folder through which the probe enters a program, and accepts its connections. Each connected
 process is a `Program`. Nothing here blocks; call `Listener.poll` every few tens of milliseconds.
@@ -17,7 +17,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import core.probe
-from core.probe import probe
 from core.profiling.messages import (
     Closed,
     Command,
@@ -57,7 +56,7 @@ __all__ = [
     "isolating_flag",
 ]
 
-PROBE_FILE = Path(probe.__file__)
+AGENT_FOLDER = Path(core.probe.__file__).with_name("agent")
 TRIAL_FILE = Path(core.probe.__file__).with_name("trial.py")
 PROGRAMS_MAX = 32
 READ_BYTES_MAX = 4 << 20
@@ -190,7 +189,11 @@ class Listener:
         path = self.folder / "probe.sock"
         if len(os.fsencode(path)) > SOCKET_PATH_BYTES_MAX:
             path = Path(tempfile.mkdtemp(prefix="tradetui-", dir="/tmp")) / "probe.sock"
-        shutil.copyfile(PROBE_FILE, self.folder / "sitecustomize.py")
+        (self.folder / "_tradetui_probe").mkdir(exist_ok=True)
+        for file in AGENT_FOLDER.glob("*.py"):
+            shutil.copyfile(file, self.folder / "_tradetui_probe" / file.name)
+        entry = "from _tradetui_probe.probe import enter_program\n\nenter_program()\n"
+        (self.folder / "sitecustomize.py").write_text(entry, encoding="utf-8")
         settings = asdict(config) | {"socket": str(path), "trial_file": str(TRIAL_FILE)}
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
 

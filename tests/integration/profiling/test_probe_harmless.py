@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.wire import PROBE_FILE, Config, Cycles, Hello, Listener
-from tests.support.profiling.probed import PYTHON, environment, run, run_plain, started, write
+from core.profiling.wire import Config, Cycles, Hello, Listener
+from tests.support.profiling.probed import MARKS_FILE, PYTHON, environment, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow
 
@@ -126,12 +126,12 @@ def test_a_listener_that_reads_nothing_blocks_nothing_and_drops_are_counted(tmp_
     source = """
         import sys
         probe = sys.modules["_tradetui_probe"]
-        probe.UNSENT_BYTES_MAX = 100_000
+        probe.link.UNSENT_BYTES_MAX = 100_000
         def stage(): pass
         def step():
             for _ in range(5_000): stage()
         count = 0
-        while not probe._probe.dropped:
+        while not probe.marks.recorder.dropped:
             step()
             count += 1
         print(count)
@@ -176,7 +176,7 @@ def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(
             os.read(0, 1)
     """
     state = tmp_path / "state"
-    (tmp_path / "copied.py").write_bytes(PROBE_FILE.read_bytes())
+    (tmp_path / "copied.py").write_bytes(MARKS_FILE.read_bytes())
     with started(tmp_path, source, STEP) as probed:
         probed.until(lambda: probed.cycles)
         probed.listener.close()

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.wire import PROBE_FILE, Config, Cycles, Notice, Progress, Samples, Switches
-from tests.support.profiling.probed import PYTHON, run, run_plain, started, write
+from core.profiling.wire import Config, Cycles, Notice, Progress, Samples, Switches
+from tests.support.profiling.probed import MARKS_FILE, PYTHON, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow
 
@@ -105,6 +105,7 @@ def test_names_that_cannot_be_timed_are_explained(tmp_path: Path) -> None:
     assert [spans[name].near[0] for name in names[:3]] == ["bot:Bot.score", "bot:Bot.score", "bot:prices"]
     words = ["no such function", "no such function", "never imported", "generator", "generator", "compiled", "class"]
     assert [word in spans[name].reason for name, word in zip(names, words, strict=True)] == [True] * 7
+    assert [name for name in names if spans[name].never_imported] == [names[2]]
     assert spans["__main__:step"].reason == "it is timed as bot:step"
 
 
@@ -119,7 +120,7 @@ def test_a_module_that_is_not_imported_for_long_is_reported_until_it_is(tmp_path
     write(tmp_path, signals="def score(): pass", late="def score(): pass")
     source = """
         import signals, sys
-        sys.modules["_tradetui_probe"].IMPORT_WAIT_NS = (0, 0)
+        sys.modules["_tradetui_probe.installer"].IMPORT_WAIT_NS = (0, 0)
         def step():
             input()
             import late
@@ -323,9 +324,19 @@ MARKED = """
 """
 
 
-@pytest.mark.parametrize("module", ["tradetui.probe", "copied"])
+RELEASE_0_3_COPY = """
+    import sys
+    _SHARED_NAME, __all__ = "_tradetui_probe", ["cycle", "span", "switch"]
+    if _SHARED_NAME in sys.modules:
+        globals().update({name: getattr(sys.modules[_SHARED_NAME], name) for name in __all__})
+"""
+"""The part of release 0.3's `probe.py` through which a copy of that file reaches the running probe."""
+
+
+@pytest.mark.parametrize("module", ["tradetui.probe", "copied", "copied_earlier"])
 def test_marks_and_switches(tmp_path: Path, module: str) -> None:
-    shutil.copy(PROBE_FILE, tmp_path / "copied.py")
+    write(tmp_path, copied_earlier=RELEASE_0_3_COPY)
+    shutil.copy(MARKS_FILE, tmp_path / "copied.py")
     with started(tmp_path, MARKED.format(module=module), Config()) as probed:
         probed.until(lambda: any(len(message.open) == 2 for message in probed.of(Progress)))
         probed.program.set_switches(1)
@@ -343,9 +354,29 @@ def test_marks_and_switches(tmp_path: Path, module: str) -> None:
 
 
 def test_marks_do_nothing_without_a_monitor(tmp_path: Path) -> None:
-    shutil.copy(PROBE_FILE, tmp_path / "copied.py")
+    shutil.copy(MARKS_FILE, tmp_path / "copied.py")
     write(tmp_path, bot=MARKED.format(module="copied"))
     assert run_plain(tmp_path, stdin="\n\n") == ("False False False\n" * 2, "", 0)
+
+
+def test_samples_show_no_code_of_the_probe(tmp_path: Path) -> None:
+    source = """
+        import threading
+        from tradetui.probe import span
+        @span("marked")
+        def marked(): input()
+        def stage(): marked()
+        def step():
+            worker = threading.Thread(target=stage)
+            worker.start()
+            worker.join()
+        step()
+    """
+    with started(tmp_path, source, Config(cycles=("bot:step",), spans=("bot:stage",), find=False)) as probed:
+        probed.until(lambda: probed.programs and "bot:marked" in [frame.name for frame in probed.program.frames])
+        probed.release()
+        frames = probed.finish().program.frames
+    assert [frame for frame in frames if Path(frame.file).is_relative_to(probed.listener.folder)] == []
 
 
 def test_marks_with_ever_new_names_are_bounded(tmp_path: Path) -> None:

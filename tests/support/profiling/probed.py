@@ -13,10 +13,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
+from core.probe import probe
 from core.profiling.wire import Closed, Config, Cycle, Cycles, Listener, Message, Program, Span
 
 PYTHON = os.environ.get("TRADETUI_TEST_PYTHON", sys.executable)
 """The interpreter of the programs. Set the variable to test the probe on another version of Python."""
+
+MARKS_FILE = Path(probe.__file__)
+"""The file that users copy into their projects."""
 
 M = TypeVar("M")
 

@@ -1,0 +1,17 @@
+"""Times the cycles of a Python program from inside, and sends the times to `tradetui profile`.
+
+`tradetui profile` copies this package as `_tradetui_probe` into a private folder on `PYTHONPATH`, next to its settings
+(`probe.json`) and a `sitecustomize.py` that calls `probe.enter_program`. So the probe connects before the program's
+first line runs. While nobody listens, all code is restored and the probe retries the socket.
+
+`spans`, `hooks`, `recording`, `wrappers` and `marks` run in the program's threads, for every timed call. `lookup` and
+`installer` find the functions to time. `sampler` and `link` run in the probe's own thread, which `probe` starts.
+
+Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`
+and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.
+"""
+
+# Programs hold copies of `core/probe/probe.py` from any release, which take these names from `_tradetui_probe`.
+from .marks import cycle, span, switch
+
+__all__ = ["cycle", "span", "switch"]

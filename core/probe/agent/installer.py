@@ -1,0 +1,327 @@
+"""Finds the functions that are to be timed, as soon as the program defines them, and installs their hooks."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections import deque
+from importlib.machinery import SourceFileLoader
+from time import perf_counter_ns as now_ns
+from types import CodeType, FrameType, FunctionType
+
+from . import lookup
+from .hooks import COROUTINE, Hook, hide_frames, is_probe_code
+from .lookup import ABSENT, STDLIB, layers_of, module_names, name_of, refusal_of, vars_of
+from .recording import Recorder
+from .spans import Role, Span, State
+from .wrappers import CARRIERS, wrapper_for
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from .lookup import Namespace
+
+SEEDS_MAX = 24
+"""Most stages that the probe times on its own initiative, before the collector has seen any samples."""
+IMPORT_WAIT_NS = (30_000_000_000, 10_000_000_000)
+"""How long to wait for a function's module before reporting it missing: from the start, and from the first cycle."""
+WATCH_NS = 60_000_000_000
+
+
+class Installer:
+    def __init__(self, recorder: Recorder, config: dict[str, Any]) -> None:
+        self._recorder = recorder
+        self._config = config
+        self._frameworks: set[str] = set()
+        self._patient_until = now_ns() + IMPORT_WAIT_NS[0]
+        self.names_by_code: dict[int, str] = {}
+        self.shared: set[str] = set()
+        """The names of the helpers that several stages call."""
+        self.modules: deque[Namespace] = deque(maxlen=64)
+        self.loading: dict[int, CodeType] = {}
+        """The code of each module that is being imported, by the id of its namespace."""
+        tried = [old for old, _ in config["tries"]]
+        roles = ((Role.CYCLE, config["cycles"]), (Role.NAMED, config["spans"] + tried), (Role.INTERNAL, CARRIERS))
+        for role, names in roles:
+            for name in names:
+                recorder.span(name, role)
+        self._requested = list(recorder.spans.values())
+        for index, name in enumerate(tried):
+            recorder.spans[name].trials.append(index)
+            recorder.switch_names.append(name)
+
+    def watch_imports(self) -> None:
+        modules, get_code = {span.name.partition(":")[0] for span in self._requested}, SourceFileLoader.get_code
+
+        # Programs that load files past `sys.meta_path` still come through here. Unlike a wrapper of `exec_module`,
+        # this one has returned before the module runs, so it shows in no traceback and misleads no warning.
+        def watched_get_code(loader: Any, name: Any) -> Any:
+            try:
+                code = get_code(loader, name)
+            except BaseException:
+                hide_frames()
+                raise
+            is_watched = name in modules and self._recorder.pid == os.getpid()
+            if is_watched and sys._getframe(1).f_globals.get("__name__") != "runpy":
+                _Watcher.expect(name, self, self._recorder)
+            return code
+
+        SourceFileLoader.get_code = watched_get_code  # type: ignore[method-assign, assignment]
+        _Watcher.expect("__main__", self, self._recorder)
+
+    def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
+        self._patient_until = now_ns() + IMPORT_WAIT_NS[1]
+        for span in list(self._recorder.spans.values()):
+            if span.role is Role.CANDIDATE:
+                self._recorder.untime(span, "a cycle has begun")
+        self.resolve_all()
+        watcher = getattr(sys.gettrace(), "__self__", None)
+        if isinstance(watcher, _Watcher):
+            watcher.stop()
+        if hook is not None and self._config["find"]:
+            self._time_callees(hook.function, args)
+
+    # Functions that are requested by name
+
+    def spans_in(self, namespace: Namespace) -> list[Span]:
+        names = module_names(namespace)
+        return [span for span in self._requested if span.name.partition(":")[0] in names]
+
+    def resolve_all(self) -> None:
+        for span in self._requested:
+            self.resolve(span)
+        for name in self._config["overrides"]:
+            module, _, path = name.partition(":")
+            owner, _, method = path.rpartition(".")
+            classes = [vars_of(sys.modules.get(module)).get(owner)]
+            for each in classes if isinstance(classes[0], type) else ():
+                classes += type.__subclasses__(each)
+                if each is not classes[0] and layers_of(vars_of(each).get(method)):
+                    self.time(vars_of(each)[method], Role.NAMED)
+
+    def resolve_waiting(self) -> None:
+        for span in self._requested:
+            if span.state in (State.WAITING, State.MISSING, State.REFUSED):
+                self.resolve(span)
+        if now_ns() > self._patient_until:
+            self.give_up_waiting()
+
+    def resolve(self, span: Span) -> None:
+        """Install timing on the function that `span` names, wherever it is defined so far, or record why that fails."""
+        module, _, path = span.name.partition(":")
+        head, *rest = path.split(".")
+        places = [*self.modules, vars_of(sys.modules.get("__main__"))]
+        places = [each for each in places if module in module_names(each)]
+        if module in sys.modules and module != "__main__":
+            places.append(vars_of(sys.modules[module]))
+        settled = bool(places)
+        for namespace in places:
+            target = namespace.get(head, ABSENT)
+            for name in rest:
+                target = target if target is ABSENT else lookup.member_of(target, name)
+            if target is not ABSENT and target is not None:
+                self._install(span, target)
+            code = self.loading.get(id(namespace))
+            if code is None:
+                settled &= not getattr(namespace.get("__spec__"), "_initializing", False) and "__file__" in namespace
+            elif namespace.get(head) is None:
+                settled &= head not in code.co_names and ("*",) not in code.co_consts
+        if settled and span.state is State.WAITING:
+            self._miss(span, places, f"the module {module} has no such function")
+
+    def give_up_waiting(self, at_exit: bool = False) -> None:
+        for span in self._requested:
+            module = span.name.partition(":")[0]
+            is_awaited = span.state is State.WAITING and span.role is not Role.INTERNAL
+            if is_awaited and (at_exit or module not in sys.modules):
+                span.never_imported = at_exit and "<locals>" not in span.name
+                self._miss(span, [], f"the program {'never' if at_exit else 'has not yet'} imported {module}")
+
+    def _miss(self, span: Span, places: list[Namespace], reason: str) -> None:
+        """Mark `span` as missing, with the names that the user may have meant."""
+        if "<locals>" in span.name:
+            reason = "a function inside another function cannot be named; mark it with tradetui.probe instead"
+        known: list[str] = []
+        if not places:  # The module's name is wrong, so look for the function in the others.
+            path = span.name.partition(":")[2]
+            head = path.partition(".")[0]
+            others = [vars_of(each) for name, each in list(sys.modules.items()) if "_tradetui_" not in str(name)]
+            others = [each for each in (*self.modules, *others) if type(each) is dict and head in each]
+            homes = [each for each in others if each.get("__name__") == lookup.home_of(each[head])]
+            known += [f"{module_names(each)[-1]}:{path}" for each in homes]
+            places = [vars_of(sys.modules.get("__main__"))]
+        for namespace in places:
+            prefix = module_names(namespace)[-1]
+            code = self.loading.get(id(namespace))
+            known += [f"{prefix}:{name}" for name in (lookup.defined_in(code) if code else ())]
+            known += [f"{prefix}:{name}" for name, value in lookup.members_of(namespace) if layers_of(value)]
+        span.known, span.reason, span.state = list(dict.fromkeys(known))[:3_000], reason, State.MISSING
+
+    # Hooks
+
+    def _install(self, span: Span, target: Any) -> None:
+        recorder, layers = self._recorder, layers_of(target)
+        refusal = refusal_of(target, layers)
+        if refusal:
+            if span.state is not State.TIMED:
+                span.reason, span.state = refusal, State.REFUSED
+            return
+        # A plain decorator of a coroutine function returns at once, so the time is spent further inside.
+        function = next((layer for layer in layers if layer.__code__.co_flags & COROUTINE), layers[0])
+        hook = recorder.hooks.get(function)
+        if hook is None:
+            inner = layers[-1].__code__
+            hook = Hook(function, span)
+            hook.call = wrapper_for(hook, recorder)
+            recorder.hooks[function] = hook
+            self.names_by_code[id(inner)] = span.name
+            span.file, span.line = inner.co_filename, inner.co_firstlineno
+            self._forget_old_hooks(span)
+            if span.role is Role.CYCLE:
+                self._note_framework(span)
+        elif hook.span is not span:
+            if not set(span.trials) <= set(hook.span.trials):
+                hook.span.trials += span.trials
+                hook.call = wrapper_for(hook, recorder)
+            span.reason, span.state = f"it is timed as {hook.span.name}", State.REMOVED
+            return
+        if span.state is not State.TIMED:
+            span.first_cycle, span.reason, span.known, span.state = recorder.begun + 1, "", [], State.TIMED
+            hook.exchange(recorder.wants(span))
+        elif not span.recursion:
+            hook.exchange(recorder.wants(span))
+
+    def _note_framework(self, cycle: Span) -> None:
+        """Note the package of a cycle as a framework if it is installed, or if a recipe names stages in it."""
+        package = cycle.name.partition(":")[0].partition(".")[0]
+        named = self._config["spans"] + self._config["overrides"]
+        is_installed = cycle.file.startswith(STDLIB) or "-packages" + os.sep in cycle.file
+        if is_installed or any(name.startswith(package + ".") for name in named):
+            self._frameworks.add(package)
+
+    def _forget_old_hooks(self, span: Span) -> None:
+        """Keep only the span's newest eight hooks, because its module may be reloaded any number of times."""
+        for hook in [hook for hook in list(self._recorder.hooks.values()) if hook.span is span][:-8]:
+            hook.exchange(False)
+            self._recorder.hooks.pop(hook.function, None)
+
+    # Functions that nobody has named
+
+    def time(self, target: Any, role: Role) -> None:
+        """Time a function, unless it is timed already or has been removed as a stage."""
+        layers, hooks = layers_of(target), self._recorder.hooks
+        if any(hooks[layer].span.state is State.TIMED for layer in layers if layer in hooks):
+            return
+        span = self._recorder.span(name_of(layers[-1]), role)
+        if span is not None and (span.state is not State.REMOVED or span.role is Role.CANDIDATE):
+            span.role = role if span.role is Role.CANDIDATE else span.role
+            self._install(span, target)
+
+    def _time_callees(self, function: FunctionType, args: tuple[Any, ...]) -> None:
+        """Time what the cycle function seems to call, so that even its first cycle has stages."""
+        hooks = self._recorder.hooks
+
+        def own_callees(caller: Any, arguments: tuple[Any, ...]) -> dict[str, tuple[Any, Any]]:
+            inner, found = layers_of(caller)[-1], {}
+            hook = hooks.get(inner)
+            for target, owner in lookup.callees_of(hook.clone if hook else inner, arguments):
+                layers = layers_of(target)
+                last = layers[-1]
+                is_own = self.origin(last.__code__, last.__globals__) == "own" and last is not inner
+                is_plain = "<" not in last.__qualname__ and not last.__name__.endswith("__")
+                if is_own and is_plain and not refusal_of(target, layers) and not lookup.reads_frames(layers, hooks):
+                    found[name_of(last)] = (target, owner)
+            return found
+
+        stages = own_callees(function, args)
+        order, direct = list(stages), len(stages)
+        below: dict[str, list[str]] = {}
+        near = direct
+        for name in order:
+            if len(below) < 2 * SEEDS_MAX:
+                target, owner = stages[name]
+                callees = own_callees(target, (owner,))
+                below[name] = list(callees)
+                order += [each for each in callees if each not in stages]
+                stages.update(callees)
+                near = len(order) if len(below) <= direct else near
+        # A helper shared by several stages, or anything it calls, is not a stage: it would absorb all their time.
+        called = [name for callees in below.values() for name in callees]
+        helpers = [name for name in order if called.count(name) > 1]
+        for name in helpers:
+            helpers += [each for each in below.get(name, ()) if each not in helpers]
+        self.shared.update(helpers)
+        # Beyond the second level, a large program has mostly small helpers; there the samples choose better.
+        for name in [each for each in order[: max(near, SEEDS_MAX // 2)] if each not in self.shared][:SEEDS_MAX]:
+            self.time(stages[name][0], Role.FOUND)
+
+    def origin(self, code: CodeType, namespace: Namespace) -> str:
+        """Return whose code this is: "own", "framework" (the package that runs the cycle), "library" or "stdlib"."""
+        file, module = code.co_filename, str(namespace.get("__name__"))
+        if module == "__main__":
+            return "own"
+        if module.partition(".")[0] in self._frameworks:
+            return "framework"
+        if "-packages" + os.sep in file or module == "tradetui.probe" or is_probe_code(code):
+            return "library"
+        return "stdlib" if file.startswith((STDLIB, "<")) else "own"
+
+
+class _Watcher:
+    """Traces a module's top-level lines until its functions are defined, so that their first call is timed too."""
+
+    def __init__(self, installer: Installer, recorder: Recorder) -> None:
+        self._installer = installer
+        self._recorder = recorder
+        self.expected: set[str] = set()
+        self.last_lines: dict[FrameType, int] = {}
+        self.deadline = now_ns() + WATCH_NS
+
+    @staticmethod
+    def expect(module: str, installer: Installer, recorder: Recorder) -> None:
+        tracer = sys.gettrace()
+        watcher = _Watcher(installer, recorder) if tracer is None else getattr(tracer, "__self__", None)
+        # A debugger's or coverage's tracer is left in place; polling then finds the functions.
+        if isinstance(watcher, _Watcher):
+            watcher.expected.add(module)
+            sys.settrace(watcher.on_call)
+
+    def on_call(self, frame: FrameType, event: str, argument: Any) -> Any:
+        if frame.f_code.co_name != "<module>" or frame.f_globals.get("__name__") not in self.expected:
+            if now_ns() > self.deadline:
+                self.stop()
+            return None
+        self.expected.discard(frame.f_globals["__name__"])
+        for span in self._installer.spans_in(frame.f_globals):
+            span.state = State.WAITING if span.state is State.MISSING else span.state
+        heads = {span.name.partition(":")[2].partition(".")[0] for span in self._installer.spans_in(frame.f_globals)}
+        definitions = [each for each in frame.f_code.co_consts if isinstance(each, CodeType) and each.co_name in heads]
+        self.last_lines[frame] = max((each.co_firstlineno for each in definitions), default=0)
+        self._installer.modules.append(frame.f_globals)
+        self._installer.loading[id(frame.f_globals)] = frame.f_code
+        return self.on_line
+
+    def on_line(self, frame: FrameType, event: str, argument: Any) -> Any:
+        if frame not in self.last_lines:
+            return None
+        if event == "return":
+            self._installer.loading.pop(id(frame.f_globals), None)
+        spans = self._installer.spans_in(frame.f_globals)
+        for span in spans:
+            self._recorder.guarded(self._installer.resolve, span)
+        is_early = (frame.f_lineno or 0) <= self.last_lines[frame]
+        if event != "return" and (is_early or any(span.state is State.WAITING for span in spans)):
+            return self.on_line
+        del self.last_lines[frame]
+        frame.f_trace = None
+        if not self.last_lines and not self.expected:
+            self.stop()
+        return None
+
+    def stop(self) -> None:
+        for frame in self.last_lines:
+            frame.f_trace = None
+        self.last_lines.clear()
+        if getattr(sys.gettrace(), "__self__", None) is self:
+            sys.settrace(None)

@@ -1,0 +1,191 @@
+"""The probe's connection to `tradetui profile`, and the messages on it.
+
+The probe sends frames: two little-endian uint32 lengths, a JSON object, and an array of native int64. Bytes that do
+not fit into the socket at exit go to the file `unsent-PID` in the probe's folder. The object's `type` is one of:
+
+    hello     version, pid, argv, python
+    span      id, name, role, state, file, line, reason, never_imported, known (names to suggest), first_cycle
+    nodes     nodes: [parent node, span] for each new position in the call tree; node 0 is the cycle
+    switches  names: switch i is bit i of a mask
+    cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock).
+              The array has for each cycle: number, span, start, end, switches, cpu_ns, run_queue_ns (-1: unknown),
+              failed, n, m; then n times (node, start, end), where node -1 is a pause that `--try` caused; then
+              m times (node, count, ns) for the calls beyond INTERVALS_MAX
+    progress  open: [span, ns so far]; background: [span, count, ns]
+    samples   frames: [name, file, line, origin, timeable, shared] for each new frame; ns; count;
+              stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns]
+    try       index, report
+    notice    text
+    exit
+
+The probe receives one JSON object per line, whose `type` is `switches` (mask), `sample` (seconds, extend),
+`time` (names seen in samples, role) or `untime` (names, reason).
+"""
+
+from __future__ import annotations
+
+import _socket
+import json
+import os
+import sys
+from _struct import pack
+from time import perf_counter_ns as now_ns
+from time import time_ns
+
+from .recording import Recorder
+from .sampler import Sampler
+from .spans import Cycle, Role, Span
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+VERSION = 1
+UNSENT_BYTES_MAX = 16 << 20
+_SPAN_FIELDS = ("name", "role", "state", "file", "line", "reason", "never_imported", "known", "first_cycle")
+
+
+class Link:
+    """A connection to `tradetui profile` that never blocks."""
+
+    def __init__(self, path: str) -> None:
+        # `json.dumps` and `json.loads` may become stages of the program, to which the probe's calls must not add.
+        self.dumps = json.JSONEncoder(ensure_ascii=False).encode
+        self.loads = json.JSONDecoder().decode
+        self.flags = getattr(_socket, "MSG_NOSIGNAL", 0)  # The program may have restored SIGPIPE's default.
+        self.unsent = bytearray()
+        self.received = b""
+        self.socket = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        self.inode = os.fstat(self.socket.fileno()).st_ino
+        try:
+            self.socket.setblocking(False)
+            self.socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, 1 << 20)
+            self.socket.connect(path)
+        except OSError:
+            self.close()
+            raise
+        self.put("hello", version=VERSION, pid=os.getpid(), argv=sys.argv, python=sys.version.split()[0])
+
+    def put(self, kind: str, numbers: list[int] | None = None, **fields: Any) -> None:
+        # Undecodable file names contain lone surrogates, which strict JSON readers refuse.
+        head = self.dumps({"type": kind, **fields}).encode("utf-8", "replace")
+        body = pack(f"{len(numbers)}q", *numbers) if numbers else b""
+        self.unsent += len(head).to_bytes(4, "little") + len(body).to_bytes(4, "little") + head + body
+
+    def is_ours(self) -> bool:
+        """Return whether the descriptor is still our socket; the program may have closed it and reused the number."""
+        try:
+            return os.fstat(self.socket.fileno()).st_ino == self.inode
+        except OSError:
+            return False
+
+    def exchange(self) -> list[Any]:
+        """Send what fits and return the commands that have arrived. Raise OSError if the listener is gone."""
+        if not self.is_ours():
+            raise ConnectionError
+        try:
+            while self.unsent:
+                del self.unsent[: self.socket.send(self.unsent, self.flags)]
+        except BlockingIOError:
+            pass
+        try:
+            data = self.socket.recv(1 << 16)
+        except BlockingIOError:
+            return []
+        if not data:
+            raise ConnectionError
+        *lines, self.received = (self.received + data).split(b"\n")
+        return [self.loads(line.decode()) for line in lines]
+
+    def close(self) -> None:
+        if self.is_ours():
+            self.socket.close()
+        else:
+            self.socket.detach()
+
+
+class Reporter:
+    """Queues on `link` what has been recorded and sampled, and remembers what that link has already been given."""
+
+    def __init__(self, link: Link, recorder: Recorder, sampler: Sampler) -> None:
+        self.link = link
+        self._recorder = recorder
+        self._sampler = sampler
+        self._spans: dict[int, tuple[Any, ...]] = {}
+        self._nodes = 1
+        self._frames = 0
+        self._switches = 0
+        self._totals: tuple[int, ...] = ()
+        self._was_open = False
+
+    def report(self, last: bool = False) -> None:
+        """Queue everything new. Cycles and calls are collected first, so that their spans and nodes are known."""
+        link, recorder, sampler = self.link, self._recorder, self._sampler
+        cycles = [recorder.finished.popleft() for _ in range(len(recorder.finished))]
+        if len(link.unsent) > UNSENT_BYTES_MAX:  # The listener is stopped or slow.
+            recorder.dropped += len(cycles)
+            cycles = []
+            sampler.stacks.clear()
+            sampler.count = sampler.ns = 0
+            if not last:
+                return
+        now, running = now_ns(), list(recorder.open)
+        opened = [[each.span.index, now - each.start] for each in running if each.start]
+        calls = [call for each in running for call in list(each.running)[:50]]
+        opened += [[node.span.index, now - start] for call in calls for node, start in call.unfinished()]
+        nodes = recorder.nodes[self._nodes :]
+        spans = [span for span in list(recorder.spans.values()) if span.role is not Role.INTERNAL]
+        self._put_spans(spans)
+        if nodes:
+            self._nodes += len(nodes)
+            link.put("nodes", nodes=[[node.parent.index, node.span.index] for node in nodes])
+        if len(recorder.switch_names) > self._switches:
+            self._switches = len(recorder.switch_names)
+            link.put("switches", names=recorder.switch_names[: self._switches])
+        self._put_cycles(cycles)
+        self._put_progress(opened, spans)
+        if sampler.stacks:
+            stacks = [[inside, stack, *totals] for (inside, stack), totals in sampler.stacks.items()]
+            link.put("samples", frames=sampler.rows[self._frames :], stacks=stacks, count=sampler.count, ns=sampler.ns)
+            self._frames, sampler.stacks, sampler.count, sampler.ns = len(sampler.rows), {}, 0, 0
+        for index, trial in enumerate(recorder.trials):
+            for report in trial.poll():
+                link.put("try", index=index, report=report)
+        for text in [text for text, sent in list(recorder.notices.items()) if not sent]:
+            recorder.notices[text] = True
+            link.put("notice", text=text)
+
+    def _put_spans(self, spans: list[Span]) -> None:
+        for span in spans:
+            facts = (span.state, span.role, span.line)
+            if self._spans.get(span.index) != facts:
+                self._spans[span.index] = facts
+                self.link.put("span", None, id=span.index, **{name: getattr(span, name) for name in _SPAN_FIELDS})
+
+    def _put_cycles(self, cycles: list[Cycle]) -> None:
+        recorder = self._recorder
+        numbers: list[int] = []
+        for cycle in cycles:
+            intervals, folded = cycle.intervals[:], list(cycle.folded.items())
+            numbers += (cycle.number, cycle.span.index, cycle.start, cycle.end, cycle.switches, cycle.cpu_ns)
+            numbers += (cycle.run_queue_ns, cycle.failed, len(intervals) // 3, len(folded))
+            numbers += intervals
+            for node, (count, ns) in folded:
+                numbers += (node.index, count, ns)
+        totals = (recorder.timed, recorder.skipped, recorder.dropped)
+        if cycles or (totals != self._totals and any(totals)):
+            self._totals = totals
+            counts = {name: getattr(recorder, name) for name in ("skipped", "skipped_ns", "skipped_max_ns", "dropped")}
+            total = recorder.timed - len(recorder.finished) + counts["skipped"]
+            self.link.put("cycles", numbers, total=total, clock_ns=time_ns() - now_ns(), **counts)
+
+    def _put_progress(self, opened: list[list[int]], spans: list[Span]) -> None:
+        background = []
+        for span in spans:
+            count, ns, (sent_count, sent_ns) = span.background_count, span.background_ns, span.sent_background
+            if ns > sent_ns:
+                background.append([span.index, count - sent_count, ns - sent_ns])
+                span.sent_background = count, ns
+        if opened or background or self._was_open:
+            self._was_open = bool(opened)
+            self.link.put("progress", open=opened[:200], background=background)

@@ -1,0 +1,177 @@
+"""Inspects the program's modules and functions. Only `__dict__` is read, so that no property or proxy runs."""
+
+from __future__ import annotations
+
+import os
+from types import CodeType, FunctionType, MethodType, ModuleType
+
+from .hooks import GENERATORS, Hook
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    Namespace = dict[str, Any]
+
+STDLIB = os.path.dirname(os.__file__) + os.sep
+ABSENT = object()
+_FRAME_READERS = (
+    *("pandas.core.computation", "pandas.core.frame:DataFrame.query", "pandas.core.frame:DataFrame.eval", "numexpr"),
+    *("formulaic", "patsy", "statsmodels.base.model:Model.from_formula"),
+    *("icecream", "logbook", "loguru", "rich.console:Console.log", "structlog"),
+)
+"""Libraries that count frames to reach their caller's variables or name. The probe's frames would mislead them."""
+_FRAME_WORDS = ("_getframe", "currentframe", "extract_stack", "format_stack", "print_stack", "stack_info", "stacklevel")
+_main_names = ["__main__"]
+
+
+def vars_of(owner: Any) -> Any:
+    try:
+        return (type if issubclass(type(owner), type) else object).__getattribute__(owner, "__dict__")
+    except (AttributeError, TypeError):
+        return {}
+
+
+def member_of(owner: Any, name: str) -> Any:
+    classes = owner.__mro__ if issubclass(type(owner), type) else (owner, *type(owner).__mro__)
+    for each in classes:
+        members = vars_of(each)
+        if name in members:
+            return members[name]
+        if name.startswith("__") and issubclass(type(each), type):
+            mangled = "_" + each.__name__.lstrip("_") + name
+            if mangled in members:
+                return members[mangled]
+    return ABSENT
+
+
+def layers_of(target: Any) -> list[FunctionType]:
+    """Return the Python functions that a call of `target` passes through, from the outermost decorator inwards."""
+    layers = []
+    for _ in range(12):
+        kind, members = type(target), vars_of(target)
+        if issubclass(kind, (staticmethod, classmethod, MethodType)):
+            target = target.__func__
+        elif issubclass(kind, property):
+            target = target.fget
+        elif kind is FunctionType:
+            layers.append(target)
+            inner = members.get("__wrapped__")
+            if inner is None and "<locals>" in target.__qualname__:  # a decorator without `functools.wraps`
+                inner = next((each for each in _cells(target).values() if type(each) is FunctionType), None)
+            target = inner
+        elif "py_func" in members:  # numba, which compiles from the function's bytecode
+            return []
+        elif "__wrapped__" in members:
+            target = members["__wrapped__"]
+        elif kind.__name__ == "cached_property":
+            target = members.get("func")
+        else:
+            break
+    return layers
+
+
+def _cells(function: FunctionType) -> Namespace:
+    cells = {}
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or ()):
+        try:
+            cells[name] = cell.cell_contents
+        except ValueError:  # noqa: PERF203
+            continue
+    return cells
+
+
+def refusal_of(target: Any, layers: list[FunctionType]) -> str:
+    """Return why `target`, whose functions are `layers`, cannot be timed; "" if it can."""
+    if issubclass(type(target), type):
+        return "it is a class; name one of its methods"
+    if not layers:
+        kind = "compiled or built in" if callable(target) else f"a {type(target).__name__}, not a function"
+        return f"it is {kind}; name a Python function that calls it"
+    if any(layer.__code__.co_flags & GENERATORS for layer in layers):
+        return "it is a generator, which runs in pieces; name the function that consumes it"
+    return ""
+
+
+def module_names(namespace: Namespace) -> list[str]:
+    """Return the names by which a module can be referred to. The last is displayed: `bot` for `python bot.py`."""
+    names = [str(namespace.get("__name__"))]
+    if names == ["__main__"]:
+        file = str(namespace.get("__file__"))
+        if file.endswith(".py"):
+            parts = os.path.abspath(file)[:-3].split(os.sep)
+            names += [".".join(parts[-count:]) for count in range(len(parts) - 1, 0, -1)]
+        if getattr(namespace.get("__spec__"), "name", None):
+            names.append(namespace["__spec__"].name)
+        if len(names) > 1:
+            _main_names[:] = names
+        return _main_names  # Python deletes a script's `__file__` before the exit handlers run.
+    return names
+
+
+def name_of(function: FunctionType) -> str:
+    return f"{module_names(function.__globals__)[-1]}:{function.__qualname__}"
+
+
+def home_of(value: Any) -> str | None:
+    """Return the name of the module that defines a class or function."""
+    layers = layers_of(value)
+    return layers[-1].__module__ if layers else vars_of(value).get("__module__")
+
+
+def members_of(namespace: Namespace, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield a module's members and the members of its classes, with their dotted names."""
+    for name, value in list(namespace.items()):
+        yield f"{prefix}{name}", value
+        if issubclass(type(value), type) and value.__qualname__ == f"{prefix}{name}":
+            yield from members_of(vars_of(value), f"{prefix}{name}.")
+
+
+def defined_in(code: CodeType, prefix: str = "") -> Iterator[str]:
+    """Yield the dotted names of the functions and methods that a module's code defines, without running it."""
+    for inner in code.co_consts:
+        if isinstance(inner, CodeType) and not inner.co_name.startswith(("<", "__annotate")):
+            if inner.co_flags & 1:  # A class body has no fast locals.
+                yield prefix + inner.co_name
+            else:
+                yield from defined_in(inner, f"{prefix}{inner.co_name}.")
+
+
+def _names_used(code: CodeType) -> list[str]:
+    inner = [name for each in code.co_consts if isinstance(each, CodeType) for name in _names_used(each)]
+    return list(dict.fromkeys([*code.co_names, *inner]))
+
+
+def reads_frames(layers: list[FunctionType], hooks: dict[FunctionType, Hook]) -> bool:
+    """Return whether a function seems to look at its callers' frames, so that timing it could change what it does."""
+    for layer in layers:
+        code = hooks[layer].code if layer in hooks else layer.__code__
+        keywords = [word for each in code.co_consts if type(each) is tuple for word in each if type(word) is str]
+        words = {*_names_used(code), *keywords}
+        if words.intersection(_FRAME_WORDS) or words >= {"inspect", "stack"} or words >= {"opt", "depth"}:
+            return True
+    return name_of(layers[-1]).startswith(_FRAME_READERS)
+
+
+def callees_of(function: FunctionType, arguments: tuple[Any, ...]) -> Iterator[tuple[Any, Any]]:
+    """Yield what `function` may call, with its owner, judging by the names in its code and by its arguments."""
+    names = _names_used(function.__code__)
+    if "numba" in function.__code__.co_consts or {"numba", "njit", "jit", "guvectorize"}.intersection(names):
+        return  # It may pass a function to numba, as in `apply(score, engine="numba")`, which cannot compile a stub.
+    roots = [function.__globals__.get(name) for name in names] + [*arguments, *_cells(function).values()]
+    found: list[tuple[Any, Any, int]] = [(value, None, 0) for value in roots]
+    seen: set[int] = set()
+    for value, owner, depth in found:
+        kind = type(value)
+        if id(value) in seen or len(seen) > 300:
+            continue
+        seen.add(id(value))
+        if layers_of(value):
+            yield value, value.__self__ if kind is MethodType else owner
+        elif kind in (list, tuple, dict):
+            if len(value) <= 32 and depth < 3:
+                found += [(each, None, depth + 1) for each in list(value.values() if kind is dict else value)]
+        elif depth < 3 and (kind is ModuleType or kind.__module__ != "builtins" or kind is type):
+            members = [member_of(value, name) for name in names]
+            found += [(each, value, depth + 1) for each in members if each is not ABSENT]

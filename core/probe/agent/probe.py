@@ -1,0 +1,242 @@
+"""Starts the probe in a program, runs the probe's thread, and follows the program's forks and exit."""
+
+from __future__ import annotations
+
+import _thread
+import atexit
+import json
+import os
+import sys
+from importlib.machinery import ModuleSpec
+from time import perf_counter_ns as now_ns
+from time import sleep, thread_time_ns
+from types import ModuleType
+
+from . import marks
+from .hooks import FOLDER, Hook
+from .installer import Installer
+from .link import Link, Reporter
+from .recording import Recorder
+from .sampler import FINE_SAMPLE_S, Sampler
+from .spans import Role
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+SEND_NS = 50_000_000
+RETRY_NS = 500_000_000
+"""How often the probe retries the socket, and looks again for functions that it has not found."""
+
+
+class Probe:
+    def __init__(self, recorder: Recorder, config: dict[str, Any]) -> None:
+        """`config` has the fields of `core.profiling.wire.Config`, and the paths `socket` and `trial_file`."""
+        self.recorder = recorder
+        self.config = config
+        self.installer = Installer(recorder, config)
+        self.sampler = Sampler(recorder, self.installer)
+        self.reporter: Reporter | None = None
+        self.lock = _thread.allocate_lock()
+        """Held while sending. The program's threads take it only at exit."""
+        self.trial_module: Any = None
+
+    def start(self) -> None:
+        self.recorder.pid, self.recorder.on_first_cycle = os.getpid(), self.before_first_cycle
+        paths = [path for path in os.environ.pop("PYTHONPATH", "").split(os.pathsep) if path != FOLDER]
+        if paths:
+            os.environ["PYTHONPATH"] = os.pathsep.join(paths)
+        if self.config["tries"]:
+            self.trial_module = _load_package("_tradetui_trial", self.config["trial_file"])
+        self.connect()
+        self.installer.resolve_all()
+        self.installer.watch_imports()
+        self.watch_exits()
+        _thread.start_new_thread(self.run, ())
+
+    def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
+        if hook is not None and self.config["find"]:
+            self.sampler.begin_seeding()
+        self.installer.before_first_cycle(hook, args)
+
+    def watch_exits(self) -> None:
+        exit_now, execve = os._exit, os.execve
+
+        def flushing_exit(status: int) -> None:
+            self.finish()
+            exit_now(status)
+
+        # Launchers such as `poetry run` replace themselves with the real program, which needs the probe too.
+        def probed_execve(path: Any, argv: Any, env: Any) -> None:
+            if self.recorder.pid == os.getpid() and all(isinstance(name, str) for name in env):
+                paths = [FOLDER, env["PYTHONPATH"]] if env.get("PYTHONPATH") else [FOLDER]
+                env = {**env, "PYTHONPATH": os.pathsep.join(paths)}
+                with self.lock:
+                    self.recorder.guarded(self.send)
+            execve(path, argv, env)
+
+        os.supports_fd.add(probed_execve)
+        vars(os).update(_exit=flushing_exit, execve=probed_execve)
+        vars(os).update(execv=lambda path, argv: probed_execve(path, argv, os.environ))
+        os.register_at_fork(before=self.before_fork, after_in_child=self.after_fork)
+        atexit.register(self.finish)
+
+    def before_fork(self) -> None:
+        # Python 3.12 warns of forking with threads, and would count the probe's.
+        if sys.version_info >= (3, 12) and self.recorder.pid == os.getpid() and _thread._count() <= 1:
+            import warnings
+
+            warnings.filterwarnings("ignore", r"This process \(pid=\d+\) is multi-threaded", DeprecationWarning)
+
+    def after_fork(self) -> None:
+        self.recorder.pid = 0
+        self.disconnect()
+
+    def connect(self) -> None:
+        try:
+            link = Link(self.config["socket"])
+        except OSError:
+            return
+        options = [self.config[name] for name in ("tolerance", "try_calls", "limits_delay")]
+        self.recorder.trials = [self.trial_module.Trial(*names, *options) for names in self.config["tries"]]
+        self.reporter = Reporter(link, self.recorder, self.sampler)
+        self.recorder.active, self.recorder.rest, self.sampler.last = True, 0, now_ns()
+        self.recorder.set_timing(True)
+
+    def disconnect(self) -> None:
+        """Restore the program's code and turn all switches off."""
+        reporter, self.reporter, self.recorder.active, self.recorder.switches = self.reporter, None, False, 0
+        self.recorder.set_timing(False)
+        self.sampler.restore_switch_interval()
+        if reporter is not None:
+            reporter.link.close()
+
+    def finish(self) -> None:
+        """Send the last cycles. What the socket does not take goes to a file, so that the exit never waits."""
+        if self.recorder.pid != os.getpid() or not self.lock.acquire(timeout=1):
+            return
+        try:
+            if self.reporter is not None:
+                self.recorder.guarded(self.send_last, self.reporter)
+        except KeyboardInterrupt:
+            pass
+        finally:
+            self.recorder.pid = 0
+            self.disconnect()
+            self.lock.release()
+
+    def send_last(self, reporter: Reporter) -> None:
+        recorder, link = self.recorder, reporter.link
+        if recorder.trials:
+            self.send()
+            recorder.guarded(self.trial_module.finish, recorder.trials)
+        self.installer.loading.clear()
+        recorder.guarded(self.installer.resolve_all)
+        recorder.guarded(self.installer.give_up_waiting, True)
+        reporter.report(last=True)
+        link.put("exit")
+        link.exchange()
+        if link.unsent:
+            with open(os.path.join(FOLDER, f"unsent-{recorder.pid}"), "wb") as file:
+                file.write(link.unsent)
+
+    # The probe's thread
+
+    def run(self) -> None:
+        recorder, signal = self.recorder, __import__("_signal")
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the program's threads.
+        sent_at = retried_at = now_ns()
+        pause_s = FINE_SAMPLE_S
+        while recorder.pid:
+            sleep(pause_s if recorder.active else RETRY_NS / 1e9)
+            with self.lock:
+                now, cpu_start_ns = now_ns(), thread_time_ns()
+                if not recorder.pid:
+                    return
+                if recorder.active:
+                    try:  # noqa: SIM105
+                        self.sampler.sample()
+                    except Exception:  # The program changed the data being read; skip this sample.
+                        pass
+                cost_ns = thread_time_ns() - cpu_start_ns
+                if now - retried_at >= RETRY_NS:
+                    retried_at = now
+                    recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
+                if now - sent_at >= SEND_NS:
+                    sent_at = now
+                    recorder.guarded(self.send)
+                recorder.end_overdue_rest(now)
+                pause_s = self.sampler.pause_s(cost_ns)
+
+    def send(self) -> None:
+        recorder, reporter = self.recorder, self.reporter
+        if reporter is None:
+            return
+        reporter.report()
+        try:
+            commands = reporter.link.exchange()
+        except OSError:
+            self.disconnect()
+            recorder.dropped += len(recorder.finished)
+            recorder.finished.clear()
+            for trial in recorder.trials:
+                trial.close()
+            return
+        for command in commands:
+            self.apply(command)
+
+    def apply(self, command: dict[str, Any]) -> None:
+        recorder, targets, kind = self.recorder, self.sampler.targets, command["type"]
+        if kind == "switches":
+            recorder.switches = int(command["mask"])
+        elif kind == "sample":
+            earliest = self.sampler.fine_until if command.get("extend") else 0
+            self.sampler.fine_until = max(now_ns() + int(command["seconds"] * 1e9), earliest)
+        for name in command.get("names", ()):
+            if kind == "untime" and name in recorder.spans:
+                recorder.untime(recorder.spans[name], command["reason"])
+            elif kind == "time" and name in targets and (command["role"] == Role.FOUND or not recorder.begun):
+                self.installer.time(targets[name], Role(command["role"]))
+
+
+def _load_package(name: str, path: str) -> Any:
+    from importlib.util import module_from_spec, spec_from_file_location
+
+    spec: Any = spec_from_file_location(name, path, submodule_search_locations=[os.path.dirname(path)])
+    module = sys.modules[name] = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+class _Importer:
+    """Supplies `tradetui.probe` to a program in whose environment tradetui is not installed."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> Any:
+        return ModuleSpec(name, self, is_package=True) if name in ("tradetui", "tradetui.probe") else None  # type: ignore[arg-type]
+
+    def create_module(self, spec: object) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        if module.__name__ == "tradetui.probe":
+            vars(module).update(cycle=marks.cycle, span=marks.span, switch=marks.switch)
+
+
+def _start() -> None:
+    with open(os.path.join(FOLDER, "probe.json"), encoding="utf-8") as file:
+        Probe(marks.recorder, json.load(file)).start()
+
+
+def enter_program() -> None:
+    """Start the probe, then run the `sitecustomize` that the probe's own hides, if there is one."""
+    sys.path[:] = [path for path in sys.path if path != FOLDER]
+    sys.meta_path.append(_Importer())
+    marks.recorder.guarded(_start)
+    ours = sys.modules.pop("sitecustomize")
+    try:
+        __import__("sitecustomize")
+    except ImportError as error:
+        if error.name != "sitecustomize":
+            raise
+    finally:
+        sys.modules.setdefault("sitecustomize", ours)

@@ -1,0 +1,302 @@
+"""Records cycles and the calls in them. This code runs in the program's threads, so every instruction counts."""
+
+from __future__ import annotations
+
+import os
+import sys
+from _thread import get_ident as thread_id
+from collections import deque
+from time import perf_counter_ns as now_ns
+from time import thread_time_ns
+
+from .hooks import Hook
+from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, set_call
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from types import FunctionType
+    from typing import Any
+
+FIRST_CYCLES = 3_000
+"""Number of initial cycles that are all timed. After them, a loop faster than `TIMED_PER_S` is timed in bursts."""
+TIMED_PER_S = 500
+BURST_CYCLES = 32
+RUN_QUEUE_AGE_NS = 200_000
+OFF_CORE_MIN_NS = 20_000
+"""Reading the run-queue wait takes microseconds, so it is skipped after a cycle whose thread was off its core for less
+than this. For the same reason, a reading is reused for `RUN_QUEUE_AGE_NS`."""
+INTERVALS_MAX = 10_000
+"""Most calls per cycle whose start and end are recorded. Further calls are only summed."""
+QUEUE_CYCLES_MAX = 20_000
+SPANS_MAX = 400
+NODES_MAX = 5_000
+SWITCHES_MAX = 4
+
+
+class Recorder:
+    """The spans and cycles of this process. Python 3.11 reads attributes fastest while there are fewer than 30."""
+
+    def __init__(self) -> None:
+        self.pid = 0
+        """The id of this process while the probe runs in it; 0 after the probe's end and in a forked child."""
+        self.active = False
+        """Whether the probe is connected to `tradetui profile`."""
+        self.timing = False
+        """Whether spans are being timed: the probe is connected, and the loop is not between two bursts."""
+        self.spans: dict[str, Span] = {}
+        self.hooks: dict[FunctionType, Hook] = {}
+        self.on_first_cycle: Callable[[Hook | None, tuple[Any, ...]], None] = lambda hook, args: None
+        self.nodes = [ROOT]
+        self.open: set[Cycle] = set()
+        self.finished: deque[Cycle] = deque()
+        self.workers: dict[int, Call] = {}
+        """By thread, the call for which a pool's or a new thread is working."""
+        self.notices: dict[str, bool] = {}
+        """Texts for the user, and whether each has been sent."""
+        self.switch_names: list[str] = []
+        self.trials: list[Any] = []
+        self.switches = 0
+        self.begun = 0
+        self.timed = 0
+        self.skipped = 0
+        self.skipped_ns = 0
+        self.skipped_max_ns = 0
+        self.dropped = 0
+        self.rest = 0
+        """Number of cycles until the next burst. These cycles are skipped: they are measured only as a whole."""
+        self.resting_thread = 0
+        """The thread that is running a skipped cycle, or 0."""
+        self.resting_switches = 0
+        self._burst = FIRST_CYCLES
+        self._period_began = 0
+        self._period_first = 0
+        self._waited = (0, 0, -1)
+        """The last reading of the run-queue wait: when, for which thread, and its value."""
+        self._seed = 1
+
+    def jitter(self) -> float:
+        """Return a random factor from 0.5 to 1.5, without touching the program's generators."""
+        self._seed = self._seed * 48_271 % 2_147_483_647
+        return 0.5 + self._seed / 2_147_483_647
+
+    def notice(self, text: str) -> None:
+        if len(self.notices) < 50:
+            self.notices.setdefault(text, False)
+
+    def guarded(self, function: Callable[..., Any], *args: Any) -> None:
+        """Call `function`, and report an error instead of raising it in the program."""
+        try:
+            function(*args)
+        except Exception as error:
+            self.notice(f"the probe failed in {function.__name__}: {type(error).__name__}: {error}"[:300])
+
+    # Spans
+
+    def span(self, name: str, role: Role) -> Span | None:
+        """Return the span with this name, creating it if necessary; None if there are too many spans."""
+        if name not in self.spans and len(self.spans) >= SPANS_MAX:
+            self.notice(f"there are more than {SPANS_MAX} span names; further ones count as their caller's time")
+            return None
+        return self.spans.setdefault(name, Span(len(self.spans), name, role))
+
+    def wants(self, span: Span) -> bool:
+        """Return whether the span's functions should have the probe's code now."""
+        always = span.role in (Role.CYCLE, Role.INTERNAL) or bool(span.trials)
+        return span.state is State.TIMED and (self.active if always else self.timing)
+
+    def set_timing(self, timing: bool) -> None:
+        self.timing = timing and self.active
+        for hook in list(self.hooks.values()):
+            hook.exchange(self.wants(hook.span))
+
+    def untime(self, span: Span, reason: str) -> None:
+        if span.role in (Role.FOUND, Role.CANDIDATE) and span.state is State.TIMED:
+            span.reason, span.state = reason, State.REMOVED
+            self.set_timing(self.timing)
+
+    # Calls
+
+    def position(self, call: Call) -> Node:
+        """Return the node of the running code, which is inside `call`."""
+        if call.thread == thread_id():
+            return call.top
+        handed_over = self.workers.get(thread_id())
+        return handed_over.node if handed_over is not None and handed_over.previous is call else call.node
+
+    def enter(self, span: Span) -> Call | None:
+        """Begin a call of `span`. Return None if the call is recursive: only the outermost one is timed."""
+        previous, thread = get_call(), thread_id()
+        above = previous.top if previous.thread == thread else self.position(previous)
+        node = above.children.get(span) or self._node_below(above, span)
+        if node is None:
+            return None
+        call = Call(previous, previous.cycle, node, span, thread)
+        set_call(call)
+        call.start = now_ns()
+        call.cycle.running.add(call)
+        return call
+
+    def leave(self, call: Call) -> None:
+        end = now_ns()
+        # The garbage collector may close a coroutine in an unrelated context, which must not be changed.
+        if get_call() is call or call in _open_calls():
+            set_call(call.previous or OUTSIDE)
+        call.previous = None
+        cycle = call.cycle
+        cycle.running.discard(call)
+        if len(cycle.intervals) < cycle.room:
+            cycle.intervals += (call.node.index, call.start, end)
+        else:
+            self.add_up(cycle, call.node, call.start, end)
+
+    def add_up(self, cycle: Cycle, node: Node, start: int, end: int) -> None:
+        """Count a call for which its cycle has no room, or which ended outside a cycle."""
+        span = node.span
+        if cycle.is_open and cycle.is_timed:
+            totals = cycle.folded.setdefault(node, [0, 0])
+            totals[0] += 1
+            totals[1] += end - start
+            if totals[0] == 1_000 and totals[1] < 1_000 * 5_000 and span.role is Role.FOUND:
+                self.untime(span, "its calls are too short and too many to time")
+        elif self.timing and not cycle.is_open:
+            began_inside = start < cycle.end  # If so, the cycle has already counted the first part.
+            span.background_count += not began_inside
+            span.background_ns += end - (cycle.end if began_inside else start)
+
+    def _node_below(self, above: Node, span: Span) -> Node | None:
+        for call in (get_call(), *_open_calls()):
+            plain_calls = self.position(call).path[len(call.node.path) :]
+            if (call.span is span and call.previous is not None) or span in plain_calls:
+                return None
+        # A task keeps the context in which it was created, even after those calls have ended.
+        parent = ROOT if span in above.path else above
+        if span not in parent.children:
+            if len(self.nodes) >= NODES_MAX:
+                self.notice(f"stages are nested in over {NODES_MAX:,} ways; further ones count as their caller's time")
+                return None
+            node = Node(parent, span)
+            self.nodes.append(node)
+            node.index = self.nodes.index(node)  # Another thread may have appended meanwhile.
+            parent.children[span] = node
+        return parent.children[span]
+
+    # Cycles
+
+    def in_cycle(self) -> bool:
+        """Return whether this thread or task is running a cycle. A task that a cycle only started may begin its own."""
+        cycle = get_call().cycle
+        if cycle.is_open and cycle.thread == thread_id():
+            return cycle.task is None or cycle.task is _task()
+        return self.resting_thread == thread_id()
+
+    def switch_mask(self) -> int:
+        """Return the mask of switches, which is fixed for the length of a cycle."""
+        cycle = get_call().cycle
+        if cycle.is_open:
+            return cycle.switches
+        return self.resting_switches if self.resting_thread else self.switches
+
+    def begin(self, span: Span, is_async: bool, hook: Hook | None = None, args: tuple[Any, ...] = ()) -> Call:
+        if not span.has_cycled:
+            span.has_cycled = True
+            self._period_began = self._period_began or now_ns()
+            self.guarded(self.on_first_cycle, hook, args)
+        cycle = Cycle(span)
+        self.begun += 1
+        cycle.number, cycle.switches, cycle.thread, cycle.is_open = self.begun, self.switches, thread_id(), True
+        cycle.task = _task() if is_async else None
+        call = Call(get_call(), cycle, ROOT, span, cycle.thread)
+        cycle.running.add(call)
+        set_call(call)
+        self.open.add(cycle)
+        if self.rest > 0 or not self.active:
+            self.rest -= 1
+        else:
+            cycle.is_timed, cycle.room = True, 3 * INTERVALS_MAX
+            if not self.timing:
+                self.set_timing(True)
+            read_at, thread, waited_ns = self._waited
+            is_recent = thread == cycle.thread and now_ns() - read_at < RUN_QUEUE_AGE_NS
+            cycle.run_queue_ns = waited_ns if is_recent else self._read_run_queue()
+            cycle.is_async, cycle.cpu_start_ns = is_async, thread_time_ns()
+        cycle.start = now_ns()
+        return call
+
+    def end(self, call: Call) -> None:
+        cycle = call.cycle
+        cycle.end = end = now_ns()
+        cycle.is_open, cycle.room, cycle.frame, cycle.task = False, 0, None, None
+        if get_call() is call or call in _open_calls():
+            set_call(call.previous or OUTSIDE)
+        call.previous = None
+        cycle.running.discard(call)
+        self.open.discard(cycle)
+        wall_ns = end - cycle.start
+        if not cycle.is_timed:
+            self.skipped += 1
+            self.skipped_ns += wall_ns
+            self.skipped_max_ns = max(self.skipped_max_ns, wall_ns)
+            return
+        own_cpu_ns = thread_time_ns() - cycle.cpu_start_ns
+        # Across an `await`, the thread's CPU time includes other tasks.
+        cycle.cpu_ns = -1 if cycle.is_async else max(cycle.cpu_ns + own_cpu_ns, 0)
+        if cycle.run_queue_ns >= 0:
+            off_core_ns = wall_ns - own_cpu_ns
+            waited_ns = self._read_run_queue() - cycle.run_queue_ns if off_core_ns >= OFF_CORE_MIN_NS else 0
+            cycle.run_queue_ns = max(min(waited_ns, off_core_ns), 0)
+        for running in list(cycle.running):
+            for node, start in running.unfinished():
+                cycle.intervals += (node.index, start, end)
+        self.timed += 1
+        if len(self.finished) < QUEUE_CYCLES_MAX:
+            self.finished.append(cycle)
+        else:
+            self.dropped += 1
+        self._burst -= 1
+        if self._burst <= 0:
+            self._plan_rest(end)
+        if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
+            self.set_timing(False)
+
+    def _plan_rest(self, now: int) -> None:
+        # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
+        # cycle, so the bursts would miss exactly the slow cycles.
+        per_s = (self.begun - self._period_first) * 1e9 / max(now - self._period_began, 1)
+        self.rest = int(BURST_CYCLES * (per_s / TIMED_PER_S - 1) * self.jitter())
+        self._burst, self._period_first, self._period_began = BURST_CYCLES, self.begun, now
+
+    def end_overdue_rest(self, now: int) -> None:
+        """Begin the next burst at once if the loop has slowed down since the pause was planned."""
+        if self.rest > 0 and now - self._period_began > 3e9 * BURST_CYCLES / TIMED_PER_S:
+            self.rest = 0
+
+    def _read_run_queue(self) -> int:
+        """Return how long this thread has waited for a core so far, or -1 if the system does not report it."""
+        try:
+            file = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+            try:
+                _, waited, _ = os.read(file, 100).split()
+            finally:
+                os.close(file)
+            waited_ns = int(waited)
+        except (OSError, ValueError):
+            waited_ns = -1
+        self._waited = (now_ns(), thread_id(), waited_ns)
+        return waited_ns
+
+
+def _open_calls() -> Iterator[Call]:
+    """Yield the calls that enclose the running code, innermost first."""
+    call = get_call()
+    while call.previous is not None:
+        yield call
+        call = call.previous
+
+
+def _task() -> Any:
+    asyncio = sys.modules.get("asyncio")
+    try:
+        return asyncio and asyncio.current_task()
+    except (RuntimeError, AttributeError):
+        return None

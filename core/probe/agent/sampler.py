@@ -1,0 +1,198 @@
+"""Samples the program's stacks from the probe's own thread."""
+
+from __future__ import annotations
+
+import sys
+from _thread import get_ident as thread_id
+from time import perf_counter_ns as now_ns
+from types import CodeType, FrameType
+
+from .hooks import Hook, is_probe_code
+from .installer import SEEDS_MAX, Installer
+from .lookup import STDLIB, layers_of, members_of, module_names, name_of, reads_frames, refusal_of
+from .recording import Recorder
+from .spans import CURRENT_CALL, Call, Role
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    from .lookup import Namespace
+
+COARSE_SAMPLE_S = 0.025
+FINE_SAMPLE_S = 0.0025
+FIRST_FINE_NS = 2_000_000_000
+FINE_SWITCH_INTERVAL_S = 0.0002
+"""With Python's default of 5 ms, the sampler would never see a shorter computation that is followed by a wait."""
+FRAMES_MAX = 20_000
+STACK_DEPTH_MAX = 150
+TASKS_MAX = 200
+_STDLIB_STAGES = (
+    *("copy:", "gzip:", "http.client:", "json:", "multiprocessing.pool:", "shutil:", "smtplib:", "statistics:"),
+    *("subprocess:", "urllib.request:", "xmlrpc.client:"),
+)
+"""The parts of the standard library that can be found as stages. Waits for threads and tasks are not among them:
+they would take over the time of the stages that they wait for."""
+
+
+class Sampler:
+    """Counts the stacks of the program's threads and waiting asyncio tasks."""
+
+    def __init__(self, recorder: Recorder, installer: Installer) -> None:
+        self._recorder = recorder
+        self._installer = installer
+        self.frames: dict[tuple[str, str, int], int] = {}
+        self.rows: list[list[Any]] = []
+        self.by_code: dict[int, tuple[CodeType, int]] = {}
+        self.targets: dict[str, Any] = {}
+        """The functions seen so far that can be timed, by name."""
+        self.stacks: dict[tuple[bool, tuple[int, ...]], list[int]] = {}
+        self.count = 0
+        self.ns = 0
+        self.fine_until = 0
+        self.seeding_until = 0
+        self.last = now_ns()
+        self.switch_interval_s = 0.0
+
+    def begin_seeding(self) -> None:
+        """Sample finely for a while, and time each function that is seen directly below the cycle."""
+        self.seeding_until = now_ns() + FIRST_FINE_NS
+        self.fine_until = max(self.fine_until, self.seeding_until)
+
+    def pause_s(self, cost_ns: int) -> float:
+        """Return how long to sleep until the next sample, with jitter so that sampling does not lock onto the loop."""
+        fine = self._recorder.active and now_ns() < self.fine_until
+        if fine and not self.switch_interval_s:
+            self.switch_interval_s = sys.getswitchinterval()
+            sys.setswitchinterval(FINE_SWITCH_INTERVAL_S)
+        elif not fine:
+            self.restore_switch_interval()
+        pause_s = max(FINE_SAMPLE_S, 15e-9 * cost_ns) if fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
+        return min(pause_s, 0.05) * self._recorder.jitter()
+
+    def restore_switch_interval(self) -> None:
+        if self.switch_interval_s and abs(sys.getswitchinterval() - FINE_SWITCH_INTERVAL_S) < 2e-6:
+            sys.setswitchinterval(self.switch_interval_s + 1e-7)  # Python rounds down to microseconds.
+        self.switch_interval_s = 0.0
+
+    def sample(self) -> None:
+        now = now_ns()
+        elapsed_ns, self.last = now - self.last, now
+        if self._recorder.begun and not self._recorder.open and not self._recorder.resting_thread:
+            return
+        stacks = [(inside, stack, busy) for inside, stack, busy in self._stacks() if stack]
+        has_cycle = any(inside for inside, _, _ in stacks)
+        if self._recorder.begun and not has_cycle:
+            return
+        self.count += 1
+        self.ns += elapsed_ns
+        # The weights of one sample add up to its time; a stack that only waits for the others gets none.
+        counted = [each for each in stacks if each[0] == has_cycle]
+        weighted = [each for each in counted if each[2]] or counted
+        for each in stacks:
+            if each[0] and now < self.seeding_until:
+                self._time_first_callee(each[1])
+            totals = self.stacks.setdefault(each[:2], [0, 0, 0])
+            totals[0] += 1
+            totals[1] += elapsed_ns
+            totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
+
+    def _time_first_callee(self, stack: tuple[int, ...]) -> None:
+        """Time the user's function directly below the cycle, as a short program ends before the finder requests it."""
+        rows = (self.rows[index] for index in stack[1:])
+        name = next((row[0] for row in rows if row[3] == "own" and row[4]), "")
+        if name in self.targets and name not in self._installer.shared and not name.endswith("__"):
+            roles = [span.role for span in list(self._recorder.spans.values())]
+            if Role.MARKED not in roles and roles.count(Role.FOUND) < SEEDS_MAX:
+                self._installer.time(self.targets[name], Role.FOUND)
+
+    def _stacks(self) -> Iterator[tuple[bool, tuple[int, ...], bool]]:
+        """Yield for each thread and task: whether it works for a cycle, its stack, and whether it is busy itself."""
+        cycles, threads = list(self._recorder.open), sys._current_frames()
+        del threads[thread_id()]
+        marked = {cycle.frame for cycle in cycles}
+        loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
+        chains = []
+        for thread, top in threads.items():
+            frames: list[FrameType] = []
+            frame: FrameType | None = top
+            while frame is not None:
+                frames.append(frame)
+                frame = frame.f_back
+            frames.reverse()
+            chains.append((frames, self._recorder.workers.get(thread), not top.f_code.co_filename.startswith(STDLIB)))
+            for each in () if self._recorder.begun else frames[:12]:
+                if each.f_globals.get("__package__") == "asyncio" and each.f_code.co_name == "run":
+                    loops.add(each.f_locals.get("loop") or getattr(each.f_locals.get("self"), "_loop", None))
+        for loop in loops - {None}:
+            chains += self._waiting_tasks(loop)
+        for frames, call, busy in chains:
+            roots = [i for i, each in enumerate(frames) if each in marked or each.f_code.co_name == "whole_cycle"]
+            if roots:
+                yield True, self._indices(frames[roots[0] :]), busy
+            elif call is not None and call.cycle.is_open:
+                spans = (call.cycle.span, *call.node.path)
+                above = tuple(self._index(span.name, span.file, span.line, "own", True) for span in spans)
+                stack = self._indices(frames, below_stdlib=True)
+                yield True, stack and tuple(dict.fromkeys(above + stack)), busy
+            elif busy or not self._recorder.begun:
+                yield False, self._indices(frames, below_stdlib=True), busy
+
+    def _waiting_tasks(self, loop: Any) -> Iterator[tuple[list[FrameType], Call | None, bool]]:
+        for task in list(sys.modules["asyncio"].all_tasks(loop))[:TASKS_MAX]:
+            frames, awaited = [], task.get_coro()
+            if getattr(awaited, "cr_running", True):
+                continue
+            while getattr(awaited, "cr_frame", None) is not None:
+                frames.append(awaited.cr_frame)
+                awaited = awaited.cr_await
+            # Before Python 3.12, a task's context can be reached only through the future that it waits for.
+            callbacks = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
+            contexts = [context for callback, context in callbacks if getattr(callback, "__self__", None) is task]
+            context = task.get_context() if hasattr(task, "get_context") else contexts[0] if contexts else {}
+            yield frames, context.get(CURRENT_CALL), False
+
+    def _indices(self, frames: list[FrameType], below_stdlib: bool = False) -> tuple[int, ...]:
+        indices: list[int] = []
+        for frame in frames:
+            code = frame.f_code
+            index = (self.by_code.get(id(code)) or self._describe(code, frame.f_globals))[1]
+            if index == -2:
+                return ()
+            if index >= 0 and (indices or not below_stdlib or self.rows[index][3] != "stdlib"):
+                indices.append(index)
+        return tuple(indices[:STACK_DEPTH_MAX])
+
+    def _describe(self, code: CodeType, namespace: Namespace) -> tuple[CodeType, int]:
+        """Return the code with its index in `rows`: -1 for the probe's own code, -2 for the code of `--try`."""
+        if is_probe_code(code) or any(type(each) is Hook for each in code.co_consts):
+            index = -1
+        elif str(namespace.get("__name__")).startswith("_tradetui_trial"):
+            index = -2
+        else:
+            origin = self._installer.origin(code, namespace)
+            plain = f"{module_names(namespace)[-1]}:{getattr(code, 'co_qualname', code.co_name)}"
+            may_be_stage = origin != "stdlib" or plain.startswith(_STDLIB_STAGES)
+            name = self._installer.names_by_code.get(id(code)) or (may_be_stage and self._timeable(code, namespace))
+            index = self._index(name or plain, code.co_filename, code.co_firstlineno, origin, bool(name))
+        if len(self.by_code) < 2 * FRAMES_MAX:
+            self.by_code[id(code)] = code, index
+        return code, index
+
+    def _timeable(self, code: CodeType, namespace: Namespace) -> str:
+        """Return the name of the function that has `code`, or "" if it is a closure or cannot be timed."""
+        for name, target in () if code.co_name.startswith("<") else members_of(namespace):
+            layers = layers_of(target) if name.endswith(code.co_name) else []
+            if layers and layers[-1].__code__ is code and not refusal_of(target, layers):
+                name = name_of(layers[-1])
+                if "<locals>" not in name and not reads_frames(layers, self._recorder.hooks):
+                    self.targets[name] = target
+                    return name
+        return ""
+
+    def _index(self, name: str, file: str, line: int, origin: str, timeable: bool) -> int:
+        if (name, file, line) not in self.frames and len(self.rows) < FRAMES_MAX:
+            self.frames[name, file, line] = len(self.rows)
+            self.rows.append([name, file, line, origin, timeable, name in self._installer.shared])
+        return self.frames.get((name, file, line), -1)

@@ -1,0 +1,131 @@
+"""What the probe records: spans, their positions in the call tree, and the calls and cycles in progress."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from enum import Enum
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from types import FrameType
+    from typing import Any
+
+
+class Role(str, Enum):
+    """Why a span is timed."""
+
+    CYCLE = "cycle"
+    NAMED = "named"
+    FOUND = "found"
+    MARKED = "marked"
+    CANDIDATE = "candidate"
+    """Timed only until the first cycle, to test whether the function could be the cycle."""
+    INTERNAL = "internal"
+    """Intercepted for the probe's own purposes, and never reported."""
+
+
+class State(str, Enum):
+    WAITING = "waiting"
+    """The function's module has not been imported yet."""
+    TIMED = "timed"
+    MISSING = "missing"
+    """The function was not found after some seconds, or at exit. It can still become `TIMED`."""
+    REFUSED = "refused"
+    REMOVED = "removed"
+
+
+class Span:
+    """Something that is timed: a function, or a block that the program marks."""
+
+    def __init__(self, index: int, name: str, role: Role) -> None:
+        self.index = index
+        self.name = name
+        self.role = role
+        self.state = State.WAITING
+        self.file = ""
+        self.line = 0
+        self.reason = ""
+        self.never_imported = False
+        self.first_cycle = 1
+        self.known: list[str] = []
+        """For a missing span, the names that the user may have meant."""
+        self.trials: list[int] = []
+        self.background_count = 0
+        self.background_ns = 0
+        self.sent_background = (0, 0)
+        self.recursion = 0
+        self.has_cycled = False
+
+
+class Node:
+    """A position in the call tree: `span`, reached through the spans of `parent`."""
+
+    __slots__ = ("children", "index", "parent", "path", "span")
+
+    def __init__(self, parent: Node | None, span: Span) -> None:
+        self.index = 0
+        self.span = span
+        self.parent = parent or self
+        self.path: tuple[Span, ...] = (*parent.path, span) if parent else ()
+        self.children: dict[Span, Node] = {}
+
+
+class Call:
+    """A span or cycle in progress, held in a context variable. `previous` is the enclosing call, None after the end.
+
+    Setting the variable is the largest cost of a span. Plain functions and blocks cannot interleave with other tasks,
+    so on this call's thread they get no `Call`: they move `top` down the tree from `node` and push onto `starts`.
+    """
+
+    __slots__ = ("cycle", "node", "previous", "span", "start", "starts", "thread", "top")
+
+    def __init__(self, previous: Call | None, cycle: Cycle, node: Node, span: Span | None, thread: int) -> None:
+        self.previous = previous
+        self.cycle = cycle
+        self.node = node
+        self.top = node
+        self.span = span
+        self.thread = thread
+        self.start = 0  # It stays 0 if the call records no interval.
+        self.starts: list[int] = []
+
+    def unfinished(self) -> Iterator[tuple[Node, int]]:
+        """Yield the node and start of this call, and of the plain calls in progress inside it."""
+        nodes = [self.top]
+        while len(nodes[-1].path) > len(self.node.path):
+            nodes.append(nodes[-1].parent)
+        return ((node, start) for node, start in zip(reversed(nodes), [self.start, *self.starts]) if start)
+
+
+class Cycle:
+    """One cycle. `intervals` may grow to the length `room`, which is 0 unless the cycle is open and timed."""
+
+    number = 0
+    switches = 0
+    thread = 0
+    start = 0
+    end = 0
+    room = 0
+    cpu_start_ns = -1
+    cpu_ns = 0
+    run_queue_ns = -1
+    failed = 0
+    is_open = False
+    is_timed = False
+    is_async = False
+    frame: FrameType | None = None
+    task: Any = None
+
+    def __init__(self, span: Span) -> None:
+        self.span = span
+        self.running: set[Call] = set()
+        self.intervals: list[int] = []
+        self.folded: dict[Node, list[int]] = {}
+
+
+NO_SPAN = Span(-1, "", Role.INTERNAL)
+ROOT = Node(None, NO_SPAN)
+OUTSIDE = Call(None, Cycle(NO_SPAN), ROOT, None, 0)
+CURRENT_CALL: ContextVar[Call] = ContextVar("tradetui_probe", default=OUTSIDE)
+get_call, set_call = CURRENT_CALL.get, CURRENT_CALL.set

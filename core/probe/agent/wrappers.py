@@ -1,0 +1,278 @@
+"""The functions that run in place of a hooked function: they time it, try its replacement, or follow it to a thread."""
+
+from __future__ import annotations
+
+from _thread import get_ident as thread_id
+from contextvars import ContextVar
+from time import perf_counter_ns as now_ns
+from time import thread_time_ns
+
+from .hooks import COROUTINE, Hook, hide_frames
+from .recording import Recorder
+from .spans import OUTSIDE, Call, Role, get_call, set_call
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    Function = Callable[..., Any]
+
+
+def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
+    """Return the function for `hook.call`, according to the span's role and tries."""
+    span, is_async = hook.span, hook.code.co_flags & COROUTINE
+    if span.role is Role.INTERNAL:
+        return CARRIERS[span.name](hook.clone, recorder)
+    cycle, stage = (_async_cycle, _async_stage) if is_async else (_cycle, _stage)
+    timed = cycle if span.role is Role.CYCLE else stage
+    if not span.trials:
+        return timed(hook.clone, hook, recorder)
+    return _compared(timed(_switched(hook, recorder), hook, recorder), hook, recorder)
+
+
+def _stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
+    span = hook.span
+
+    def stage(*args: Any, **kwargs: Any) -> Any:
+        inside = get_call()
+        above = inside.top
+        node = above.children.get(span)
+        if node is None or inside.thread != thread_id():
+            return in_new_context(args, kwargs)
+        inside.top = node
+        inside.starts.append(now_ns())
+        try:
+            return function(*args, **kwargs)
+        finally:
+            end = now_ns()
+            inside.top = above
+            cycle = inside.cycle
+            if len(cycle.intervals) < cycle.room:
+                cycle.intervals += (node.index, inside.starts.pop(), end)
+            else:
+                recorder.add_up(cycle, node, inside.starts.pop(), end)
+
+    def in_new_context(args: Any, kwargs: Any) -> Any:
+        call = recorder.enter(span)
+        if call is None:
+            return _recurse(hook, recorder, args, kwargs)
+        try:
+            return function(*args, **kwargs)
+        finally:
+            recorder.leave(call)
+
+    return stage
+
+
+def _async_stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
+    span = hook.span
+
+    async def stage(*args: Any, **kwargs: Any) -> Any:
+        call = recorder.enter(span)
+        if call is None:
+            return await hook.clone(*args, **kwargs)
+        try:
+            return await function(*args, **kwargs)
+        finally:
+            recorder.leave(call)
+
+    return stage
+
+
+def _recurse(hook: Hook, recorder: Recorder, args: Any, kwargs: Any) -> Any:
+    # Deeper calls run the original code, or the probe would slow them and bring the recursion limit closer. Calls
+    # in other threads go untimed meanwhile, so this is a last resort while other threads work for a cycle.
+    span = hook.span
+    span.recursion += 1
+    restore = len(recorder.open) + len(recorder.workers) <= 1
+    if not restore and span.recursion > 5:
+        restore = True
+        recorder.notice(f"{span.name} is recursive and runs in threads, so some of its calls may not be counted")
+    if restore:
+        hook.exchange(False)
+    try:
+        return hook.clone(*args, **kwargs)
+    finally:
+        span.recursion -= 1
+        if restore:
+            hook.exchange(recorder.wants(span))
+
+
+def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
+    span, stage = hook.span, _stage(function, hook, recorder)
+
+    def whole_cycle(*args: Any, **kwargs: Any) -> Any:
+        if recorder.rest > 0 and not recorder.resting_thread and not recorder.open:
+            # Between two bursts a cycle is only counted and measured as a whole.
+            recorder.resting_thread = thread_id()
+            recorder.resting_switches = recorder.switches
+            recorder.rest -= 1
+            recorder.begun += 1
+            start = now_ns()
+            try:
+                return function(*args, **kwargs)
+            finally:
+                wall_ns = now_ns() - start
+                recorder.resting_thread = 0
+                recorder.skipped += 1
+                recorder.skipped_ns += wall_ns
+                if wall_ns > recorder.skipped_max_ns:
+                    recorder.skipped_max_ns = wall_ns
+        if recorder.in_cycle():
+            return stage(*args, **kwargs)
+        call = recorder.begin(span, False, hook, args)
+        try:
+            return function(*args, **kwargs)
+        except BaseException:
+            call.cycle.failed = 1
+            raise
+        finally:
+            recorder.end(call)
+
+    return whole_cycle
+
+
+def _async_cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
+    span, stage = hook.span, _async_stage(function, hook, recorder)
+
+    async def whole_cycle(*args: Any, **kwargs: Any) -> Any:
+        if recorder.in_cycle():
+            return await stage(*args, **kwargs)
+        call = recorder.begin(span, True, hook, args)
+        try:
+            return await function(*args, **kwargs)
+        except BaseException:
+            call.cycle.failed = 1
+            raise
+        finally:
+            recorder.end(call)
+
+    return whole_cycle
+
+
+def _switched(hook: Hook, recorder: Recorder) -> Function:
+    """Return a function that runs the candidate whose switch is on, and otherwise the original."""
+    old, indices = hook.clone, hook.span.trials
+    deciding: ContextVar[bool] = ContextVar("tradetui_try", default=False)
+
+    def chosen() -> Any:
+        mask = recorder.switch_mask()
+        for index in indices:
+            # A candidate often calls the original, which must not lead back to the candidate.
+            if mask >> index & 1 and not deciding.get():
+                return recorder.trials[index].candidate(old) or old
+        return old
+
+    def switched(*args: Any, **kwargs: Any) -> Any:
+        function = chosen()
+        if function is old:
+            return old(*args, **kwargs)
+        deciding.set(True)
+        try:
+            return function(*args, **kwargs)
+        finally:
+            deciding.set(False)
+
+    async def async_switched(*args: Any, **kwargs: Any) -> Any:
+        function = chosen()
+        if function is old:
+            return await old(*args, **kwargs)
+        deciding.set(True)
+        try:
+            return await function(*args, **kwargs)
+        finally:
+            deciding.set(False)
+
+    return async_switched if hook.code.co_flags & COROUTINE else switched
+
+
+def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
+    """Wrap `function` so that sampled calls first fork a copy, in which `trial.py` compares original and candidate."""
+    span, mask = hook.span, sum(1 << index for index in hook.span.trials)
+
+    def compared(*args: Any, **kwargs: Any) -> Any:
+        copies = []
+        if not recorder.switch_mask() & mask and get_call().top.span is not span:
+            for index in span.trials:
+                trial = recorder.trials[index]
+                if trial.due():
+                    start, cpu_start_ns, cycle = now_ns(), thread_time_ns(), get_call().cycle
+                    copies.append((trial, trial.fork(hook.clone, args, kwargs)))
+                    if cycle.is_open and cycle.is_timed:
+                        cycle.intervals += (-1, start, now_ns())
+                        cycle.cpu_ns -= thread_time_ns() - cpu_start_ns
+        raised = True
+        try:
+            result = function(*args, **kwargs)
+            raised = False
+            return result
+        finally:
+            for trial, copy in copies:
+                trial.returned(copy, raised)
+
+    return compared
+
+
+def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
+    """Wrap `function` so that, in any thread, its spans are recorded under the current node of the call tree."""
+    call = Call(inside, inside.cycle, recorder.position(inside), None, 0)
+
+    def carried(*args: Any, **kwargs: Any) -> Any:
+        previous, cpu_start_ns = get_call(), thread_time_ns()
+        set_call(call)
+        recorder.workers[thread_id()] = call
+        try:
+            return function(*args, **kwargs)
+        except BaseException:
+            hide_frames()
+            raise
+        finally:
+            recorder.workers.pop(thread_id(), None)
+            set_call(previous)
+            if call.cycle.is_open:
+                call.cycle.cpu_ns += thread_time_ns() - cpu_start_ns
+
+    return carried
+
+
+def _carrying_submit(submit: Function, recorder: Recorder) -> Function:
+    def carrying(pool: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
+        call = get_call()
+        # A pool of interpreters pickles the function.
+        if not call.cycle.is_open or type(pool).__name__ == "InterpreterPoolExecutor":
+            return submit(pool, function, *args, **kwargs)
+        set_call(OUTSIDE)  # A thread that the pool starts now belongs to no cycle.
+        try:
+            return submit(pool, _carried(function, call, recorder), *args, **kwargs)
+        finally:
+            set_call(call)
+
+    return carrying
+
+
+def _carrying_start(start: Function, recorder: Recorder) -> Function:
+    def carrying(thread: Any) -> Any:
+        call = get_call()
+        if call.cycle.is_open and "run" not in vars(thread) and thread.ident is None:
+            carried = _carried(thread.run, call, recorder)
+
+            def run() -> None:
+                del thread.run
+                try:
+                    carried()
+                except BaseException:
+                    hide_frames()
+                    raise
+
+            thread.run = run
+        return start(thread)
+
+    return carrying
+
+
+CARRIERS = {
+    "concurrent.futures.thread:ThreadPoolExecutor.submit": _carrying_submit,
+    "threading:Thread.start": _carrying_start,
+}
+"""The wrappers for the functions through which a cycle hands work to other threads."""
