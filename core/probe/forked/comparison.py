@@ -119,11 +119,12 @@ class _Comparison:
             again = self._outcome("old")
             unstable = outcomes.paths(outcomes.compare(old, again, tolerance))
             unstable |= outcomes.paths(outcomes.compare_globals(old, again, tolerance))
+        globals_count = False
         if in_globals and not outcomes.paths(outcomes.compare(old, self._outcome("empty"), tolerance)):
             # The old function returns None and leaves its arguments alone, so the globals are its only result.
-            found, in_globals = found + in_globals, []
+            found, in_globals, globals_count = found + in_globals, [], True
         report = outcomes.verdict(found, in_globals, unstable)
-        if "difference" in report and outcomes.is_rounding(old, new, report["difference"], unstable):
+        if "difference" in report and outcomes.is_rounding(old, new, globals_count, unstable):
             report["difference"] += f"; this call is equal with --tolerance {outcomes.ROUNDING}"
         if "equal" in report:
             report["notes"] += new.notes

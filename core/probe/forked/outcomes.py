@@ -83,11 +83,10 @@ def is_lazy(found: list[Finding]) -> bool:
     return any(each.kind == OPAQUE and _root(each) == "result" for each in found)
 
 
-def is_rounding(old: CallOutcome, new: CallOutcome, difference: str, unstable: set[str]) -> bool:
-    """Return whether the outcomes are equal within `ROUNDING`. `difference` is the first difference originally
-    found."""
+def is_rounding(old: CallOutcome, new: CallOutcome, globals_count: bool, unstable: set[str]) -> bool:
+    """Return whether the outcomes, with their globals if those count, are equal within `ROUNDING`."""
     found = compare(old, new, float(ROUNDING))
-    if difference.startswith("global "):
+    if globals_count:
         found += compare_globals(old, new, float(ROUNDING))
     return "equal" in verdict(found, [], unstable)
 
