@@ -51,6 +51,7 @@ SUGGEST_AFTER_S: Final = 2.0
 STOP_S: Final = 45.0
 """How long an interrupted program may take to end; `--try` alone may need 30 s to finish its comparisons."""
 SAMPLE_S_MAX: Final = 60.0
+SOCKET_PATH_BYTES_MAX: Final = 100
 RECENT_CYCLES: Final = 8_000
 """Maximum cycles buffered for the recording; a probe sends at most 3,000 at once, and then 500 per second."""
 
@@ -91,7 +92,7 @@ class Collector:
         with contextlib.ExitStack() as stack:
             stack.enter_context(in_use(self.session.directory))
             folder = self.session.directory / "probe"
-            if len(os.fsencode(folder / "monitors.sock")) > wire.SOCKET_PATH_BYTES_MAX or os.pathsep in str(folder):
+            if len(os.fsencode(folder / "monitors.sock")) > SOCKET_PATH_BYTES_MAX or os.pathsep in str(folder):
                 folder = Path(tempfile.mkdtemp(prefix="tradetui-", dir="/tmp"))
             elif folder.exists():
                 raise SessionError(f"{folder} is in the way; choose another --session")
@@ -313,7 +314,7 @@ class Collector:
     async def sample(self, seconds: float) -> dict[str, bytes]:
         """Sample more often for `seconds`, and return the profile of the whole run as files."""
         if (program := self.observation.program) is not None and not program.closed and seconds > 0:
-            program.sample(True, min(seconds, SAMPLE_S_MAX))
+            program.sample_finely(min(seconds, SAMPLE_S_MAX))
             await asyncio.sleep(min(seconds, SAMPLE_S_MAX))
         return await profile_files(self.observation.samples.stacks(), self._file.command)
 

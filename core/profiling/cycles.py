@@ -14,7 +14,7 @@ from core.model.loop import SPANS_MAX, Span, SpanTree, span_name
 from core.model.records import CycleRecord, program_cycle
 from core.model.toggles import SWITCH_OF_KEY, Toggles
 from core.probe.agent.spans import Role
-from core.profiling import wire
+from core.profiling import messages
 from core.tracing.cycle_trace import CycleTrace
 from kernels.timeline import span_times
 
@@ -45,7 +45,7 @@ def mask_of(toggles: Toggles) -> int:
     return sum(getattr(toggles, name) << bit for bit, name in enumerate(SWITCH_OF_KEY.values()))
 
 
-def described(span: wire.Span, parent: str = "") -> Span:
+def described(span: messages.Span, parent: str = "") -> Span:
     """Convert a span that the probe reported into an entry of the span tree."""
     meaning = MEANING_OF_ROLE.get(span.role, "")
     return Span(span_name(span.name), parent, meaning, span.file[:FILE_CHARACTERS_MAX], span.line)
@@ -61,7 +61,7 @@ class CycleBuilder:
         self._callers: dict[int, set[int]] = {}
         """For each span, the spans that have called it directly since the set of timed functions last changed."""
 
-    def index_of(self, span: wire.Span) -> int:
+    def index_of(self, span: messages.Span) -> int:
         """Return a span's index in the tree. A new span is added below the root."""
         name = span_name(span.name)
         if name not in self.tree:
@@ -76,7 +76,7 @@ class CycleBuilder:
         """Forget the known callers, so that spans can move in the tree after the set of timed functions changed."""
         self._callers.clear()
 
-    def add_background(self, span: wire.Span, time_ns: int) -> None:
+    def add_background(self, span: messages.Span, time_ns: int) -> None:
         """Add time that `span` ran outside cycles to the next record."""
         if span.role != Role.FOUND or span_name(span.name) in self.tree:
             self._background_ms[self.index_of(span)] += time_ns / 1e6
@@ -88,7 +88,7 @@ class CycleBuilder:
         return taken
 
     def build(
-        self, cycle: wire.Cycle, spans: Mapping[int, wire.Span], number: int
+        self, cycle: messages.Cycle, spans: Mapping[int, messages.Span], number: int
     ) -> tuple[CycleRecord, NDArray[np.int64]]:
         """Return the cycle's record, and its calls as int64[n, 5]: span, parent, depth, start and end.
 
@@ -121,7 +121,7 @@ class CycleBuilder:
         return record, calls
 
     def _in_tree(
-        self, cycle: wire.Cycle, spans: Mapping[int, wire.Span]
+        self, cycle: messages.Cycle, spans: Mapping[int, messages.Span]
     ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
         """Return the cycle's intervals and folded calls with the tree's indices, and grow the tree to match."""
         rows = np.concatenate((cycle.intervals, cycle.folded))

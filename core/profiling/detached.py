@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,13 +25,6 @@ from core.runtime.process_care import give_way
 from core.runtime.session import Session, SessionError
 
 POLL_S: Final = 0.05
-
-
-@dataclass(frozen=True, slots=True)
-class _Order:
-    plan: Plan
-    environment: dict[str, str]
-    recording_mb_max: int
 
 
 def _log_file(session: Session) -> Path:
@@ -53,7 +46,7 @@ def start_collector(
         )
     assert collector.stdin is not None
     # Unlike msgspec, `json` carries arguments and variables that are not valid UTF-8.
-    collector.stdin.write(json.dumps(asdict(_Order(plan, dict(environment), recording_mb_max))).encode() + b"\n")
+    collector.stdin.write(json.dumps([asdict(plan), dict(environment), recording_mb_max]).encode() + b"\n")
     collector.stdin.flush()
     return collector
 
@@ -67,7 +60,7 @@ def wait_until_serving(collector: subprocess.Popen[bytes], session: Session) -> 
         time.sleep(POLL_S)
 
 
-async def _collect(session: Session, order: _Order) -> None:
+async def _collect(plan: Plan, session: Session, environment: Mapping[str, str], recording_mb_max: int) -> None:
     from core.profiling.collector import Collector
 
     loop, leaving, starter_left = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
@@ -79,8 +72,8 @@ async def _collect(session: Session, order: _Order) -> None:
         starter_left.set()
 
     loop.add_reader(0, on_end_of_input)
-    collector = Collector(order.plan, session, order.recording_mb_max)
-    async with collector.running(order.environment, detached=True):
+    collector = Collector(plan, session, recording_mb_max)
+    async with collector.running(environment, detached=True):
         give_way()  # Only after the start, or the program would inherit the scheduling policy.
         await collector.follow(leaving)
         while not leaving.is_set() and (collector.monitors.has_monitors or not starter_left.is_set()):
@@ -89,9 +82,9 @@ async def _collect(session: Session, order: _Order) -> None:
 
 def main() -> None:
     """Run the collector of the session that the command line names."""
-    order = json.loads(sys.stdin.buffer.readline())
-    plan = Plan(**{name: _tuples(value) for name, value in order.pop("plan").items()})
-    asyncio.run(_collect(Session(Path(sys.argv[1])), _Order(plan, **order)))
+    fields, environment, recording_mb_max = json.loads(sys.stdin.buffer.readline())
+    plan = Plan(**{name: _tuples(value) for name, value in fields.items()})
+    asyncio.run(_collect(plan, Session(Path(sys.argv[1])), environment, recording_mb_max))
 
 
 def _tuples(value: Any) -> Any:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from core.probe.agent.spans import State
-from core.profiling import wire
+from core.profiling import messages, wire
 from core.profiling.finder import Candidate
 from core.profiling.plan import Plan
 from core.runtime.masking import mask_command
@@ -60,7 +60,7 @@ def _interpreter(script: Path) -> list[str]:
     return [word for word in words[1:] if word != "-S"] if words and words[0].endswith("/env") else words
 
 
-def name_errors(plan: Plan, spans: Iterable[wire.Span]) -> list[str]:
+def name_errors(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
     """Return a sentence for each function that a flag names and the probe cannot time."""
     errors, flags = [], plan.flags
     for span in spans:

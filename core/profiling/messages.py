@@ -37,9 +37,6 @@ class ProbeError(Exception):
 class Hello(msgspec.Struct, frozen=True):
     version: int
     pid: Count
-    argv: tuple[str, ...]
-    """`sys.argv` when the probe connected. At start-up its first item is still `-m` for `python -m`."""
-    python: str
 
 
 class Span(msgspec.Struct, frozen=True):
@@ -202,8 +199,6 @@ class Decoder:
 
     def __init__(self) -> None:
         self.pid = 0
-        self.argv: tuple[str, ...] = ()
-        self.python = ""
         self.spans: dict[int, Span] = {}
         self.frames: list[Frame] = []
         self.switches: tuple[str, ...] = ()
@@ -238,7 +233,7 @@ class Decoder:
                 hello = msgspec.convert(head, Hello)
                 if hello.version != VERSION:
                     raise ProbeError(f"its probe speaks version {hello.version}, not {VERSION}; start it again")
-                self.pid, self.argv, self.python = hello.pid, hello.argv, hello.python
+                self.pid = hello.pid
                 return hello
             case "span":
                 span = msgspec.convert(head, Span)

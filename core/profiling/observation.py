@@ -22,12 +22,11 @@ from core.model.records import CycleRecord
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.model.tries import TryResult
 from core.probe.agent.spans import Role, State
-from core.profiling import wire
+from core.profiling import messages, wire
 from core.profiling.cycles import CycleBuilder, described, mask_of, timeline, toggles_of
 from core.profiling.explanations import candidate_lines, name_errors, one_sentence
 from core.profiling.finder import Finder
-from core.profiling.plan import Plan
-from core.profiling.recipes import recipe_of
+from core.profiling.plan import Plan, recipes
 from core.profiling.samples import SampleTotals
 from core.profiling.totals import Summary, Totals
 from core.tracing import cycle_trace
@@ -130,7 +129,7 @@ class Observation:
 
     # Input
 
-    def take(self, program: wire.Program, message: wire.Message) -> list[CycleRecord]:
+    def take(self, program: wire.Program, message: messages.Message) -> list[CycleRecord]:
         """Process a probe's message, and return the records of the cycles in it."""
         process = self._processes.get(program)
         if process is None:
@@ -140,19 +139,19 @@ class Observation:
         if not self.cycles and self._main is not None and self._likelihood(process) > self._likelihood(self._main):
             self._main = process
         match message:
-            case wire.Cycles():
+            case messages.Cycles():
                 return self._take_cycles(process, message)
-            case wire.Span() if process is self._main:
+            case messages.Span() if process is self._main:
                 self._take_span(message)
-            case wire.Progress():
+            case messages.Progress():
                 self._take_progress(process, message)
-            case wire.Samples():
+            case messages.Samples():
                 self._take_samples(process, message)
-            case wire.Try() if message.index < len(self._trials):
+            case messages.Try() if message.index < len(self._trials):
                 self._trials[message.index].tally.add(message.report)
-            case wire.Notice():
+            case messages.Notice():
                 self._notice(message.text)
-            case wire.Closed():
+            case messages.Closed():
                 process.progress = ()
                 del self._processes[program]
         return []
@@ -181,12 +180,12 @@ class Observation:
         if (text := one_sentence(text)) not in self.notices and len(self.notices) < NOTICES_MAX:
             self.notices.append(text)
 
-    def _take_samples(self, process: _Process, samples: wire.Samples) -> None:
+    def _take_samples(self, process: _Process, samples: messages.Samples) -> None:
         process.sampled_ns += samples.ns
         if process is self._main:
             self.samples.add(samples)
 
-    def _take_span(self, span: wire.Span) -> None:
+    def _take_span(self, span: messages.Span) -> None:
         if span.role != Role.FOUND:
             return
         name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
@@ -201,7 +200,7 @@ class Observation:
         if self._builder is not None:
             self._builder.forget_callers()
 
-    def _take_progress(self, process: _Process, progress: wire.Progress) -> None:
+    def _take_progress(self, process: _Process, progress: messages.Progress) -> None:
         spans, now_ns = process.program.spans, time.time_ns()
         opened = sorted(progress.open, key=lambda each: (spans[each[0]].role != Role.CYCLE, -each[1]))
         if opened and spans[opened[0][0]].role == Role.CYCLE:
@@ -215,7 +214,7 @@ class Observation:
                 if spans[span].role != Role.CANDIDATE:
                     self._builder.add_background(spans[span], time_ns)
 
-    def _take_cycles(self, process: _Process, cycles: wire.Cycles) -> list[CycleRecord]:
+    def _take_cycles(self, process: _Process, cycles: messages.Cycles) -> list[CycleRecord]:
         spans = process.program.spans
         if self._builder is None:
             if not cycles.cycles:
@@ -234,8 +233,8 @@ class Observation:
         wanted = (each for each in cycles.cycles if not limit or self._earlier_cycles + each.number <= limit)
         return [self._add(self._builder, cycle, spans) for cycle in wanted]
 
-    def _first_builder(self, entry: wire.Span) -> CycleBuilder:
-        recipe = recipe_of(entry.name)
+    def _first_builder(self, entry: messages.Span) -> CycleBuilder:
+        recipe = next((recipe for recipe in recipes() if entry.name in recipe.cycles), None)
         self._name = recipe.name if recipe else self._name
         if recipe and len(recipe.cycles) > 1 and not self._plan.cycle:
             return CycleBuilder(Span(ANY_CYCLE, meaning=f"one pass of {recipe.name}'s loop"))
@@ -248,7 +247,7 @@ class Observation:
         for span in sorted(process.program.spans.values(), key=lambda span: span.first_cycle):
             self._take_span(span)
 
-    def _add(self, builder: CycleBuilder, cycle: wire.Cycle, spans: dict[int, wire.Span]) -> CycleRecord:
+    def _add(self, builder: CycleBuilder, cycle: messages.Cycle, spans: dict[int, messages.Span]) -> CycleRecord:
         record, calls = builder.build(cycle, spans, self._earlier_cycles + cycle.number)
         for name, stage in list(self._late.items()):
             if stage.is_large_with(record, name):

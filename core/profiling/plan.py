@@ -1,13 +1,41 @@
-"""The options of one run of `tradetui profile`."""
+"""The options of one run of `tradetui profile`, and the recipes for known programs: one TOML file each in `recipes/`.
+
+A command line does not reveal which library a script uses, so the probe gets the names of all recipes. The recipe
+whose cycle runs is the one that applies.
+"""
 
 from __future__ import annotations
 
+import functools
+import tomllib
 from dataclasses import dataclass
-from pathlib import PurePath
+from pathlib import Path
 
-from core.profiling.recipes import recipes
+import msgspec
+
 from core.profiling.wire import Config
 from core.runtime.masking import mask_command
+
+
+@dataclass(frozen=True, slots=True)
+class Recipe:
+    """The cycles and stages of a known program. A name that another version of the program lacks is ignored."""
+
+    name: str
+    cycles: tuple[str, ...]
+    """A call of any of these functions is one cycle."""
+    spans: tuple[str, ...] = ()
+    overrides: tuple[str, ...] = ()
+    """Methods that are timed in every subclass that overrides them."""
+
+
+@functools.cache
+def recipes() -> tuple[Recipe, ...]:
+    """Load all recipes in order of name."""
+    return tuple(
+        msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")) | {"name": file.stem}, Recipe)
+        for file in sorted(Path(__file__).with_name("recipes").glob("*.toml"))
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +67,7 @@ class Plan:
         words = self.command
         module = words[words.index("-m") + 1 :][:1] if "-m" in words[:3] else ()
         scripts = [word for word in words if word.endswith(".py")]
-        return PurePath(mask_command([[*module, *scripts, words[0]][0]])).name
+        return Path(mask_command([[*module, *scripts, words[0]][0]])).name
 
     def probe_config(self) -> Config:
         """Return the probe's configuration. Stages come from `spans`, or else from recipes and sampling."""

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from core.profiling import wire
+from core.profiling import messages
 from core.runtime.plain_text import plain
 from core.tracing.stacks import SEPARATOR
 
@@ -16,7 +16,7 @@ STACKS_MAX: Final = 20_000
 _TOP: Final = SEPARATOR.join(("program", "<thread>", "0"))
 """pyinstrument needs one frame above all others."""
 
-Stacks = Mapping[tuple[wire.Frame, ...], int]
+Stacks = Mapping[tuple[messages.Frame, ...], int]
 """Time in ns by stack, outermost frame first."""
 
 
@@ -24,10 +24,10 @@ class SampleTotals:
     """Sums the stack samples of the whole run. Recent ones would not do, as a candle bot sleeps most of the time."""
 
     def __init__(self) -> None:
-        self.inside: Counter[tuple[wire.Frame, ...]] = Counter()
-        self.outside: Counter[tuple[wire.Frame, ...]] = Counter()
+        self.inside: Counter[tuple[messages.Frame, ...]] = Counter()
+        self.outside: Counter[tuple[messages.Frame, ...]] = Counter()
 
-    def add(self, samples: wire.Samples) -> None:
+    def add(self, samples: messages.Samples) -> None:
         for stack in samples.stacks:
             totals, frames = self.inside if stack.inside else self.outside, stack.frames
             # If the table is full, attribute a new stack to its longest known prefix.
@@ -85,11 +85,11 @@ def _packed(stacks: Stacks, description: str) -> bytes:
     return pack_session(ProfileSession.from_json(session))
 
 
-def _identifier(frame: wire.Frame) -> str:
+def _identifier(frame: messages.Frame) -> str:
     return SEPARATOR.join((plain(frame.name.rpartition(":")[2]) or "?", plain(frame.file), str(frame.line)))
 
 
-def _import_root(frame: wire.Frame) -> str:
+def _import_root(frame: messages.Frame) -> str:
     """Return the folder from which a frame's module was imported; pyinstrument shortens paths by it."""
     package = frame.name.partition(":")[0].replace(".", "/")
     return plain(frame.file.rpartition(f"/{package}")[0])

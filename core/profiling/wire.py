@@ -10,51 +10,13 @@ import json
 import os
 import shutil
 import socket
-import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import core.probe
-from core.profiling.messages import (
-    Closed,
-    Command,
-    Cycle,
-    Cycles,
-    Decoder,
-    Frame,
-    Hello,
-    Message,
-    Notice,
-    ProbeError,
-    Progress,
-    Samples,
-    Span,
-    Stack,
-    Switches,
-    Try,
-)
-
-__all__ = [
-    "Closed",
-    "Config",
-    "Cycle",
-    "Cycles",
-    "Frame",
-    "Hello",
-    "Listener",
-    "Message",
-    "Notice",
-    "Program",
-    "Progress",
-    "Samples",
-    "Span",
-    "Stack",
-    "Switches",
-    "Try",
-    "isolating_flag",
-]
+from core.profiling.messages import Closed, Command, Decoder, Message, Notice, ProbeError
 
 AGENT_FOLDER = Path(core.probe.__file__).with_name("agent")
 TRIAL_FILE = Path(core.probe.__file__).with_name("trial.py")
@@ -62,7 +24,6 @@ PROGRAMS_MAX = 32
 READ_BYTES_MAX = 4 << 20
 """Maximum number of bytes that one poll reads from one program."""
 COMMAND_BYTES_MAX = 1 << 20
-SOCKET_PATH_BYTES_MAX = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,16 +59,9 @@ class Program(Decoder):
         """Turn switch i on where bit i is set, from the next cycle on."""
         self.send({"type": "switches", "mask": mask})
 
-    def sample(self, fine: bool, seconds: float = 3_600.0) -> None:
-        """Sample stacks 400 times per second for `seconds`, or return to 40 times per second."""
-        self.send({"type": "sample", "seconds": seconds if fine else 0})
-
-    def time(self, names: Sequence[str]) -> None:
-        """Time functions that have appeared in samples."""
-        self.send({"type": "time", "names": list(names), "role": "found"})
-
-    def untime(self, names: Sequence[str], reason: str = "") -> None:
-        self.send({"type": "untime", "names": list(names), "reason": reason})
+    def sample_finely(self, seconds: float) -> None:
+        """Sample stacks 400 times per second for `seconds`."""
+        self.send({"type": "sample", "seconds": seconds})
 
     def send(self, command: Command) -> None:
         if len(self._unsent) < COMMAND_BYTES_MAX:  # A suspended program reads nothing, so bound the backlog.
@@ -161,40 +115,31 @@ class Program(Decoder):
 
 
 class Listener:
-    """Listens for probes. `folder` is created, and must be used for nothing else: Python imports from it."""
+    """Listens for probes. `folder` is created, and must be used for nothing else: Python imports from it.
 
-    def __init__(self, folder: Path, config: Config | None) -> None:
+    The folder's path must be short enough for a Unix socket, and must not contain `os.pathsep`.
+    """
+
+    def __init__(self, folder: Path, config: Config) -> None:
         self.folder = folder.resolve()
         self.programs: list[Program] = []
-        if config is not None:
-            self._prepare(config)
-        self._path = Path(json.loads((self.folder / "probe.json").read_text(encoding="utf-8"))["socket"])
-        self._path.parent.mkdir(mode=0o700, exist_ok=True)
+        self._path = self.folder / "probe.sock"
+        self._prepare(config)
         self._path.unlink(missing_ok=True)
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.bind(str(self._path))
         self._socket.listen(PROGRAMS_MAX)
         self._socket.setblocking(False)
 
-    @classmethod
-    def reopen(cls, folder: Path) -> Listener:
-        """Listen again for the probes of an earlier listener that has closed or died. They connect within a second."""
-        return cls(folder, None)
-
     def _prepare(self, config: Config) -> None:
-        if os.pathsep in str(self.folder):
-            raise OSError(f"{self.folder} cannot be put on PYTHONPATH because it contains {os.pathsep!r}")
         self.folder.mkdir(parents=True, exist_ok=True)
         self.folder.chmod(0o700)
-        path = self.folder / "probe.sock"
-        if len(os.fsencode(path)) > SOCKET_PATH_BYTES_MAX:
-            path = Path(tempfile.mkdtemp(prefix="tradetui-", dir="/tmp")) / "probe.sock"
         (self.folder / "_tradetui_probe").mkdir(exist_ok=True)
         for file in AGENT_FOLDER.glob("*.py"):
             shutil.copyfile(file, self.folder / "_tradetui_probe" / file.name)
         entry = "from _tradetui_probe.probe import enter_program\n\nenter_program()\n"
         (self.folder / "sitecustomize.py").write_text(entry, encoding="utf-8")
-        settings = asdict(config) | {"socket": str(path), "trial_file": str(TRIAL_FILE)}
+        settings = asdict(config) | {"socket": str(self._path), "trial_file": str(TRIAL_FILE)}
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
 
     def environment(self, base: Mapping[str, str]) -> dict[str, str]:
@@ -217,9 +162,6 @@ class Listener:
         """Stop listening. The probes then restore their programs' code and turn all switches off."""
         self._socket.close()
         self._path.unlink(missing_ok=True)
-        if self._path.parent != self.folder:
-            with suppress(OSError):
-                self._path.parent.rmdir()
         for program in self.programs:
             program.close()
         self.programs = []

@@ -11,16 +11,19 @@ import os
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
 
-from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.harness import Rows, Run, alternate
 from core.bench.probe import workload
 from core.bench.rows import Figure, Row, row_of_pairs
-from core.profiling.wire import Config, Cycles, Listener
+from core.profiling.messages import Cycles
+from core.profiling.wire import Config, Listener
 from core.runtime.session import SessionError
 
 OTEL = "OpenTelemetry SDK"
@@ -58,8 +61,8 @@ def measure(job: Job) -> dict[str, float]:
     """Return wall and CPU time per cycle. Raises SessionError unless the probe reported all cycles and calls."""
     numbers = map(str, (job.spans, job.work, job.warm_up, job.cycles))
     argv = [sys.executable, "-P", workload.__file__, job.style, *numbers]  # -P keeps its folder off sys.path.
-    with scratch() as folder:
-        listener = Listener(folder, job.config or Config())
+    with tempfile.TemporaryDirectory(prefix="tradetui-bench-", dir="/tmp") as folder:  # short enough for a socket
+        listener = Listener(Path(folder), job.config or Config())
         environment = listener.environment(os.environ) if job.config else None
         total, complete = 0, True
         with subprocess.Popen(argv, env=environment, stdout=subprocess.PIPE, text=True) as process:

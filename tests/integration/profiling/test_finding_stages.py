@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from core.profiling.finder import Finder
-from core.profiling.wire import Config, Message, Program, Progress, Samples
+from core.profiling.messages import Message, Progress, Samples
+from core.profiling.wire import Config, Program
 from tests.support.profiling import known_split
 from tests.support.profiling.probed import PYTHON, Probed, started, write
 

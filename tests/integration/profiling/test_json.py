@@ -40,6 +40,12 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
     assert result["spans"]["bot:fetch"]["background_ms"] > 0
 
 
+@pytest.mark.parametrize("name", ["long" * 30, f"a{os.pathsep}b"], ids=["long", "separator"])
+def test_a_session_whose_path_suits_neither_socket_nor_pythonpath_is_profiled(profile, tmp_path, name):
+    assert profile(*CYCLE, "--session", name, "--", *write_bot(tmp_path, "run(2)")) == (0, "", "")
+    assert result_in(tmp_path)["cycles"] == 2
+
+
 def test_a_crash_keeps_its_traceback_and_the_cycles_before_it(profile, tmp_path):
     code, _, errors = profile(*CYCLE, "--", *write_bot(tmp_path, "run(2); raise ValueError('no prices')"))
     assert (code, result_in(tmp_path)["cycles"]) == (1, 2)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.wire import Config, Cycles, Hello, Listener
+from core.profiling.messages import Cycles, Hello
+from core.profiling.wire import Config, Listener
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, environment, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow
@@ -145,10 +146,11 @@ def test_a_listener_that_reads_nothing_blocks_nothing_and_drops_are_counted(tmp_
     assert probed.ended_cleanly
 
 
-LISTENER = """
-import pathlib, time
-from core.profiling.wire import Cycles, Listener
-listener = Listener.reopen(pathlib.Path("probe"))
+LISTENER = f"""
+import pathlib, sys, time
+from core.profiling.messages import Cycles
+from core.profiling.wire import Config, Listener
+listener = Listener(pathlib.Path(sys.argv[1]), {STEP})
 while not any(isinstance(message, Cycles) for _, message in listener.poll()):
     time.sleep(0.01)
 listener.programs[0].set_switches(1)
@@ -180,14 +182,15 @@ def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(
     with started(tmp_path, source, STEP) as probed:
         probed.until(lambda: probed.cycles)
         probed.listener.close()
-        with subprocess.Popen([sys.executable, "-c", LISTENER], cwd=tmp_path, env=environment()) as listener:
+        command = [sys.executable, "-c", LISTENER, probed.listener.folder]
+        with subprocess.Popen(command, cwd=tmp_path, env=environment()) as listener:
             try:
                 probed.until(lambda: state.exists() and state.read_text() == "False True")
                 probed.release()
             finally:
                 os.kill(listener.pid, signal.SIGKILL)
         probed.until(lambda: state.read_text() == "True False")
-        probed.listener = Listener.reopen(tmp_path / "probe")
+        probed.listener = Listener(probed.listener.folder, STEP)
         probed.until(lambda: len(probed.of(Hello)) == 2)
         probed.release()
         probed.release()

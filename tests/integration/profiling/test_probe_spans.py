@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.wire import Config, Cycles, Notice, Progress, Samples, Switches
+from core.profiling.messages import Cycles, Notice, Progress, Samples, Switches
+from core.profiling.wire import Config
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,8 @@ import psutil
 import pytest
 
 from core.analysis.tries import TryTally
-from core.profiling.wire import Config, Try
+from core.profiling.messages import Try
+from core.profiling.wire import Config
 from tests.support.profiling import probed
 
 TRIALS = 100

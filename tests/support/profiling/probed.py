@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
+import tempfile
 import textwrap
 import time
 from collections import Counter
@@ -14,7 +16,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from core.probe import probe
-from core.profiling.wire import Closed, Config, Cycle, Cycles, Listener, Message, Program, Span
+from core.profiling.messages import Closed, Cycle, Cycles, Message, Span
+from core.profiling.wire import Config, Listener, Program
 
 PYTHON = os.environ.get("TRADETUI_TEST_PYTHON", sys.executable)
 """The interpreter of the programs. Set the variable to test the probe on another version of Python."""
@@ -30,7 +33,7 @@ class Probed:
 
     def __init__(self, folder: Path, config: Config, argv: Sequence[str], env: dict[str, str]) -> None:
         self.folder = folder
-        self.listener = Listener(folder / "probe", config)
+        self.listener = Listener(Path(tempfile.mkdtemp(prefix="tradetui-", dir="/tmp")), config)  # a short path
         self.messages: list[Message] = []
         self.programs: list[Program] = []
         self.on_message: Callable[[Program, Message], None] = lambda program, message: None
@@ -123,6 +126,7 @@ def started(
         probed.process.kill()
         probed.process.communicate()
         probed.listener.close()
+        shutil.rmtree(probed.listener.folder)
 
 
 def run(

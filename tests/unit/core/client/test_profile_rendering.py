@@ -9,7 +9,7 @@ import pytest
 from pyinstrument.session import Session as ProfileSession
 
 from core.client.profile_rendering import pack_session, render_in_child
-from core.profiling import wire
+from core.profiling import messages
 from core.profiling.samples import profile_files
 from core.tracing.sampling import render
 
@@ -74,8 +74,8 @@ def test_truncated_samples_are_reported() -> None:
 
 @pytest.mark.slow
 def test_an_installed_program_is_not_folded_as_a_library() -> None:
-    own = [wire.Frame(f"bot.main:step_{k}", f"{SITE}/bot/main.py", k, "framework") for k in range(1, 6)]
-    library = [wire.Frame(f"pandas.core:inner_{k}", f"{SITE}/pandas/core.py", k, "library") for k in range(1, 6)]
+    own = [messages.Frame(f"bot.main:step_{k}", f"{SITE}/bot/main.py", k, "framework") for k in range(1, 6)]
+    library = [messages.Frame(f"pandas.core:inner_{k}", f"{SITE}/pandas/core.py", k, "library") for k in range(1, 6)]
     text = asyncio.run(profile_files({(*own, *library): 10**9}, "bot"))["profile.txt"].decode()
     assert "step_3  bot/main.py:3" in text
     assert "inner_3" not in text

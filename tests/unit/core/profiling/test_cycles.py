@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from core.model.loop import SPANS_MAX, Span
-from core.profiling import wire
+from core.profiling import messages
 from core.profiling.cycles import OTHERS, CycleBuilder
 
 MS = 1_000_000
-SPANS = {k: wire.Span(k, name, "named", "timed") for k, name in enumerate(("step", "a", "b", "c"))}
+SPANS = {k: messages.Span(k, name, "named", "timed") for k, name in enumerate(("step", "a", "b", "c"))}
 STEP, A, B, C = SPANS
 
 
@@ -16,7 +16,7 @@ def build(builder, calls, folded=(), *, number=1, entry=STEP, spans=SPANS):
     """Build a cycle of 100 ms from calls as (span, parent, depth, start in ms, end in ms)."""
     intervals = np.array(calls, np.int64).reshape(-1, 5) * [1, 1, 1, MS, MS]
     rest = np.array(folded, np.int64).reshape(-1, 5) * [1, 1, 1, 1, MS]
-    cycle = wire.Cycle(number, entry, 0, 100 * MS, 0, None, None, False, intervals, rest)
+    cycle = messages.Cycle(number, entry, 0, 100 * MS, 0, None, None, False, intervals, rest)
     return builder.build(cycle, spans, number)[0]
 
 
@@ -78,7 +78,7 @@ def test_cycles_that_end_out_of_order_get_increasing_numbers(builder):
 
 
 def test_stages_beyond_the_limit_are_added_up(builder):
-    spans = SPANS | {k: wire.Span(k, f"stage {k}", "marked", "timed") for k in range(4, 304)}
+    spans = SPANS | {k: messages.Span(k, f"stage {k}", "marked", "timed") for k in range(4, 304)}
     record = build(builder, [(k, -1, 1, 0, 0) for k in range(4, 304)], spans=spans)
     assert len(record.tree) == SPANS_MAX
     assert record.count[record.tree.index[OTHERS]] == 300 - (SPANS_MAX - 2)

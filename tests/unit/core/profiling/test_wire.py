@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import json
 import socket
+import tempfile
 from pathlib import Path
 
 import pytest
 
-from core.profiling.wire import Closed, Config, Listener, Notice, isolating_flag
+from core.profiling.messages import Closed, Notice
+from core.profiling.wire import Config, Listener, isolating_flag
 
 
-@pytest.mark.parametrize("name", ["probe", "long" * 30])
-def test_a_peer_that_is_no_probe_is_reported_and_dropped(tmp_path: Path, name: str) -> None:
-    listener = Listener(tmp_path / name, Config())
-    path = Path(json.loads((tmp_path / name / "probe.json").read_text())["socket"])
-    assert path.parent.stat().st_mode & 0o077 == 0
-    with socket.socket(socket.AF_UNIX) as peer:
+def test_a_peer_that_is_no_probe_is_reported_and_dropped() -> None:
+    with tempfile.TemporaryDirectory(dir="/tmp") as parent, socket.socket(socket.AF_UNIX) as peer:
+        listener = Listener(Path(parent, "probe"), Config())
+        path = Path(json.loads((listener.folder / "probe.json").read_text())["socket"])
+        assert path.parent.stat().st_mode & 0o077 == 0
         peer.connect(str(path))
         peer.sendall(b"something else")
         assert [type(message) for _, message in listener.poll()] == [Notice, Closed]
-    listener.close()
-    assert not path.exists()
+        listener.close()
+        assert not path.exists()
 
 
 @pytest.mark.parametrize(
