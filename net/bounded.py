@@ -45,7 +45,7 @@ class LimitError(ValueError):
 
 
 def read_bytes(path: Path, size_max_bytes: int, kind: str = "such a file") -> bytes:
-    """Return the contents of a file, pipe or device. `kind` names it in the message, such as "a roster"."""
+    """Return the contents of a file, pipe or device. `kind` describes the file in errors, such as "a roster"."""
     too_large = LimitError(f"{path} is larger than {size_text(size_max_bytes)}, the limit for {kind}")
     # Without O_NONBLOCK, opening a named pipe waits for a writer forever.
     with open(path, "rb", buffering=0, opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
@@ -72,7 +72,7 @@ def read_text(path: Path, size_max_bytes: int, kind: str = "such a file") -> str
 
 
 def parse_json(text: str | bytes | bytearray, name: object = "the JSON text", **options: Any) -> Any:
-    """Parse JSON as `json.loads(text, **options)` does. `name` is the subject of the message, such as a path.
+    """Parse JSON as `json.loads(text, **options)` does. `name`, such as a path, identifies the input in errors.
 
     The caller limits the size of `text`: the result can take 30 times as much memory.
     """
@@ -80,7 +80,7 @@ def parse_json(text: str | bytes | bytearray, name: object = "the JSON text", **
 
 
 def parse_toml(text: str, name: object = "the TOML text") -> dict[str, Any]:
-    """Parse TOML as `tomllib.loads` does. `name` is the subject of the message, such as a path.
+    """Parse TOML as `tomllib.loads` does. `name`, such as a path, identifies the input in errors.
 
     The caller limits the size of `text` to about 1 MiB: the result can take 500 times as much memory.
     """

@@ -223,5 +223,5 @@ def former_arguments(
 
 
 def first_is_not(kind: type[Any]) -> Callable[[tuple[Any, ...], dict[str, Any]], bool]:
-    """Return the usual `when` of `former_arguments`: the first argument does not have the inserted parameter's type."""
+    """Return a `when` for `former_arguments` that detects an old call by its first argument not being a `kind`."""
     return lambda args, _: bool(args) and not isinstance(args[0], kind)

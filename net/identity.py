@@ -52,7 +52,7 @@ SEAT_STRIDE: Final = 2**20
 
 
 def member_id(peer: int) -> int:
-    """Return the id of the member that a link belongs to, whichever seat the link has."""
+    """Return the roster id for a link's `peer` id. They differ if a monitor has several links (see `SEATS`)."""
     return peer % SEAT_STRIDE
 
 
@@ -62,14 +62,11 @@ class IdentityError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """This process's roster id and signing key (Ed25519, RFC 8032)."""
-
     id: int
     signing_key: SigningKey
 
     @classmethod
     def generate(cls, identity_id: int) -> Identity:
-        """Return an identity with a new random key, which is not saved."""
         return cls(identity_id, SigningKey.generate())
 
     @classmethod
@@ -90,11 +87,9 @@ class Identity:
 
     @property
     def public_key(self) -> bytes:
-        """The 32-byte Ed25519 public key."""
         return bytes(self.signing_key.verify_key)
 
     def sign(self, data: bytes) -> bytes:
-        """Return the 64-byte Ed25519 signature of `data`."""
         return quick_signature(bytes(self.signing_key), data) or self.signing_key.sign(data).signature
 
     def __repr__(self) -> str:
@@ -201,7 +196,6 @@ class RosterEntry:
     id: int
     name: str
     role: str
-    """One of `node`, `gateway`, `operator` and `observer`."""
     public_key: bytes
     address: tuple[str, int] | None = None
     expires_s: float | None = None
@@ -249,7 +243,11 @@ class Roster:
         return hash(tuple(self._by_id.values()))
 
     def get(self, identity_id: int) -> RosterEntry | None:
-        """Return the member with this id, or None. For a seat's id, return its member's entry with that id."""
+        """Return the member with this id, or None.
+
+        An operator or observer has a further id for each additional link (see `SEATS`). For such an id, return a copy
+        of the member's entry that has this id and no address.
+        """
         entry = self._by_id.get(identity_id)
         if entry is None and 0 < identity_id < SEATS * SEAT_STRIDE:
             owner = self._by_id.get(member_id(identity_id))

@@ -22,8 +22,6 @@ class Mode(IntEnum):
 
 
 class EntryKind(IntEnum):
-    """The type of an entry in the replicated log."""
-
     DATA = 0
     NOOP = 1
     """Raft §8: a new leader commits a blank entry of its own term."""
@@ -52,7 +50,7 @@ class Phase(IntEnum):
 
 
 DECIDING = (Phase.FINALIZE, Phase.FAST)
-"""The phases in which a quorum proves a commit. Signatures cover the phase, and only the fast path signs FAST."""
+"""The vote phases in which a quorum proves a commit. Only the fast path casts FAST votes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,9 +128,9 @@ class AppendEntries:
     prev_log_term: int
     leader_commit: int
     round: int
-    """The number of the leader's round of messages. The reply echoes it, which extends the lease (thesis §6.4).
+    """A sequence number that the reply echoes, so that the leader can extend its lease (thesis §6.4).
 
-    Round 0 marks a message that only pushes the commit index and needs no reply.
+    Round 0 marks a message that only carries the commit index and needs no reply.
     """
     entries: tuple[Entry, ...]
 
@@ -141,8 +139,8 @@ class AppendEntries:
 class AppendEntriesReply:
     """A follower's reply to AppendEntries. `conflict_index` is where the leader should resume (§5.3); 0 on success.
 
-    `voting` is False if the reply counts in no quorum, because it comes from a learner or from a voter whose disk is
-    not the one that the membership lists. The leader still uses it to choose what to send next.
+    `voting` is False if the reply counts in no quorum, because it comes from a learner or from a voter that lost its
+    disk. The leader still uses such a reply to choose what to send next.
     """
 
     epoch: int
@@ -184,7 +182,7 @@ class ReadIndexReply:
 
 @dataclass(frozen=True, slots=True)
 class Propose:
-    """The view's leader proposes the block of one height. `signature` is over the block digest in its context."""
+    """A Byzantine leader's proposal of the block at `height`. `signature` covers the block's digest and the epoch."""
 
     epoch: int
     view: int
@@ -301,7 +299,7 @@ class SnapshotChunk:
 class EvidenceNotice:
     """A broadcast proof that one node signed two contradictory votes (`net.consensus.simplex.votes`).
 
-    `witness` is True if the votes belong to an AUTO epoch's witness log.
+    `witness` is True if the votes belong to the Byzantine log that certifies critical entries in AUTO mode.
     """
 
     epoch: int

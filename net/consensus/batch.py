@@ -34,16 +34,12 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Batch(Generic[T]):
-    """The items of one batch, in order of arrival, and the reason why it was sent."""
-
     items: tuple[T, ...]
     cause: Cause
 
 
 @dataclass(slots=True)
 class BatchStatistics:
-    """Exact counts of items and batches since the batcher was created."""
-
     items: int = 0
     batches: int = 0
     by_cause: Counter[Cause] = field(default_factory=Counter)
@@ -54,10 +50,7 @@ class BatchStatistics:
 
 
 class Batcher(Generic[T]):
-    """Groups one stream of items into batches according to a `BatchPolicy`."""
-
     def __init__(self, policy: BatchPolicy, max_items: int = 20, max_wait_s: float = 0.005) -> None:
-        """Raise ValueError if `max_items` is below 1 or `max_wait_s` is negative."""
         if max_items < 1 or max_wait_s < 0:
             raise ValueError(
                 f"batcher: max_items = {max_items} must be at least 1, and max_wait_s = {max_wait_s} at least 0"

@@ -21,7 +21,7 @@ from net.storage.records import decode_witness, encode_witness
 GENESIS_DIGEST: Final = bytes(32)
 """The parent digest of a log's first entry."""
 FIRST_RULES: Final = 1
-"""The log version of release 0.1, which does not record it. Data without a log version has this one."""
+"""The log version of release 0.1. That release does not record a version, so data without one has this version."""
 
 _ENTRY_HEADER: Final = struct.Struct("<QQB")
 _CONTEXT: Final = struct.Struct("<QBBQ")
@@ -70,8 +70,8 @@ def epoch_context(
     """Return the 32-byte digest that every signature in an epoch covers.
 
     `base_digest` is the hash chain of the log before the epoch, so the first quorum of a Byzantine epoch also certifies
-    all earlier entries. `witness` distinguishes an AUTO epoch's Byzantine witness log from its main log. The log
-    version (`rules`) is covered too, so a signature is not valid under any other version.
+    all earlier entries. `witness` selects the separate Byzantine log that certifies critical entries in AUTO mode. The
+    log version (`rules`) is covered too, so a signature is not valid under any other version.
     """
     later_rules = b"" if rules == FIRST_RULES else struct.pack("<H", rules)
     packed = _CONTEXT.pack(epoch, mode, witness, base_index)
@@ -104,8 +104,6 @@ def with_word(committed: Committed, node: int, sign: Callable[[bytes], bytes]) -
 
 
 class Verifier:
-    """Verifies Ed25519 signatures against the public keys of one roster."""
-
     __slots__ = ("_keys", "quorum")
 
     def __init__(self, roster: Mapping[int, bytes]) -> None:
@@ -177,7 +175,7 @@ class Verifier:
 
 
 def first_quorum(certificate: Certificate, quorum: int) -> Certificate:
-    """Return `certificate` with only its first `quorum` signatures: the ones that `Verifier.check_quorum` checks."""
+    """Return `certificate` with only the first `quorum` signatures, which are all that `check_quorum` verifies."""
     if len(certificate.signers) <= quorum:
         return certificate
     return replace(certificate, signers=certificate.signers[:quorum], signatures=certificate.signatures[:quorum])
@@ -187,7 +185,7 @@ def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifie
     """Check that `certificate` proves that `entry` is committed; raise a subclass of `CertificateError` if not.
 
     BFT mode requires a quorum of FINALIZE or FAST signatures; RAFT and AUTO require the leader's signature. `entry`
-    must be the raw log entry, so a witnessed AUTO entry is still wrapped. For an unwrapped one use `verify_committed`.
+    must be exactly as stored in the log. For an entry that `unwrapped` has returned, use `verify_committed`.
     """
     if certificate.index != entry.index or entry_digest(certificate.parent, entry) != certificate.digest:
         raise WrongDigest(f"the certificate of index {certificate.index} does not match entry {entry.index}")
@@ -207,9 +205,9 @@ def verify_certificate(certificate: Certificate, entry: Entry, verifier: Verifie
 
 
 def verify_committed(committed: Committed, verifier: Verifier) -> None:
-    """Check the certificate of a committed entry and, if it has one, its Byzantine witness (AUTO mode).
+    """Check the certificate of a committed entry and, if present, its additional Byzantine certificate (AUTO mode).
 
-    Raises a subclass of `CertificateError`. The caller must check that a *critical* entry has a witness at all
+    Raises a subclass of `CertificateError`. The caller must check that a critical entry has the additional certificate
     (`committed.witness`), because only the application knows which entries are critical.
     """
     certificate = committed.certificate
@@ -229,7 +227,7 @@ def verify_committed(committed: Committed, verifier: Verifier) -> None:
 
 
 def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> None:
-    """Check that a Byzantine quorum finalized the payload of a critical `entry`, in the same epoch's witness log."""
+    """Raise `CertificateError` unless `witness` proves that a Byzantine quorum finalized the payload of `entry`."""
     if witness.mode is not Mode.BFT or witness.phase not in DECIDING:
         raise WrongMode(
             f"entry {entry.index}: the witness of a critical entry is a {witness.mode.name} {witness.phase.name} "
@@ -245,14 +243,14 @@ def verify_witness(witness: Certificate, entry: Entry, verifier: Verifier) -> No
 
 
 def wrapped(entry: Entry, witness: Certificate | None) -> Entry:
-    """Return the raw log entry that holds `entry` and its witness, or `entry` itself if there is no witness."""
+    """Return the log entry that stores `entry` with its Byzantine certificate `witness`; `entry` if that is None."""
     if witness is None:
         return entry
     return Entry(entry.index, entry.term, EntryKind.WITNESSED, encode_witness(witness, entry.kind, entry.payload))
 
 
 def unwrapped(entry: Entry) -> tuple[Entry, Certificate | None]:
-    """Split a raw log entry into the application's entry and its witness; raise `ValueError` if it is malformed."""
+    """Undo `wrapped`: return the entry and its Byzantine certificate, if any. Raise `ValueError` if malformed."""
     if entry.kind is not EntryKind.WITNESSED:
         return entry, None
     witness, kind, payload = decode_witness(entry.payload)

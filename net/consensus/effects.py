@@ -41,9 +41,9 @@ class Sync:
 class Commit:
     """Apply these committed entries. They are in index order, and each carries its certificate.
 
-    `denied` holds the indices of entries that must have no effect: those with an invalid witness (AUTO), and those that
-    would end the epoch but lack an authorised signature. In AUTO, an entry without a witness may turn out to be
-    critical when it is applied; it then has no effect either.
+    `denied` holds the indices of entries that must have no effect: those with an invalid witness (the Byzantine
+    certificate that AUTO mode requires for critical entries), and those that would end the epoch but lack an authorised
+    signature. An entry that lacks a witness and proves critical when applied has no effect either.
 
     `recovered` marks entries that `start` replays from the node's own log after a restart.
     """
@@ -103,7 +103,7 @@ class RewriteLog:
 
 @dataclass(frozen=True, slots=True)
 class ReadReady:
-    """The result of `read_index`: the read is linearizable once entry `index` is applied. None means retry."""
+    """The result of `read_index`: a read is linearizable once entry `index` is applied. Retry if `index` is None."""
 
     request_id: int
     index: int | None

@@ -30,8 +30,8 @@ class Epoch:
     """A range of the log, from `base_index + 1` on, that one protocol orders with a fixed membership.
 
     `base_digest` is the hash chain of all earlier entries. `context` is the digest that every signature in the epoch
-    covers; `witness_context` is the same for the Byzantine witness log of an AUTO epoch. `leader_hint` names the
-    previous leader, so that a new epoch need not wait for an election timeout.
+    covers. `witness_context` replaces it in the separate Byzantine log that certifies critical entries in AUTO mode.
+    `leader_hint` names the previous leader, so that a new epoch need not wait for an election timeout.
     """
 
     number: int
@@ -71,7 +71,7 @@ def make_epoch(
 
 
 def with_fast_path(epoch: Epoch) -> Epoch:
-    """Return `epoch` with the fast path on. Its contexts change, so that signatures do not carry over."""
+    """Return `epoch` with the Byzantine fast path on. Signatures made with the fast path off are not valid in it."""
     if epoch.fast_path:
         return epoch
     return replace(
@@ -269,10 +269,10 @@ def _check_later(epoch: Epoch, rules: int | None) -> None:
 
 
 def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, int]) -> None:
-    """Raise `MembershipError` unless every voter of the `following` epoch supports its log version.
+    """Raise `MembershipError` unless every voter of the `following` epoch supports that epoch's log version.
 
-    `reported` maps each node to the newest version that it has reported; a node without a report supports only the
-    first. A voter that already votes under this version need not report it, because it may be down.
+    `reported` maps each node to the newest version that it has reported; a node without a report supports only version
+    1. A voter that already votes under the required version needs no report, so it is allowed to be down.
     """
     rules = following.rules
     voting = running.membership.voters if rules == running.rules else ()
@@ -289,7 +289,6 @@ def check_rules_known(running: Epoch, following: Epoch, reported: Mapping[int, i
 
 
 def check_size(mode: Mode, membership: Membership) -> None:
-    """Raise `MembershipError` if `membership` has too few voters for `mode`."""
     if mode is not Mode.RAFT and byzantine_faults(len(membership.voters)) < 1:
         raise MembershipError(f"consensus mode {mode.name} needs at least 4 voters, not {len(membership.voters)}")
 

@@ -34,8 +34,6 @@ _LABEL: Final = b"tradetui.gossip.1"
 
 @dataclass(frozen=True, slots=True)
 class GossipSettings:
-    """The gossip interval and the limits on gossip messages."""
-
     interval_s: float = 0.5
     """How often a node starts an exchange with one random peer."""
     keys_max: int = 16
@@ -49,8 +47,6 @@ class GossipSettings:
 
 @dataclass(frozen=True, slots=True)
 class GossipSend:
-    """An instruction to send `message` to peer `to`. Delivery is not guaranteed."""
-
     to: int
     message: GossipMessage
 
@@ -118,7 +114,6 @@ class Gossip:
         return entry.value if entry is not None else None
 
     def entries(self) -> tuple[GossipEntry, ...]:
-        """Return all stored entries, sorted by origin and key."""
         return tuple(self._entries[place] for place in sorted(self._entries))
 
     def heard_at(self, origin: int) -> float | None:
@@ -126,7 +121,8 @@ class Gossip:
         return self._heard.get(origin)
 
     def set_members(self, members: Mapping[int, bytes]) -> None:
-        """Replace the members and drop the values of removed or re-keyed ones. Raise ValueError without this node."""
+        """Replace the members and drop the values of removed or re-keyed members. Raise ValueError if self is
+        absent."""
         if self._node not in members:
             raise ValueError(f"gossip: node {self._node} is not among the members {sorted(members)}")
         changed = {origin for origin in self._members if members.get(origin) != self._members[origin]}
@@ -138,7 +134,6 @@ class Gossip:
     # Time and messages in, messages out.
 
     def next_deadline(self) -> float:
-        """Return the time at which `tick` must be called next."""
         return self._due
 
     def tick(self, now: float) -> list[GossipSend]:
@@ -153,7 +148,7 @@ class Gossip:
         return [GossipSend(self._random.choice(peers), self.digest())]
 
     def digest(self) -> GossipDigest:
-        """Return the versions that this node holds, as the idempotent request that starts an exchange."""
+        """Return the request that starts an exchange: a list of the versions that this node holds."""
         return GossipDigest(self._versions())
 
     def step(self, sender: int, message: GossipMessage, now: float) -> list[GossipSend]:
@@ -187,7 +182,7 @@ class Gossip:
         return self._delta(sender, newer, ())
 
     def _delta(self, to: int, newer: list[tuple[int, int]], wanted: tuple[GossipVersion, ...]) -> list[GossipSend]:
-        """Send as many of `newer` as fit, in random order so that none starves."""
+        """Send peer `to` as many of the `newer` (origin, key) entries as fit, in random order so that none starves."""
         self._random.shuffle(newer)
         entries: list[GossipEntry] = []
         size = 0

@@ -66,7 +66,7 @@ class Membership:
         return 0 if self.roster is None else self.roster.revision
 
     def authorities(self, first: Mapping[int, bytes]) -> Mapping[int, bytes]:
-        """Return the current operators' keys by id. `first` holds the operators' keys of the initial roster."""
+        """Return the current operators' keys by id, or the initial keys `first` if the roster has never changed."""
         return first if self.roster is None else dict(self.roster.operators)
 
     @cached_property

@@ -34,9 +34,9 @@ def encode_payloads(payloads: Sequence[bytes]) -> bytes:
 def pack(
     contents: Sequence[tuple[EntryKind, bytes]], payloads_at_most: int, bytes_max: int = BATCH_BYTES_MAX
 ) -> list[tuple[EntryKind, bytes]]:
-    """Return `contents` in order, with consecutive DATA contents combined into BATCH contents.
+    """Return the (kind, payload) pairs of `contents` in order, with consecutive DATA pairs combined into a BATCH.
 
-    A batch holds at most `payloads_at_most` payloads and `bytes_max` bytes. A single DATA content stays as it is, so
+    A batch holds at most `payloads_at_most` payloads and `bytes_max` bytes. A single DATA pair stays as it is, so
     `payloads_at_most=1` disables batching.
     """
     packed: list[tuple[EntryKind, bytes]] = []
@@ -75,7 +75,7 @@ def payloads_of(entry: Entry) -> tuple[bytes, ...]:
 
 
 def contents_of(kind: EntryKind, payload: bytes) -> list[tuple[EntryKind, bytes]]:
-    """Return the submitted contents that an entry holds: a valid batch's payloads, otherwise the content itself."""
+    """Return the (kind, payload) pairs in an entry: one per payload of a valid batch, otherwise the given pair."""
     if kind is EntryKind.BATCH:
         try:
             return [(EntryKind.DATA, each) for each in decode_payloads(payload)]

@@ -16,7 +16,7 @@ class TooManySubmissions(RuntimeError):
 
 
 class Submissions:
-    """An ordered, bounded multiset of the contents that this node submitted and has not yet seen committed.
+    """An ordered, bounded multiset of the (kind, payload) pairs, or "contents", that this node wants committed.
 
     Contents are sent to the leader once, and again when the leader, its term or the epoch changes. So a submission is
     committed at least once. It may be committed twice if a leader dies between append and commit, so the state machine
@@ -38,7 +38,7 @@ class Submissions:
         self.hand_over_at: float | None = None
         """When to resend the contents in flight, in case they were lost; None if there are none."""
         self.owes_more = False
-        """Slow start: whether the contents in flight are all committed, so that the next ones may be sent."""
+        """While resending gradually: whether all contents sent so far are committed, so that more may be sent."""
         self._slow: int | None = None
         self._under_way = 0
 
@@ -59,7 +59,6 @@ class Submissions:
 
     @property
     def oldest(self) -> Content | None:
-        """The content that has waited longest. It is committed first unless it was lost in transit."""
         return next(iter(self._counts), None)
 
     def settle(self, content: Content) -> bool:
@@ -94,11 +93,11 @@ class Submissions:
 
     @property
     def is_slow(self) -> bool:
-        """Whether a slow start is in progress, in which case new contents must wait for the older ones."""
+        """Whether contents are being resent a few at a time. New contents must then wait for the older ones."""
         return self._slow is not None
 
     def next(self) -> list[Content]:
-        """Return the contents to send now: all of them, or only the oldest few during a slow start."""
+        """Return the contents to send now: all of them, or only the oldest few after `begin_slowly`."""
         waiting = self.all()
         self.owes_more = False
         if self._slow is not None and self._slow >= len(waiting):
@@ -121,7 +120,7 @@ class Submissions:
 DECIDED_KEPT = 32_768
 
 ASKED_KEPT = 4_096
-"""Limit on the remembered repeat requests per sender, so that one sender cannot displace those of the others."""
+"""Limit on the duplicate forwards remembered per sender, so that one sender cannot displace another's."""
 
 
 class Decided:

@@ -196,7 +196,7 @@ class Censor(Adversary):
 
 
 class WitnessAdversary(Adversary):
-    """An adversary that attacks only AUTO's witness log and forwards, since Raft tolerates no Byzantine messages."""
+    """An adversary for AUTO mode. It attacks only Byzantine consensus and forwards, as Raft tolerates only crashes."""
 
     def rewrite(self, sender: int, to: int, message: ConsensusMessage, random: Random) -> list[ConsensusMessage]:
         if not isinstance(message, _WITNESSING):

@@ -29,9 +29,9 @@ _PLACES_KEPT = 48
 class FastAdversary(Adversary):
     """An `Adversary` with further attacks on the fast path.
 
-    It keeps two chains for the two halves of the cluster and votes in both. When it gives up a view, it reports a
-    different last vote to each node. It reveals a certificate that includes its vote to only one node, at once or after
-    the view has ended, which exposes a decided block that the view change has lost.
+    It proposes a different chain to each half of the cluster and votes in both. When it gives up a view, it reports a
+    different last vote to each node. It also reveals a certificate to a single node, sometimes after the view has
+    ended. If the view change has lost that block, the node then commits a conflicting entry, which the checks detect.
     """
 
     def __init__(self, liars: tuple[int, ...], n: int) -> None:
@@ -103,7 +103,7 @@ class FastAdversary(Adversary):
         return replace(vote, height=height, digest=digest, signature=signer(sender)(said))
 
     def _secret(self, sender: int, to: int, late: bool) -> CertificateNotice | None:
-        """Return a certificate, completed with `sender`'s vote, that only `to` is sent. `late`: from an ended view."""
+        """Return a certificate, completed by `sender`'s vote, to reveal only to `to`; with `late`, of an ended view."""
         quorum = byzantine_quorum(self.n)
         latest = max((view for view, _ in self._digests), default=0)
         for (view, height), digests in reversed(self._digests.items()):

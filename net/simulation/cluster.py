@@ -195,7 +195,7 @@ class Cluster(Truth):
                 self._crash(node)
 
     def kill(self, node_id: int, share: float) -> None:
-        """Kill the process in its next turn, after the fraction `share` of its effects. The page cache survives."""
+        """Kill the process after it applies the fraction `share` of its next effects. The page cache survives."""
         for node in self._everybody():
             if node.id == node_id and node.replica is not None:
                 node.dies_at = share
@@ -235,7 +235,7 @@ class Cluster(Truth):
         self.note(f"node {node_id} stands still for {seconds:.2f} s")
 
     def transfer(self, to: int) -> None:
-        """Make the leader transfer leadership to `to`; do nothing unless it is a Raft leader and `to` another voter."""
+        """Make the Raft leader, if there is one, transfer leadership to `to`. A refusal is ignored."""
         leader = self.leader
         replica = self.nodes[leader].replica if leader is not None else None
         if leader is None or replica is None:
@@ -276,7 +276,7 @@ class Cluster(Truth):
     def all_know_all_disks(self) -> bool:
         """Whether all nodes are up and know each other's current disks, so that another disk may be wiped safely.
 
-        A readmission that only one node knows of could be lost with that node's disk.
+        If only one node knew of a replaced disk, wiping that node's disk would lose the membership change.
         """
         replicas = [node.replica for node in self.nodes if node.replica is not None]
         return len(replicas) == self.n and all(
@@ -416,11 +416,11 @@ class Cluster(Truth):
         self._check_leader(node)
 
     def _side(self, node_id: int) -> int:
-        """Return which twin (0 or 1) of a duplicated identity `node_id` is currently connected to."""
+        """Return which of the two replicas that share one identity (0 or 1) node `node_id` is connected to."""
         return (node_id + self._twin_phase) % 2
 
     def shuffle_twins(self) -> None:
-        """Swap the parts of the cluster that the twins are connected to."""
+        """Connect each node to the other of the two replicas that share one identity."""
         self._twin_phase += 1
 
     def _send(self, node: SimulatedNode, to: int, message: ConsensusMessage, waits_s: float) -> None:

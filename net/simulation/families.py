@@ -81,8 +81,6 @@ class Violation:
 
 @dataclass(slots=True)
 class Tally:
-    """The combined results of a range of seeds."""
-
     seeds: int = 0
     events: int = 0
     events_min: int = 0

@@ -23,7 +23,7 @@ class InvariantBroken(AssertionError):
 class Disk:
     """A simulated log file. A kill loses the records that are not written, and a power cut those that are not synced.
 
-    `used` models the marker file that is stored elsewhere and survives the loss of the records.
+    `used` records that the node has run before, like the marker file that a real node keeps outside its log.
     """
 
     records: list[bytes] = field(default_factory=list)
@@ -52,7 +52,6 @@ class Disk:
         return list(self.records)
 
     def rewrite(self, records: Iterable[bytes]) -> None:
-        """Atomically replace the log with `records`."""
         self.records = list(records)
         self.synced = self.written = len(self.records)
         self.dirty = False
@@ -79,11 +78,11 @@ class SimulatedNode:
     skew_s: float = 0.0
     rate: float = 1.0
     side: int | None = None
-    """For twins, which of the identity's two replicas this is (0 or 1); otherwise None."""
+    """If two replicas share this node's identity, which of them this is (0 or 1); otherwise None."""
     paused_until: float = 0.0
     armed_at: float | None = None
     dies_at: float | None = None
-    """If set, the fraction of its next turn's effects that the node applies before it is killed."""
+    """If set, the node is killed after applying this fraction of its next list of effects."""
     replica: Replica | None = None
     incarnation: int = 0
     decided: list[Committed] = field(default_factory=list)
@@ -95,7 +94,7 @@ class SimulatedNode:
 
 
 Critical = Callable[[bytes, int], bool]
-"""A check of whether a payload needs a witness in AUTO. The number of applied entries stands in for the state."""
+"""Checks whether a payload is critical in AUTO mode, given the payload and the number of applied entries."""
 
 
 class Truth:
@@ -130,13 +129,12 @@ class Truth:
         return self._truth
 
     def payloads(self) -> list[bytes]:
-        """Return all committed payloads in order."""
         return [payload for each in self._truth for payload in payloads_of(each.entry)]
 
     def check_fast_vote(self, vote: Vote, n: int) -> None:
         """Record a FAST vote, and check that no two blocks of one height are committed or could be certified.
 
-        `vote` is an honest node's vote in a Byzantine epoch's main log. Byzantine nodes may add theirs at any time.
+        `vote` is an honest node's vote in BFT mode. The check assumes that the Byzantine nodes vote for every block.
         """
         votes = self._fast_votes.setdefault((vote.epoch, vote.height), {})
         voters = votes.setdefault((vote.view, vote.digest), set())

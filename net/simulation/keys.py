@@ -34,7 +34,7 @@ AUTHORITIES = {OPERATOR: roster_of(OPERATOR_KEY + 1)[OPERATOR_KEY]}
 def context_of(epoch: int, fast_path: bool = False, witness: bool = False) -> bytes:
     """Return the signing context of a simulated cluster's first Byzantine epoch, the only one that adversaries attack.
 
-    With `witness`, return the witness log's context for a cluster that starts in AUTO mode.
+    With `witness`, return the context of the Byzantine votes in a cluster that starts in AUTO mode.
     """
     if epoch != 1:
         raise ValueError(f"adversaries know the context of epoch 1 only, not {epoch}")

@@ -24,7 +24,7 @@ from net.messages import (
 from net.simulation.keys import OPERATOR, OPERATOR_KEY, roster_of, signer
 
 _FORWARDS, _CHUNKS, _OTHERS = 0.02, 0.05, 0.15
-"""Probabilities of a malformed forward and of an altered chunk (per message), and of corrupting the message itself."""
+"""Probabilities, per message, of sending a malformed forward, an altered snapshot chunk, or a corrupted copy."""
 
 
 def malformed(
@@ -79,7 +79,7 @@ def _altered(certificate: Certificate, random: Random) -> Certificate:
 
 
 def _altered_history(message: CommittedEntries, random: Random) -> CommittedEntries:
-    """Return `message` with its valid entries, but with altered certificates or spurious witnesses."""
+    """Return `message` with its entries intact, but with altered certificates or spurious `witness` fields."""
     if random.random() < 0.5:
         entries = tuple(replace(each, certificate=_altered(each.certificate, random)) for each in message.entries)
     else:

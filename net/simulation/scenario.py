@@ -56,12 +56,12 @@ class Kind:
     mode: Mode
     switching: bool = False
     liars: int = 0
-    """Number of lying nodes. In a switching cluster they only forge switches, since Raft tolerates no other lie."""
+    """Number of Byzantine nodes. With `switching` they only forge mode switches, since Raft tolerates nothing else."""
     members: bool = False
     twins: int = 0
     fast: bool = False
     censors: bool = False
-    """Whether the lying nodes only censor certain payloads."""
+    """Whether the Byzantine nodes only censor certain payloads."""
     spares: int = 0
     """Number of nodes that start as non-members and replace the members one after another."""
     reads: bool = False
@@ -82,10 +82,10 @@ class Step:
 
 
 def is_critical(payload: bytes, applied: int) -> bool:
-    """Return whether `payload` needs a witness in AUTO after `applied` entries.
+    """Return whether `payload` needs a Byzantine certificate in AUTO mode after `applied` entries.
 
-    Payloads that start with "critical" always do. In every third range of the log all payloads do, which imitates
-    orders near the exposure limit.
+    Payloads that start with "critical" always do. In every third block of `CRITICAL_STRETCH` entries all payloads do,
+    which imitates orders near the exposure limit.
     """
     return payload.startswith(b"critical") or applied // CRITICAL_STRETCH % 3 == 1
 
@@ -332,7 +332,7 @@ class Scenario:
             self._later(restart_after_s + 0.005, lambda: cluster.boot(third))
 
     def _demand_progress(self) -> None:
-        """Check that every honest node can commit a new payload. Those that crashed nodes submitted may be lost."""
+        """Check that every honest node can commit a new payload. Earlier payloads of crashed nodes may be lost."""
         cluster = self.cluster
         if self.kind.spares:
             self._demand_that_all_are_replaced()
@@ -358,7 +358,7 @@ class Scenario:
         return max(replicas, key=lambda replica: (replica.epoch, replica.commit_index))
 
     def _go_on_replacing(self) -> None:
-        """Replace a member like `tradetui members`: a spare catches up and becomes a voter, then the oldest leaves."""
+        """Periodically take one step of replacing a member: add a learner, promote it, or remove the oldest voter."""
         self._later(REPLACING_INTERVAL_S, self._go_on_replacing)
         self._replace()
 

@@ -14,7 +14,7 @@ SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
 _CHECKED: Final = b"\xc1crc"
-"""Starts a file with a checksum. No MessagePack value starts with this byte."""
+"""The prefix of a file that has a checksum. No MessagePack value starts with its first byte."""
 
 
 def sync_file(descriptor: int, *, data_only: bool = False) -> None:
@@ -40,7 +40,7 @@ def sync_file(descriptor: int, *, data_only: bool = False) -> None:
 def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
     """Atomically replace the contents of `path` with `data`: readers see either the old or the new contents.
 
-    With `durable`, this also holds across a power cut during the call, and `data` survives one after it.
+    With `durable`, the replacement is also atomic across a power cut, and is on disk when the call returns.
     """
     temporary = path.with_suffix(".tmp")
     with temporary.open("wb") as file:
@@ -54,7 +54,7 @@ def replace_file(path: Path, data: bytes, *, durable: bool = False) -> None:
 
 
 def replace_shared_file(path: Path, data: bytes, mode: int = 0o666) -> None:
-    """Replace `path` like a durable `replace_file`, although other processes may do so at the same time."""
+    """Replace `path` atomically and durably. Unlike `replace_file`, several processes may call this at once."""
     temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     try:
         create_synced(temporary, data, mode)
@@ -93,7 +93,10 @@ def with_checksum(data: bytes) -> bytes:
 
 
 def read_checked(path: Path) -> bytes:
-    """Return the data given to `with_checksum`, or all of an earlier release's file. Raises OSError or ValueError."""
+    """Return the contents of a file written via `with_checksum`; raise ValueError if the checksum is wrong.
+
+    A file without a checksum, from an earlier release, is returned whole. Raises OSError if it cannot be read.
+    """
     content = path.read_bytes()
     if not content.startswith(_CHECKED):
         return content

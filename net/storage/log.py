@@ -140,7 +140,7 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
 
 
 def _has_hole(record: bytes, offset: int) -> bool:
-    """Return whether the part of `record` that lies in any one sector is all zeros. It starts at file `offset`."""
+    """Return whether `record`, which starts at file `offset`, is all zeros within at least one disk sector."""
     start = 0
     while start < len(record):
         end = start + SECTOR_BYTES - (offset + start) % SECTOR_BYTES

@@ -72,7 +72,7 @@ class CommitIndexRecord:
 
 @dataclass(frozen=True, slots=True)
 class BlockRecord:
-    """Byzantine: a proposed block that this node voted for. `witness` is True if it belongs to AUTO's witness log."""
+    """Byzantine: a block that this node voted for. `witness` is True if it only certifies a payload for AUTO mode."""
 
     epoch: int
     witness: bool
@@ -157,7 +157,7 @@ class CheckpointRecord:
 
 @dataclass(frozen=True, slots=True)
 class IncarnationRecord:
-    """The identifier of this disk (`net.consensus.membership.Member`), stored in the log so that it is lost with it."""
+    """The identifier of this node's disk. It is stored in the log, so that losing the log also loses the identifier."""
 
     incarnation: bytes
 
@@ -194,7 +194,7 @@ Record = (
 
 _UINT64_MAX: Final = (1 << 64) - 1
 _SIGNERS_MAX: Final = 256
-"""Longest array in a witnessed entry. MessagePack allocates what a header claims, at every level of nesting."""
+"""Longest array accepted in a WITNESSED entry, because MessagePack allocates whatever size an array header claims."""
 
 
 def _row(value: Any) -> tuple[Any, ...]:

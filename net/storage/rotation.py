@@ -62,8 +62,8 @@ def append_line(path: Path, line: bytes, bytes_max: int, first_line: Callable[[]
 def read_lines(path: Path, cursor: int, bytes_max: int) -> tuple[list[bytes], int]:
     """Return the whole lines after `cursor` in a file from `append_line`, and the next cursor.
 
-    Cursor 0 is the start of the current file. Any other one identifies a file by the checksum of its first line, and
-    an offset in it, so a reader misses nothing when the file is rotated. At most `bytes_max` are read from each file.
+    Cursor 0 is the start of the current file. Any other cursor holds the checksum of a file's first line and an offset
+    in that file, so a reader misses nothing when the file is rotated. At most `bytes_max` are read from each file.
     """
     wanted, offset = divmod(cursor, 1 << _OFFSET_BITS)
     parts: dict[int, bytes] = {}

@@ -19,7 +19,7 @@ from aioquic.quic.retry import QuicRetryTokenHandler
 from net.transport.udp import Address, source_network
 
 RETRY_ABOVE_UNPROVEN: Final = 16
-"""Number of unauthenticated connections from which members must answer a Retry too."""
+"""Once this many connections are unauthenticated, even members must answer a QUIC Retry."""
 STRANGERS_BURST: Final = 8.0
 STRANGERS_PER_S: Final = 2.0
 """Sustained handshake rate allowed per unknown source network, after a burst of `STRANGERS_BURST`."""

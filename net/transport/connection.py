@@ -54,7 +54,7 @@ class LinkConnection(QuicConnection):
 
     packets_read_short = 0
     packets_built_short = 0
-    """Number of packets built on the fast path, which only the subclasses in `net.transport.one_rtt` have."""
+    """Number of packets built without aioquic's general code; always 0 except in `SteadyConnection`."""
 
     def __init__(
         self,

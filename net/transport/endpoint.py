@@ -66,7 +66,7 @@ class Endpoint(PeerLinks):
     on_datagram: Callable[[bytes, Address], bool] | None = None
     """A callback for datagrams that belong to no connection; it returns whether it handled the datagram."""
     roster_may_lag = False
-    """Whether ids outside the roster count as absent peers, not errors, since the log and roster may be out of step."""
+    """Whether an id outside the roster counts as an absent peer, not an error. The log may be ahead of the roster."""
 
     record_activity: Callable[[tuple[int, int, int]], None] | None = None
     """A callback that receives (kind, start, end) of each busy interval, in ns of `time.perf_counter_ns`."""
@@ -139,7 +139,7 @@ class Endpoint(PeerLinks):
     # Roster changes
 
     def set_roster(self, roster: Roster) -> None:
-        """Admit new peers, dial moved ones at their new address, and cut off those that `roster` lacks."""
+        """Accept new members, use the new addresses of moved members, and disconnect members that `roster` lacks."""
         self.roster, self.roster_may_lag = roster, True
         is_member = roster.get(self.identity.id) is not None
         for peer_id, peer in list(self._peers.items()):
@@ -206,7 +206,6 @@ class Endpoint(PeerLinks):
 
     @property
     def datagrams_sent(self) -> int:
-        """Number of UDP datagrams passed to the kernel."""
         return self._udp.datagrams_sent if self._udp else 0
 
     @property
@@ -216,12 +215,10 @@ class Endpoint(PeerLinks):
 
     @property
     def bytes_sent(self) -> int:
-        """Total UDP payload bytes sent."""
         return self._udp.bytes_sent if self._udp else 0
 
     @property
     def bytes_received(self) -> int:
-        """Total UDP payload bytes received."""
         return self._udp.bytes_received if self._udp else 0
 
     # Sending
@@ -269,7 +266,7 @@ class Endpoint(PeerLinks):
         return taken
 
     def _sender(self, link: Link) -> Callable[[bytes, Address], object]:
-        """Return the send function for `link`: that of its emulated link if one applies, otherwise the socket's."""
+        """Return the function that sends `link`'s datagrams: directly, or with the configured delay and loss."""
         assert self._udp is not None
         assert self._loop is not None
         peer = self._member_at(link.address) if link.peer is None else self._peers[link.peer]
@@ -295,7 +292,7 @@ class Endpoint(PeerLinks):
             self._loop.call_soon(self.flush)
 
     def flush(self) -> None:
-        """Transmit now everything that was written in this turn, instead of at its end."""
+        """Transmit all pending data now, instead of at the end of this turn of the event loop."""
         self._flush_due = False
         if not self._dirty or self._udp is None or not self._open:
             return
@@ -421,7 +418,7 @@ class Endpoint(PeerLinks):
             self.record_activity((HANDLING, decoded, time.perf_counter_ns()))
 
     def deliver_early(self, link: Link, peer_id: int, body: bytes) -> bool:
-        """Deliver a message sent in early data under `peer_id`'s ticket; return False unless it is idempotent.
+        """Deliver a message from 0-RTT data that used `peer_id`'s session ticket; return False unless it is idempotent.
 
         A response that `on_message` sends goes out at once, before the peer has proved its identity.
         """

@@ -47,8 +47,6 @@ MALFORMED: Final = HttpAnswer(400, "text/plain", b"malformed request\n")
 
 
 class Http3Server:
-    """Serves HTTP/3 on one accepted QUIC connection."""
-
     __slots__ = ("_answer", "_http")
 
     def __init__(self, quic: Any, answer: Answerer) -> None:
@@ -107,7 +105,7 @@ class PlainHttpServer:
         self._answer = answer
         self._open = 0
         self.unanswered = 0
-        """Number of requests dropped because the client was slow, left, sent too much or exceeded the limit."""
+        """Number of requests dropped because a client was slow, left or sent too much, or too many were connected."""
         self._server: asyncio.Server | None = None
 
     async def start(self, port: int, host: str | None = None) -> int:

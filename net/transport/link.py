@@ -27,12 +27,14 @@ from net.transport.udp import Address
 CONTROL_STREAM: Final = 0
 """The dialler's first bidirectional stream. It carries link frames, and all messages if multiplexing is off."""
 UNPROVEN_FRAME_BYTES_MAX: Final = 2_048
-"""Frame size limit before authentication. A proof is far shorter; the rest allows for a HELLO's message."""
+"""Frame size limit before authentication. It leaves room for the 0-RTT message in a HELLO frame."""
 EARLY_MESSAGE_BYTES_MAX: Final = UNPROVEN_FRAME_BYTES_MAX - 16
 ROUND_STREAMS: Final = 8
-"""With multiplexing, rounds take turns on this many streams, so a lost packet delays only every eighth round in flight.
-The streams last as long as the link: opening one costs more than sending a message, and each open one adds a little to
-the cost of every packet."""
+"""Number of streams over which consensus rounds rotate with multiplexing, so that a lost packet delays few rounds.
+
+The streams last as long as the link, because opening a stream costs more than sending a message. They are few because
+each open stream adds to the cost of every packet.
+"""
 APPLICATION_ERROR: Final = 1
 _LINK_FRAME_MAX: Final = 15
 _ROUTING_EVENTS: Final = (events.ConnectionIdIssued, events.ConnectionIdRetired)
@@ -235,9 +237,9 @@ class Link:
         self._newest_packet = -1
         self._framers: dict[int, Framer] = {}
         self._streams: dict[int, int] = {}
-        """Ids of the streams opened for multiplexing, keyed by `StreamKind`, or a higher number for round streams."""
+        """Ids of the streams opened for multiplexing, keyed by `StreamKind` or, for rounds, by a higher number."""
         self._multiplexed: dict[StreamKind, bool] = {}
-        """Whether each ordered kind last used its own stream."""
+        """For each message kind that must stay in order, whether it last used its own stream or the control stream."""
 
     # Events of the connection
 
@@ -329,7 +331,7 @@ class Link:
             self.close(HandshakeRefusal.MALFORMED_PROOF if unproven else str(error), refused=unproven)
 
     def _on_http(self, event: events.QuicEvent) -> None:
-        """Handle an event of an HTTP/3 connection. It never becomes a peer's link; its requests carry a token."""
+        """Handle an event of an HTTP/3 connection. Such a connection is never authenticated as a peer."""
         assert self.http is not None
         try:
             self.http.handle(event)
@@ -356,7 +358,7 @@ class Link:
             raise FrameError(f"the peer sent an unexpected link frame of type {body[0]}")
 
     def _on_frame_of_acceptor(self, body: bytes) -> None:
-        """Handle a frame while the link is not yet up. The acceptor is pinned, so any message counts as a WELCOME."""
+        """Handle a frame from the accepting side before the link is up. Any frame but a PONG brings the link up."""
         if not self.first_word_at:
             self.first_word_at = self._host.clock()
         if body[0] == LinkFrame.PONG:
@@ -389,7 +391,7 @@ class Link:
         self._host.link_up(self, proof.dialler)
 
     def _on_hello(self, body: bytes) -> None:
-        """Handle a HELLO in early data. It is ignored without an authenticated ticket; the dialler then resends it."""
+        """Handle a HELLO in 0-RTT data. Without a valid session ticket, ignore it; the dialler resends the message."""
         if self._hello_heard:
             self.close(HandshakeRefusal.SPOKE_BEFORE_PROOF, refused=True)
             return
@@ -478,13 +480,12 @@ class Link:
         quic.send_stream_data(stream_id, data)
 
     def _switch_in_order(self, kind: StreamKind, wanted: bool) -> bool:
-        """Return whether `kind` uses its own stream. To keep order, it switches only when no data is unacknowledged."""
+        """Return whether to send `kind` on its own stream. To keep order, this changes only with no data in flight."""
         if kind not in self._multiplexed or not self.quic.unacknowledged_bytes():
             self._multiplexed[kind] = wanted
         return self._multiplexed[kind]
 
     def transmit(self, send: Callable[[bytes, Address], object]) -> None:
-        """Build every datagram that can be sent now, and pass each to `send`."""
         now = self._host.clock()
         while self.queue and self._window_takes(len(self.queue[0][2])):
             kind, round_id, data = self.queue.popleft()
@@ -508,7 +509,7 @@ class Link:
     # Heartbeat and closing
 
     def ping_if_idle(self, now: float, heartbeat_s: float) -> None:
-        """Send a ping after `heartbeat_s` without sending, and every fifth heartbeat to measure the round trip."""
+        """Send a ping after `heartbeat_s` without sending, and every 5 * `heartbeat_s` to measure the round trip."""
         idle_s = now - max(self.last_ping_at, self.last_sent_at)
         if idle_s >= heartbeat_s or now - self.last_ping_at >= 5 * heartbeat_s:
             self.last_ping_at = now

@@ -27,7 +27,10 @@ def is_loopback(host: str) -> bool:
 
 
 def any_address_for(hosts: Sequence[str]) -> str:
-    """Return the local address to bind for dialling `hosts`: of the first host's family, and loopback if all are."""
+    """Return the local address to bind for connecting to `hosts`.
+
+    It has the address family of the first host. It is loopback if all hosts are, otherwise the wildcard address.
+    """
     is_local = all(map(is_loopback, hosts))
     if hosts and ":" in hosts[0]:
         return IPV6 if is_local else "::"

@@ -73,7 +73,7 @@ class PeerLinks:
         self.http_answer: Answerer | None = None
         """The handler for HTTP/3 requests on the same port; None: HTTP/3 is refused."""
         self.early_message: Callable[[int], Message | None] = lambda peer: None
-        """A callback that returns an idempotent message for a peer, to send as early data when a dial resumes."""
+        """A callback that returns an idempotent message for a peer, to send as 0-RTT data when reconnecting."""
         self.instrument = instrument
         self._own = own
         self._listen = listen
@@ -323,7 +323,7 @@ class PeerLinks:
             self._schedule_dial(peer, peer.next_backoff_s(self.settings))
 
     def _repeat_early_message(self, peer_id: int) -> None:
-        """Send the early message as an ordinary one, because the connection accepted no early data."""
+        """Send the message meant for 0-RTT as an ordinary message, because the connection did not accept 0-RTT data."""
         early = self.early_message(peer_id) if self.settings.zero_rtt else None
         if early is not None:
             self.send(peer_id, early)
@@ -449,7 +449,6 @@ class Peer:
         self.reconnect_ms = (link.first_word_at - link.started_at) * 1e3 if link.dials else 0.0
 
     def heard(self) -> None:
-        """Count a message that arrived on the current link."""
         self.messages_received += 1
         link = self.link
         if link is not None and not link.first_message_at:

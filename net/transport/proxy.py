@@ -33,8 +33,6 @@ class ProxyError(OSError):
 
 @dataclass(frozen=True, slots=True)
 class Proxy:
-    """An HTTP proxy. `str` describes it for messages."""
-
     variable: str
     scheme: str
     """`https` if the connection to the proxy itself uses TLS, otherwise `http`."""

@@ -50,7 +50,6 @@ class ProxyConnector(aiohttp.TCPConnector):
     async def _create_connection(
         self, req: aiohttp.ClientRequest, traces: list[Any], timeout: aiohttp.ClientTimeout
     ) -> ResponseHandler:
-        """Open a connection. Every connector of aiohttp implements this method."""
         proxy = self.proxy_for(req.url)
         if proxy is None:
             return await super()._create_connection(req, traces, timeout)

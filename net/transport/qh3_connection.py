@@ -36,12 +36,12 @@ from net.transport.udp import Address, is_loopback
 
 _HASHES: Final[dict[int, hashes.HashAlgorithm]] = {256: hashes.SHA256(), 384: hashes.SHA384()}
 _HANDSHAKE_HAS_DETAILS: Final = "cipher_suite" in events.HandshakeCompleted.__dataclass_fields__
-"""Whether aioquic's HandshakeCompleted has the two fields, added in 1.8, that qh3's lacks."""
+"""Whether aioquic's HandshakeCompleted has `cipher_suite` and `peer_certificates` (from 1.8 on), which qh3's lacks."""
 _ACK_TIMER: Final = "ack_application"
 _OWN_ACK_DELAY_S: Final = 0.001
 """qh3's built-in delay before it acknowledges a packet."""
 _UNANSWERED_MAX: Final = 4
-"""Number of received packets from which acknowledgements are not held back, since a bulk sender waits for them."""
+"""Once this many packets are unacknowledged, acknowledgements are not delayed, so a bulk sender does not stall."""
 
 
 class Qh3Connection(QuicConnection):
@@ -121,10 +121,10 @@ class Qh3Connection(QuicConnection):
     # Receiving
 
     def receive_datagram(self, data: bytes, addr: Address, now: float) -> None:
-        """Process a datagram. After the handshake each holds one packet, so qh3's handling of other cases is skipped.
+        """Process a datagram. After the handshake a datagram holds one packet, so qh3's general handling is skipped.
 
-        The arrival is backdated by up to 1 ms, but not to before the last send. qh3 adds an acknowledgement only to
-        packets sent at least 1 ms after the arrival, so this lets a faster reply carry it.
+        qh3 adds an acknowledgement only to packets sent at least 1 ms after the arrival. To let a faster reply carry
+        the acknowledgement, the arrival is backdated by up to 1 ms, but not to before the last send.
         """
         address = addr if "%" not in addr[0] else (addr[0].partition("%")[0], *addr[1:])
         core = self._core
@@ -178,18 +178,15 @@ class Qh3Connection(QuicConnection):
             super().send_stream_data(*waiting.popleft())
 
     def send_datagram_frame(self, data: bytes) -> None:
-        """Queue a DATAGRAM frame and note that there may be something to send."""
         self._has_news = True
         self._datagrams_waiting += 1
         super().send_datagram_frame(data)
 
     def handle_timer(self, now: float) -> None:
-        """Run qh3's timer and note that there may be something to send."""
         self._has_news = True
         super().handle_timer(now)
 
     def close(self, *arguments: Any, **named: Any) -> None:
-        """Close the connection and note that there may be something to send."""
         self._has_news = True
         super().close(*arguments, **named)
 
@@ -234,7 +231,7 @@ class Qh3Connection(QuicConnection):
         return (due is None or due > at) and not core.get_send_buffer_size()
 
     def get_timer(self) -> float | None:
-        """Return the next timer, allowing for delayed acknowledgements, which can delay loss detection equally."""
+        """Return when the next timer is due. Delaying an acknowledgement can delay loss detection by as much."""
         timer = None if self._core is None else self._core.get_timer()
         if timer is None:
             return None

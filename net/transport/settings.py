@@ -15,7 +15,7 @@ QuicLibrary = Literal["aioquic", "qh3"]
 
 LOOPBACK_DATAGRAM_BYTES_MAX: Final = 8_192
 """The longest datagram that every endpoint can read, whatever its settings. Nodes send this size over loopback, because
-a packet costs nearly the same at any size."""
+the cost of a packet hardly depends on its size."""
 
 SENDING: Final = 0
 RECEIVING: Final = 1
@@ -93,9 +93,9 @@ class PeerEvent:
 
 
 LEAVING: Final = "the peer is leaving"
-"""The reason with which an endpoint closes its links when it ends. It is sent to peers, which compare it."""
+"""The reason with which an endpoint closes its links at shutdown. Peers compare this text, so it must not change."""
 UNEXPLAINED: Final = "error 0x"
-"""Starts the reason of a close that came with only an error code, which follows in hexadecimal."""
+"""The prefix of the reason for a close that had only an error code. The code follows in hexadecimal."""
 
 
 def is_refusal(event: PeerEvent) -> bool:

@@ -26,8 +26,6 @@ EMULATED_IN_FLIGHT_MAX: Final = 16_384
 
 
 class DatagramSocket(Protocol):
-    """The socket interface that an endpoint uses."""
-
     datagrams_sent: int
     datagrams_received: int
     bytes_sent: int
@@ -59,7 +57,6 @@ class UdpSocket:
     )
 
     def __init__(self, host: str, port: int, buffer_bytes: int, read_bytes: int) -> None:
-        """Bind the socket; raise OSError if the address is in use or not local."""
         self._socket = socket.socket(family_of(host), socket.SOCK_DGRAM)
         try:
             self._socket.setblocking(False)
@@ -118,7 +115,7 @@ class UdpSocket:
 
 
 class EmulatedSender:
-    """Delays or drops one link's datagrams according to a `LinkModel`. They count as sent after the delay."""
+    """Delays or drops one link's datagrams according to a `LinkModel`."""
 
     __slots__ = ("_loop", "_model", "_random", "_socket", "in_flight", "lost")
 
@@ -132,7 +129,6 @@ class EmulatedSender:
         """Number of datagrams dropped on purpose."""
 
     def send(self, data: bytes, address: Address) -> None:
-        """Send the datagram after the model's delay, or drop it."""
         delay_s = self._model.fate(self._random)
         if delay_s is None or self.in_flight >= EMULATED_IN_FLIGHT_MAX:
             self.lost += 1

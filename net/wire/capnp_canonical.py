@@ -36,7 +36,7 @@ _PADDING: Final = tuple(bytes(-size % _WORD_BYTES) for size in range(_WORD_BYTES
 Writer = Callable[[Any, bytearray, int], None]
 """A function of (value, buffer, pointer offset) that appends the value to the buffer and sets its pointer."""
 Reader = Callable[[bytes, int, int], tuple[Any, int]]
-"""A function of (data, pointer offset, expected start) that returns the value and the start of the next one."""
+"""A function of (data, pointer offset, expected offset of the value) that returns the value and the next offset."""
 
 
 class NotCanonical(Exception):
@@ -93,9 +93,9 @@ class StructPlan:
             at += _WORD_BYTES
 
     def read(self, data: bytes, at: int, cursor: int) -> tuple[Any, int]:
-        """Read the struct at `at`, whose pointers' targets start at `cursor`; return the message and the next cursor.
+        """Read the struct at offset `at`, whose pointers' targets start at offset `cursor`.
 
-        Raises NotCanonical or WireError.
+        Returns the message and the offset after those targets. Raises NotCanonical or WireError.
         """
         values = self.data.unpack_from(data, at)
         arguments: list[Any] = [None] * (len(self.scalars) + len(self.readers))

@@ -53,10 +53,11 @@ def decode(kind: type, data: bytes) -> Any:
 
 
 def decode_any_layout(kind: type, data: bytes) -> Any:
-    """Decode through pycapnp, which accepts any segments and order. Damage often still decodes, so values are checked.
+    """Decode through pycapnp, which accepts any valid Cap'n Proto layout. Raises WireError.
 
-    The traversal limit is cumulative, which keeps pointers that overlap from multiplying the bytes. Blobs are copied:
-    `get_data_as_view` of pycapnp 2.2.4 leaks the message. Raises WireError.
+    Damaged data often still decodes, so the values are checked. The traversal limit keeps overlapping pointers from
+    expanding a small message into a huge one. Blobs are copied, because `get_data_as_view` of pycapnp 2.2.4 leaks the
+    message.
     """
     limit = len(data) // 8 + _TRAVERSAL_SLACK_WORDS
     try:

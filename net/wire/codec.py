@@ -48,8 +48,6 @@ _CLASS_OF: Final = {number: kind for kind, number in KIND_OF.items()}
 
 
 class _Codec(Protocol):
-    """The functions that every codec module provides."""
-
     def encode(self, message: Any, /) -> bytes: ...
 
     def decode(self, kind: type, data: bytes, /) -> Any: ...

@@ -67,7 +67,6 @@ def _from_list(kind: type) -> Check:
 
 
 def encode(message: Any) -> bytes:
-    """Encode `message` as one MessagePack array; raise WireError if a value does not fit."""
     kind: Any = type(message)
     if kind is Application:
         check_records(message.layout, len(message.records))
@@ -75,7 +74,6 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """Decode a message of `kind`; raise WireError if it is malformed."""
     message = _from_list(kind)(unpack(data))
     if kind is Application:
         check_records(message.layout, len(message.records))

@@ -42,7 +42,6 @@ def _from_map(kind: type) -> Check:
 
 
 def encode(message: Any) -> bytes:
-    """Encode `message` as one MessagePack map; raise WireError if a value does not fit."""
     kind: Any = type(message)
     values = _to_map(kind)(message)
     if kind is Application:
@@ -51,7 +50,6 @@ def encode(message: Any) -> bytes:
 
 
 def decode(kind: type, data: bytes) -> Any:
-    """Decode a message of `kind`; raise WireError if it is malformed."""
     values = unpack(data)
     if kind is Application and type(values) is dict and type(values.get("layout")) is int:
         values["records"] = maps_as_records(values["layout"], values.get("records"))

@@ -61,7 +61,7 @@ from net.messages import (
 
 
 class RaftCore:
-    """One node's Raft state machine for one epoch: a `ProtocolCore` that never forwards proposals."""
+    """One node's Raft state machine for one epoch. It is a `ProtocolCore`, but does not forward proposals."""
 
     def __init__(
         self,
@@ -72,10 +72,10 @@ class RaftCore:
         settings: ConsensusSettings,
         voting: bool = True,
     ) -> None:
-        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership lists.
+        """`voting` is False for a learner, and for a voter that lost its disk and has not been readmitted.
 
-        Such a node accepts entries and commit indices, but marks its replies as not counting in a quorum: a node that
-        lost its disk may have voted in a later term, and forgotten that it must reject this leader.
+        Such a node accepts entries and commit indices, but marks its replies as not counting in a quorum. Before losing
+        its disk it may have voted in a later term, which would oblige it to reject the current leader.
         """
         self._sign = sign
         self._out = out = Outbox(tuple(peer for peer in epoch.membership.voters if peer != node))
@@ -149,7 +149,7 @@ class RaftCore:
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """The contents of the uncommitted entries, followed by the proposals held during a leadership transfer."""
+        """The (kind, payload) of each uncommitted entry, then of each proposal held during a leadership transfer."""
         return self._leader.undecided
 
     # -- the interface of a core -----------------------------------------------------------------------------------
@@ -233,14 +233,14 @@ class RaftCore:
         return self._out.take()
 
     def push_commit(self, now: float) -> list[Effect]:
-        """Persist the commit index and send it to every follower. Called before an epoch change drops this core."""
+        """Persist the commit index and send it to every follower. Called before an epoch change discards this core."""
         self.state.hint_commit()
         if self.role == "leader":
             self._leader.push_commit(now)
         return self._out.take()
 
     def hold_commit_push(self, is_held: bool, now: float) -> list[Effect]:
-        """Delay new commit indices by up to a heartbeat interval, to send them with the next entry, while `is_held`.
+        """While `is_held`, delay sending a new commit index until the next entry, or at most a heartbeat interval.
 
         Ending the hold sends a delayed commit index at once.
         """

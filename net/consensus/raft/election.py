@@ -130,7 +130,7 @@ class RaftElection:
         self._reply_vote(request.candidate, state.term, granted, pre_vote=False)
 
     def _grant(self, request: RequestVote, now: float) -> bool:
-        """Grant the vote if possible, and return whether it was: one per term, synced before the reply (§5.2)."""
+        """Vote for the candidate if possible and return whether it got the vote: one per term, synced first (§5.2)."""
         state = self._state
         if state.role == "leader" or state.voted_for not in (None, request.candidate):
             return False
@@ -176,7 +176,7 @@ class RaftElection:
         self.set_leader(leader)
 
     def set_leader(self, leader: int | None) -> None:
-        """Record `leader`, which may be this node or None, and report it if it changed."""
+        """Record the current `leader` (None if unknown), and emit `LeaderChanged` if it is a different node."""
         state = self._state
         if leader != state.leader:
             self._reads.refuse_forwarded()

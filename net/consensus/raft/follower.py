@@ -11,8 +11,6 @@ from net.messages import AppendEntries, AppendEntriesReply, Entry
 
 
 class RaftFollower:
-    """Appends the entries that a node receives from the leader or during catch-up."""
-
     def __init__(self, state: RaftState, election: RaftElection, out: Outbox) -> None:
         self._state = state
         self._election = election
@@ -51,7 +49,6 @@ class RaftFollower:
             state.hint_commit()
 
     def install(self, entries: Sequence[Entry], now: float) -> None:
-        """Install committed entries fetched during catch-up; see `RaftCore.install`."""
         state = self._state
         fresh = tuple(entry for entry in entries if entry.index > state.commit_index)
         if fresh and fresh[0].index == state.commit_index + 1:

@@ -26,7 +26,7 @@ MESSAGE_PAYLOAD_BYTES = 512 * 1024
 """Limit on the entry bytes in one AppendEntries: half of `net.wire`'s message limit, leaving room for encoding."""
 
 IDLE_GAP_BATCHES = 4
-"""A pause between appends counts as at most this many times `spare_batch_s`."""
+"""In the average time between appends, one pause counts as at most this multiple of `spare_batch_s`."""
 
 
 @dataclass(slots=True)
@@ -39,8 +39,6 @@ class Transfer:
 
 
 class RaftLeader:
-    """The leader's role in Raft: replication, commitment, leadership transfer and reads."""
-
     def __init__(
         self, state: RaftState, election: RaftElection, reads: RaftReads, settings: ConsensusSettings, out: Outbox
     ) -> None:
@@ -70,7 +68,6 @@ class RaftLeader:
 
     @property
     def needs_snapshot(self) -> tuple[int, ...]:
-        """The followers that need entries which have been compacted away; see `RaftCore.needs_snapshot`."""
         state = self._state
         if state.role != "leader":
             return ()
@@ -84,7 +81,7 @@ class RaftLeader:
 
     @property
     def _transfer(self) -> Transfer | None:
-        """The transfer in progress; None once leadership is lost. Submitters then resend the held proposals."""
+        """The leadership transfer in progress, or None. Losing leadership drops it, and its proposals are resent."""
         state = self._state
         return self._begun_transfer if state.role == "leader" else None
 
@@ -94,7 +91,7 @@ class RaftLeader:
 
     @property
     def undecided(self) -> Iterator[Content]:
-        """The contents of the uncommitted entries, followed by the proposals held during a leadership transfer."""
+        """The (kind, payload) of each uncommitted entry, then of each proposal held during a leadership transfer."""
         state = self._state
         for entry in state.log.slice(state.commit_index + 1, state.log.last_index - state.commit_index):
             yield (entry.kind, entry.payload)
@@ -152,10 +149,10 @@ class RaftLeader:
             self._advance_commit(now)
 
     def _send_append(self, progress: Progress, now: float, even_if_empty: bool = False, push: bool = False) -> None:
-        """Send the entries that the follower lacks, as far as its window allows, in messages of bounded size.
+        """Send the entries that the follower lacks, in messages of bounded size, up to the limit of entries in flight.
 
-        A probe is sent only with `even_if_empty`: after a conflict and with every heartbeat. With `push`, a message
-        that carries only the commit index requests no reply.
+        A follower whose match index is being probed gets a message only with `even_if_empty`, which is set after a
+        conflict and for heartbeats. With `push`, a message that carries only the commit index requests no reply.
         """
         state = self._state
         progress.batch_at = None
@@ -219,7 +216,6 @@ class RaftLeader:
         return len(message.entries)
 
     def on_append_reply(self, reply: AppendEntriesReply, now: float) -> None:
-        """Handle a follower's reply to AppendEntries, which reports its match index or a conflict."""
         state = self._state
         if reply.term > state.term:
             self._election.become_follower(reply.term, None, now)
@@ -287,7 +283,6 @@ class RaftLeader:
             self._send_append(progress, now, even_if_empty=True, push=True)
 
     def hold_commit_push(self, is_held: bool, now: float) -> None:
-        """See `RaftCore.hold_commit_push`."""
         settings = self._settings
         self._commit_push_delay_s = settings.heartbeat_interval_s if is_held else settings.commit_push_delay_s
         if not is_held and self._commit_push_at is not None and self._state.role == "leader":
@@ -295,7 +290,7 @@ class RaftLeader:
             self.tick(now)
 
     def tick(self, now: float) -> None:
-        """Step down if no quorum responds; otherwise send the heartbeats, batches and commit pushes that are due."""
+        """Step down if no quorum responds; otherwise send the heartbeats, entries and commit indices that are due."""
         state = self._state
         settings = self._settings
         if now >= self._quorum_check_at:
@@ -320,7 +315,6 @@ class RaftLeader:
                 self._send_append(progress, now, even_if_empty=True, push=True)
 
     def next_deadline(self) -> float:
-        """Return the time at which `tick` must be called next."""
         due = self._quorum_check_at
         if self._commit_push_at is not None:
             due = min(due, self._commit_push_at)
@@ -333,7 +327,6 @@ class RaftLeader:
     # -- leadership transfer (thesis §3.10) ------------------------------------------------------------------------
 
     def transfer(self, to: int, now: float) -> None:
-        """See `RaftCore.transfer_leadership`."""
         state = self._state
         if state.role != "leader":
             raise RuntimeError(f"cannot act as Raft leader: node {state.node} does not lead term {state.term}")
@@ -348,7 +341,7 @@ class RaftLeader:
         self._continue_transfer(self._progress[to], counts=True)
 
     def _continue_transfer(self, progress: Progress, counts: bool) -> None:
-        """Send TimeoutNow to the transfer's target if it has the whole log; repeated per reply in case of loss."""
+        """Send TimeoutNow to the next leader once it has the whole log. Each reply repeats this, in case of loss."""
         state = self._state
         transfer = self._transfer
         if transfer is None or not counts or progress.follower != transfer.to:
@@ -368,12 +361,12 @@ class RaftLeader:
 
     @property
     def lease_until(self) -> float:
-        """End of the lease, before which no other node can be elected; -inf if there is no lease.
+        """End of the leader's lease, before which no other node can be elected; -inf if there is no lease.
 
-        A node that replies to a round does not vote for another candidate for `election_timeout_min_s`
-        (`_may_be_deposed`), even across a restart. The lease starts when the latest round that a quorum acknowledged
-        was sent, because replies take time to arrive. It is shortened by `lease_clock_drift`; infinite drift disables
-        it.
+        A node that replies to the leader does not vote for another candidate for `election_timeout_min_s`
+        (`_may_be_deposed`), even across a restart. The lease starts at the send time of the latest heartbeat round that
+        a quorum acknowledged, because replies take time to arrive. `lease_clock_drift` shortens the lease, and an
+        infinite drift disables it.
         """
         state = self._state
         if state.role != "leader" or self._lease_given_up:
@@ -390,7 +383,7 @@ class RaftLeader:
             self._out.send(requester, ReadIndexReply(state.epoch.number, message.request_id, False, 0))
 
     def read(self, requester: int, request_id: int, now: float) -> None:
-        """Grant a read at once during the lease, otherwise when a round confirms that this node still leads."""
+        """Grant a read at once during the lease, otherwise when a heartbeat round confirms that this node leads."""
         state = self._state
         # Everything committed in earlier terms precedes this leader's first entry.
         index = max(state.commit_index, self._own_term_index)

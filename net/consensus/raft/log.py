@@ -45,7 +45,6 @@ class RaftLog:
         return self._entries[offset].term if 0 <= offset < len(self._entries) else None
 
     def entry_at(self, index: int) -> Entry:
-        """Return the entry at `index`; raise `IndexError` outside `base_index + 1` to `last_index`."""
         return self._entries[self._offset(index)]
 
     def digest_at(self, index: int) -> bytes:
@@ -53,9 +52,9 @@ class RaftLog:
         return self.base_digest if index == self.base_index else self._digests[self._offset(index)]
 
     def slice(self, first_index: int, limit: int, limit_bytes: int | None = None) -> tuple[Entry, ...]:
-        """Return up to `limit` entries and `limit_bytes` bytes from `first_index` on; the first entry always fits.
+        """Return up to `limit` entries from `first_index` on, or none if the log does not hold that index.
 
-        The result is empty if the log does not hold `first_index`.
+        The entries total at most `limit_bytes`, except that the first entry is returned whatever its size.
         """
         offset = first_index - self.base_index - 1
         if not 0 <= offset < len(self._entries):

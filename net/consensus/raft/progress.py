@@ -25,7 +25,7 @@ class ProgressState(Enum):
 
 
 def _with_state(values: dict[str, Any]) -> dict[str, Any]:
-    """Translate `probe` and `needs_snapshot` of release 0.1 into a state."""
+    """Convert release 0.1's constructor arguments `probe` and `needs_snapshot` into `state` and `probed_to`."""
     probe = values.pop("probe", None)
     if values.pop("needs_snapshot", False):
         return {**values, "state": ProgressState.SNAPSHOT, "probed_to": values["next_index"]}
@@ -62,15 +62,15 @@ class Progress:
     state: ProgressState = ProgressState.REPLICATE
     """The replication state. A new leader assumes that all logs match until a reply shows otherwise."""
     probed_to: int = 0
-    """The index after the last probe's entries, which need not be sent again once a probe is accepted."""
+    """The index after the entries of the last probe message. They are not sent again if the probe is accepted."""
     probe_round: int = 0
     """The round in which probing last began. Rejections from earlier rounds are stale."""
     assumed_index: int = 0
-    """The last index that the follower is assumed to hold. The window starts here or at `match_index`, if higher."""
+    """The last index that the follower is assumed to hold. Entries above this and `match_index` count as in flight."""
     is_spare: bool = False
     """Whether the last commit was reached without this follower."""
     batch_at: float | None = None
-    """When a spare follower gets the entries that were held back; None if there are none."""
+    """When to send the entries that were delayed because `is_spare` is set; None if there are none."""
 
     def acknowledge(self, round_: int, sent_at: float | None, now: float) -> None:
         """Record a reply to `round_` that counts in a quorum. The round was sent at `sent_at`, if known."""
@@ -100,7 +100,7 @@ class Progress:
         self.probed_to = self.next_index
 
     def sent(self, entries: int) -> None:
-        """Record that `entries` entries were sent. A probe does not advance `next_index`, so it can be repeated."""
+        """Record the number of `entries` sent. While probing, `next_index` stays, so the probe can be repeated."""
         if self.state is ProgressState.REPLICATE:
             self.next_index += entries
         else:

@@ -23,7 +23,7 @@ class PendingRead:
 
 
 class PendingReads:
-    """The leader's pending reads in order of arrival, so that one round confirms all that arrived before it."""
+    """The leader's pending reads in order of arrival. One heartbeat round confirms all reads that preceded it."""
 
     __slots__ = ("_limit", "_reads", "asked_round")
 

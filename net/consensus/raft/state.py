@@ -44,7 +44,6 @@ class RaftState:
     # -- recovery --------------------------------------------------------------------------------------------------
 
     def restore_snapshot(self, index: int, term: int, digest: bytes) -> None:
-        """Restart the log from a checkpoint of this epoch; see `RaftCore.install_snapshot`."""
         if index > self.commit_index:
             self.log.restart(index, term, digest)
             self.commit_index = self._hinted_commit = index
@@ -108,9 +107,9 @@ class RaftState:
         self._out.persist(record, sync=True)
 
     def commit_to(self, index: int, hint: bool = False) -> None:
-        """Commit the entries up to `index`. Pass `hint` if no upcoming append will persist the commit index.
+        """Commit the entries up to `index`. With `hint`, also persist the commit index; use it if no append will do so.
 
-        The hint is written before the Commit is emitted, because the Commit may cause records of the next epoch.
+        The index is persisted before the Commit is emitted, because the Commit may cause records of the next epoch.
         """
         first = self.commit_index + 1
         self.commit_index = index

@@ -15,9 +15,9 @@ _WITNESSES_KEPT = 8192
 
 
 class AutoQueue:
-    """The Raft leader's queue in an AUTO epoch, in which critical contents wait for a Byzantine certificate (witness).
+    """The Raft leader's queue in AUTO mode, where a critical payload waits for its witness, a Byzantine certificate.
 
-    It also records which witnesses the epoch has used.
+    Items ("contents") are (kind, payload) pairs. The queue also records which witnesses the epoch has used.
     """
 
     def __init__(
@@ -27,7 +27,7 @@ class AutoQueue:
         settings: ConsensusSettings,
         may_pass: Callable[[EntryKind, bytes], bool] = lambda kind, payload: True,
     ) -> None:
-        """`may_pass` returns whether a content either needs no witness or is one that the replicas would witness."""
+        """`may_pass(kind, payload)` is False for a payload that needs a Byzantine certificate but cannot get one."""
         self._context = context
         self._may_pass = may_pass
         self._verifier = verifier
@@ -46,7 +46,7 @@ class AutoQueue:
         return set(self._queue)
 
     def add(self, contents: Iterable[Content]) -> list[Content]:
-        """Queue `contents`, and return those that were refused because they can never get a witness.
+        """Queue `contents`, and return those refused because they need a Byzantine certificate but cannot get one.
 
         Such contents would block the queue for as long as this node leads. Contents beyond the queue's limit are
         dropped silently; their submitters resend them.
@@ -62,7 +62,7 @@ class AutoQueue:
         return refused
 
     def sift(self) -> list[Content]:
-        """Remove and return the queued contents that have come to need a witness and can never get one."""
+        """Remove and return the queued contents that need a Byzantine certificate by now but cannot get one."""
         refused = {content for content in self._queue if not self._may_pass(*content)}
         dropped = [content for content in self._queue if content in refused]
         self._queue = deque(content for content in self._queue if content not in refused)
@@ -74,11 +74,11 @@ class AutoQueue:
         self._requested.clear()
 
     def request_again(self) -> None:
-        """Forget which witnesses were requested, so that all missing ones are requested again."""
+        """Forget which Byzantine certificates were requested, so that all missing ones are requested again."""
         self._requested.clear()
 
     def unrequested(self, needs_witness: Callable[[EntryKind, bytes], bool]) -> list[Content]:
-        """Return the queued critical contents whose witness has not been requested, and mark them as requested."""
+        """Return the queued contents for which a Byzantine certificate must be requested; mark them as requested."""
         if not self._queue:
             return []
         wanted: list[Content] = []
@@ -93,7 +93,7 @@ class AutoQueue:
         return wanted
 
     def ready(self, needs_witness: Callable[[EntryKind, bytes], bool]) -> list[Content]:
-        """Pop the contents at the front of the queue that may be ordered now, wrapping critical ones in witnesses."""
+        """Pop the contents at the front that can be proposed, attaching a Byzantine certificate where one is needed."""
         ready: list[Content] = []
         while self._queue:
             content = self._queue[0]
@@ -112,7 +112,7 @@ class AutoQueue:
         return ready
 
     def add_witnesses(self, entries: Iterable[Committed]) -> None:
-        """Store the certificates of blocks that the witness log has finalized."""
+        """Store the certificates of newly finalized Byzantine blocks, for attaching to the matching queued contents."""
         for committed in entries:
             entry = committed.entry
             if entry.kind not in (EntryKind.DATA, EntryKind.SWITCH) or entry.index in self._used:
@@ -129,14 +129,14 @@ class AutoQueue:
                 self._forget(next(iter(self._witnesses)))
 
     def settle(self, content: Content) -> None:
-        """Discard the stored witness of a committed `content` if the queue is empty, as it is on a follower."""
+        """Discard the Byzantine certificate of a committed `content` if the queue is empty, as it is on a follower."""
         if not self._queue:
             heights = self._by_content.get(content)
             if heights:
                 self._forget(heights[0])
 
     def use_witness(self, witness: Certificate, entry: Entry) -> bool:
-        """Return whether `witness` is valid for `entry` and unused in this epoch; if so, mark it as used."""
+        """Return whether the certificate `witness` is valid for `entry` and not yet used; if so, mark it as used."""
         if witness.context != self._context or witness.index in self._used or witness.index <= self._used_floor:
             return False
         try:
@@ -153,11 +153,14 @@ class AutoQueue:
 
     @property
     def used_witnesses(self) -> tuple[int, tuple[int, ...]]:
-        """The floor and the used witness heights above it. They are equal on all nodes after the same entry."""
+        """(floor, heights): Byzantine certificates up to block height `floor`, and at `heights`, count as used.
+
+        The value is equal on all nodes after the same entry.
+        """
         return self._used_floor, tuple(sorted(self._used))
 
     def restore_used(self, floor: int, heights: Iterable[int]) -> None:
-        """Restore the used witnesses from a checkpoint, and discard any of them that are still stored."""
+        """Restore `used_witnesses` from a checkpoint, and discard the stored certificates that count as used."""
         self._used_floor, self._used = floor, set(heights)
         for height in [each for each in self._witnesses if each in self._used or each <= floor]:
             self._forget(height)

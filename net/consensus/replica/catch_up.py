@@ -54,7 +54,7 @@ class ReplicaCatchUp:
         )
         self._warrants = Warrants(log.vouchers, fast_path=settings.fast_path)
         self._stranded: dict[int, int] = {}
-        """This node's commit index when each peer offered a checkpoint with unknown signers, to report it only once."""
+        """By peer, this node's commit index when it last reported `Stranded`. Prevents repeating the report."""
 
     # -- announcing the commit index -------------------------------------------------------------------------------
 
@@ -78,10 +78,10 @@ class ReplicaCatchUp:
         return self._sought_at + self._settings.election_timeout_max_s
 
     def seek_leader(self, now: float) -> None:
-        """Fetch missing entries from the peers in turn if this is a non-voting Raft member without a leader.
+        """If this is a non-voting Raft member without a leader, ask the peers in turn for missing entries.
 
-        The leader may have joined in an epoch that this node does not know, so that the two have no link. A voter would
-        learn of that epoch by requesting votes, but nobody would ever contact a non-voter.
+        The leader may have joined in an epoch that this node does not know, and then has no connection to this node. A
+        voter would learn of that epoch by requesting votes, but a non-voter would never be contacted.
         """
         if (seek_at := self._seek_at) is not None and now >= seek_at:
             self._sought_at = now
@@ -107,8 +107,8 @@ class ReplicaCatchUp:
     def on_stranger(self, sender: int, message: ConsensusMessage, now: float) -> None:
         """Handle a message from a non-member, which either was removed or joined in a later epoch.
 
-        One of the two nodes has missed a membership change. Entries from `sender` are accepted only if an operator's
-        warrant lists it as a member.
+        One of the two nodes has missed a membership change. Entries from `sender` are accepted only if it has presented
+        a member list, signed by an operator, that includes it.
         """
         log = self._log
         if isinstance(message, CommittedEntries):
@@ -124,7 +124,7 @@ class ReplicaCatchUp:
     # -- committed entries -----------------------------------------------------------------------------------------
 
     def fetch(self, peer: int, now: float) -> None:
-        """Record that `peer` seems to be ahead, and request entries from whichever such peer is next (`Fetches`)."""
+        """Record that `peer` seems to be ahead. If a request is due, send it to the next such peer in rotation."""
         turn = self._fetches.says_it_is_ahead(peer, self._log.peers, now)
         if turn is not None:
             self._ask_for_entries(turn)
@@ -201,7 +201,7 @@ class ReplicaCatchUp:
     # -- checkpoints for peers -------------------------------------------------------------------------------------
 
     def note_progress(self, follower: int, now: float) -> None:
-        """Record a Raft message from `follower`, which keeps its checkpoint transfer, if any, from expiring."""
+        """Record a Raft message from `follower`, so that a checkpoint transfer to that follower does not expire."""
         if self._log.raft is not None:
             self._laggards.heard_from(follower, now)
 
@@ -212,7 +212,7 @@ class ReplicaCatchUp:
                 self._offer_snapshot(peer, now)
 
     def _offer_snapshot(self, peer: int, now: float) -> None:
-        """Send the first chunk unless `peer` got a chunk recently. The peer requests the remaining ones."""
+        """Send the first chunk of a checkpoint unless `peer` got a chunk recently. The peer requests the rest."""
         if not self._laggards.is_busy(peer, now):
             self._send_chunk(peer, 0, 0, now)
 
@@ -220,7 +220,7 @@ class ReplicaCatchUp:
         self._send_chunk(sender, message.index, message.offset, now)
 
     def _send_chunk(self, peer: int, index: int, offset: int, now: float) -> None:
-        """Send the chunk at `offset` of the checkpoint at `index`, or the first chunk of one that supersedes it."""
+        """Send the chunk at `offset` of the checkpoint at `index`. If it is obsolete, start on the stable one."""
         log = self._log
         if log.stable is not None:
             checkpoint = self._laggards.checkpoint_for(peer, log.stable, log.history.first_index, now)
@@ -232,7 +232,7 @@ class ReplicaCatchUp:
                 self._out.append(Send(peer, chunk))
 
     def _show(self, peer: int, warrant: WarrantRecord | None) -> None:
-        """Send `warrant`, if any, to `peer`, which may not know any of the current members."""
+        """Send the operator-signed member list `warrant`, if any, to `peer`, which may know no current member."""
         if warrant is not None:
             self._out.append(
                 Send(peer, CommittedEntries(self._log.epoch, self._log.commit_index, (as_entry(warrant),)))
@@ -269,7 +269,7 @@ class ReplicaCatchUp:
             self._out.append(Send(sender, FetchSnapshot(self._log.epoch, receiver.index, receiver.offset)))
 
     def _warrant_of(self, sender: int, epoch: Epoch) -> WarrantRecord | None:
-        """Return the newer of this log's warrant and the one that `sender` sent for the members of `epoch`."""
+        """Return the newer of two operator-signed member lists: this node's, and the one `sender` sent for `epoch`."""
         known = (self._log.warrant, self._warrants.newest_for(sender, epoch))
         return max((each for each in known if each is not None), key=lambda each: each.epoch, default=None)
 

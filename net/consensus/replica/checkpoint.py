@@ -52,7 +52,8 @@ class Checkpoint:
     """A snapshot that replaces the log's entries up to `index`.
 
     `epoch` is the epoch that orders entry `index + 1`, `digest` the hash chain up to `index`, and `last_term` the term
-    or view of that entry. `used_witnesses` are the witness heights above `used_floor` that AUTO has used in this epoch.
+    or view of entry `index`. In AUTO mode, the Byzantine certificates up to height `used_floor`, and those at the
+    heights `used_witnesses`, cannot be used again.
     """
 
     epoch: Epoch
@@ -63,7 +64,7 @@ class Checkpoint:
     used_witnesses: tuple[int, ...]
     state: bytes
     warrant: WarrantRecord | None = field(default=None, compare=False, repr=False)
-    """Proof of the voters for nodes that do not know them (`net.consensus.replica.warrant`). Not in `statement`."""
+    """An operator-signed member list, for nodes that do not know the signers. Not covered by `statement`."""
 
     @cached_property
     def _facts(self) -> bytes:

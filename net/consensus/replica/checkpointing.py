@@ -15,8 +15,6 @@ _OWN_CHECKPOINTS_KEPT = 4
 
 
 class Checkpointing:
-    """Signs this node's checkpoints, collects the votes for them, and compacts the log when one becomes stable."""
-
     def __init__(
         self,
         log: ReplicaLog,
@@ -55,12 +53,12 @@ class Checkpointing:
             self._certify(self._taken[vote.index])
 
     def forget(self, index: int) -> None:
-        """Discard the pending checkpoints and votes up to `index`, at which a checkpoint is stable."""
+        """Discard the pending checkpoints and votes up to `index`, because a majority signed the checkpoint there."""
         self._taken = {at: taken for at, taken in self._taken.items() if at > index}
         self._votes.forget_up_to(index, self._log.membership.keys)
 
     def _certify(self, taken: Checkpoint) -> None:
-        """Make `taken` stable and compact the log if a majority signed it; report voters that signed another state."""
+        """Compact the log if a majority has signed the checkpoint `taken`; report voters that signed another state."""
         certificate, disagree = self._votes.certify(taken, self._log.verifier.verifies)
         for voter in disagree:
             reason = f"signed another state than this node after entry {taken.index}"

@@ -253,7 +253,6 @@ class Replica:
 
     @property
     def peers(self) -> tuple[int, ...]:
-        """The ids of the running epoch's members other than this node."""
         return self.log.peers
 
     @property
@@ -263,7 +262,6 @@ class Replica:
 
     @property
     def verifier(self) -> Verifier:
-        """A verifier with the keys of the running epoch's voters."""
         return self.log.verifier
 
     @property
@@ -372,9 +370,9 @@ class Replica:
         return self._finish(now)
 
     def set_pipelined(self, is_on: bool, now: float) -> list[Effect]:
-        """Set whether this node proposes again right after each commit.
+        """Set whether this node's application submits its next proposal right after each commit.
 
-        If it does, a Raft leader sends the commit index with the next entry, and packs small payloads that are proposed
+        If so, a Raft leader sends the commit index with the next entry, and packs small payloads that are proposed
         together into one entry.
         """
         self._cores.is_pipelined = is_on

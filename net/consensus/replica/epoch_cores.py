@@ -13,7 +13,7 @@ from net.consensus.submissions import Content, Submissions
 from net.messages import ENDS_EPOCH, Committed, ConsensusMessage, Forward
 
 PIPELINED_BATCH_BYTES = 4_096
-"""Size limit of a pipelined batch. It is small because proving one payload of an entry means sending all of them."""
+"""Size limit of a batch in pipelined mode. It is small because the proof of one payload includes the whole batch."""
 
 
 class EarlyMessages:
@@ -60,11 +60,10 @@ class EpochCores:
         self._out = out
         self._elections_before = 0
         self.is_pipelined = False
-        """See `Replica.set_pipelined`."""
         self.rounds = 0
         """Number of proposal rounds that were committed while this node was the leader."""
         self.witness_at: float | None = None
-        """AUTO: when to request the missing witnesses again."""
+        """AUTO mode: when to request the missing Byzantine certificates (witnesses) again."""
 
     @property
     def elections(self) -> int:
@@ -107,7 +106,7 @@ class EpochCores:
     # -- AUTO ------------------------------------------------------------------------------------------------------
 
     def _pump_auto(self, now: float) -> None:
-        """AUTO leader only: request missing witnesses and propose the queued contents that are ready."""
+        """AUTO leader only: request missing Byzantine certificates and propose the queued contents that are ready."""
         log = self._log
         raft, bft, auto = log.raft, log.bft, log.auto
         if raft is None or bft is None or auto is None or raft.role != "leader":
@@ -126,7 +125,7 @@ class EpochCores:
             self.absorb(raft.propose_entries(self._packed(ready), now), now)
 
     def ask_for_witnesses_again(self, now: float) -> None:
-        """Request the missing witnesses again from all peers, in case the witness log's leader has ignored them."""
+        """Request the missing Byzantine certificates from all peers, in case the Byzantine leader ignored them."""
         self.witness_at = None
         log = self._log
         raft, bft, auto = log.raft, log.bft, log.auto
@@ -156,7 +155,7 @@ class EpochCores:
                 self._out.append(effect)
 
     def absorb_byzantine(self, effects: list[Effect], now: float, pump: bool = True) -> None:
-        """Process the effects of the Byzantine core. In AUTO mode its commits are witnesses, not log entries."""
+        """Process the Byzantine core's effects. In AUTO mode its commits only certify payloads for the Raft log."""
         if self._log.raft is None:
             self.absorb(effects, now)
             return

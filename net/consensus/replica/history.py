@@ -11,7 +11,7 @@ ENTRY_BYTES = 512
 
 
 class History:
-    """The most recent committed raw entries, about `limit` at most, contiguous up to `last_index`.
+    """The most recent committed entries, about `limit` at most, contiguous up to `last_index`.
 
     `digest` is the hash chain of all committed entries, including those that have been dropped.
     """
@@ -62,7 +62,7 @@ class History:
         return tuple(self._entries[start : max(0, last_index - self.first_index + 1)])
 
     def slice(self, first_index: int, limit: int, limit_bytes: int) -> tuple[Committed, ...]:
-        """Return up to `limit` entries and about `limit_bytes` from `first_index` on; none if it is not retained."""
+        """Return up to `limit` entries and about `limit_bytes` from `first_index` on; none if that index is gone."""
         if not self.first_index <= first_index <= self.last_index:
             return ()
         found: list[Committed] = []
@@ -87,7 +87,7 @@ FETCH_BYTES = 1 << 20
 
 
 class Fetches:
-    """Chooses the peer for each fetch request: one request per `interval_s`, except to follow up a full response."""
+    """Chooses the peer for each catch-up request, and allows one per `interval_s` unless the last response was full."""
 
     __slots__ = ("_ahead", "_asked", "_asked_at", "_interval_s", "_questions")
 
@@ -116,7 +116,7 @@ class Fetches:
 
 
 def is_full(answer: CommittedEntries, limit: int) -> bool:
-    """Return whether `answer` is as large as the limits allow, as an honest peer's is (`History.slice`).
+    """Return whether the response `answer` holds as many entries as the limits allow, as an honest peer's would.
 
     Without this check, a Byzantine peer could tie up a lagging node by sending one entry at a time.
     """

@@ -12,20 +12,20 @@ from net.storage.records import IncarnationRecord, encode_record
 
 
 def first_incarnation(public_key: bytes) -> bytes:
-    """Return the incarnation of a node that is admitted with a new key.
+    """Return the disk identifier (incarnation) of a node that is admitted with a new key.
 
-    Its id may once have been another node's. The incarnation keeps it from voting in that node's epochs as it replays
-    the log.
+    The node's id may have belonged to an earlier node. A distinct incarnation keeps the new node from voting in the
+    earlier node's epochs while it replays the log.
     """
     return public_key[:INCARNATION_BYTES]
 
 
 def claim_incarnation(log: DurableLog, marker: Path, first: bytes = b"") -> bool:
-    """Write the incarnation record to `log` if it is empty, and return whether the node has lost an earlier log.
+    """Write a disk identifier (incarnation) to `log` if it is empty; return whether the node lost an earlier log.
 
     A node's first log gets the incarnation `first`, which the membership lists from the start. A later empty log means
-    a new disk without the earlier votes. It gets a random incarnation, so the node cannot vote until the membership
-    lists that. `marker` records that the node has run; it must survive the loss of the log, so put it next to the key.
+    a new disk without the earlier votes. That disk gets a random incarnation, so the node cannot vote until it is
+    readmitted. The file `marker` records that the node has run; it must outlive the log, so put it next to the key.
     """
     if log.read_all():
         lost = False

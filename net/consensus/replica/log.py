@@ -34,7 +34,7 @@ from net.storage.records import (
 _SINGLE = (EntryKind.DATA, EntryKind.SWITCH)
 
 Validate = Callable[[EntryKind, bytes, Membership, int | None], bool]
-"""A check of whether an honest leader may propose a content, given the epoch's members and the index, if known."""
+"""Checks whether an honest leader may propose an entry. Arguments: kind, payload, members, and index if known."""
 
 
 class ReplicaLog:
@@ -48,7 +48,7 @@ class ReplicaLog:
     raft: RaftCore | None
     """The core that orders the log in RAFT and AUTO epochs; None in a Byzantine epoch."""
     bft: BftCore | None
-    """The core that orders the log in a Byzantine epoch, or the witness log in an AUTO epoch; otherwise None."""
+    """The Byzantine core. It orders the log in BFT mode, certifies critical entries in AUTO, and is None in RAFT."""
     auto: AutoQueue | None
 
     def __init__(
@@ -77,16 +77,15 @@ class ReplicaLog:
         self._matters = matters
         self._first_authorities = dict(authorities)
         self.vouchers = dict(authorities)
-        """Keys of the operators whose warrants are trusted. The node updates them, possibly ahead of its log."""
+        """Keys of the operators whose signed member lists are trusted. They may be newer than this node's log."""
         self.stable: CertifiedCheckpoint | None = None
         """The newest stable checkpoint, with which the durable log begins."""
         self.noted: dict[int, Checkpoint] = {}
         """Checkpoints whose state has been requested, by index; they do not contain the state yet."""
         self.warrant: WarrantRecord | None = None
-        """Warrant for the current members; None for the session's initial members."""
+        """The operator-signed list of the current members; None while they are the session's initial members."""
         self.nodes: tuple[int, ...] = ()
         self.removed = False
-        """Whether this node has been removed from the membership."""
         self.enter_epoch(first_epoch(mode, leader_hint, membership, settings.first_rules))
 
     @property
@@ -103,7 +102,6 @@ class ReplicaLog:
 
     @property
     def authorities(self) -> Mapping[int, bytes]:
-        """The keys of the running epoch's operators."""
         return self.membership.authorities(self._first_authorities)
 
     @property
@@ -142,12 +140,10 @@ class ReplicaLog:
 
     @property
     def stable_index(self) -> int:
-        """Index of the newest stable checkpoint; 0 if there is none."""
         return 0 if self.stable is None else self.stable.index
 
     @property
     def byzantine(self) -> BftCore:
-        """The Byzantine core. Raises `RuntimeError` if the epoch has none."""
         if self.bft is None:
             raise RuntimeError(f"Byzantine consensus is not running in epoch {self.epoch} (mode {self.mode.name})")
         return self.bft
@@ -191,21 +187,21 @@ class ReplicaLog:
                 self.auto = AutoQueue(epoch.witness_context, self.verifier, self._settings, self.may_pass)
 
     def may_pass(self, kind: EntryKind, payload: bytes) -> bool:
-        """AUTO: return whether `payload` either needs no witness or is one that this node would vote to witness."""
+        """AUTO mode: return False if `payload` needs a Byzantine certificate but this node would not vote for it."""
         return not self.needs_witness(kind, payload) or self.byzantine.state.accepts(kind, payload)
 
     def needs_witness(self, kind: EntryKind, payload: bytes) -> bool:
-        """AUTO: return whether, in the current state, this node orders `payload` only with a witness.
+        """AUTO mode: return whether `payload` is critical in the current state, and so needs a Byzantine certificate.
 
-        A membership change needs none: it has an authorised signature, and the witness log ends with the epoch.
+        A membership change needs none: it has an authorised signature, and the Byzantine log ends with the epoch.
         """
         return kind is not EntryKind.MEMBERSHIP and self._critical(payload)
 
     def judges(self, kind: EntryKind, payload: bytes, index: int | None = None) -> bool:
-        """Return whether a Byzantine vote may accept this content. Only contents that end the epoch are checked here.
+        """Return whether this node may cast a Byzantine vote for the payload.
 
-        Others go to the application's `validate`. It is passed the epoch's members, because the application may not yet
-        have applied the entry that began the epoch: that Commit can be among the effects of the same call.
+        Entries that end the epoch are checked here, all others by the application's `validate`. That function is passed
+        the epoch's members, because the application may not have applied the entry that began the epoch yet.
         """
         if kind in ENDS_EPOCH:
             return self._epoch_after(kind, payload, self.running_epoch.base_index + 1, GENESIS_DIGEST) is not None
@@ -214,7 +210,7 @@ class ReplicaLog:
     # -- deciding --------------------------------------------------------------------------------------------------
 
     def decide(self, committed: Committed) -> tuple[Committed, bool, Epoch | None]:
-        """Append a committed raw entry. Return it unwrapped, whether it is denied, and the epoch it starts, if any."""
+        """Append a committed entry. Return (the unwrapped entry, whether it is denied, the epoch it starts or None)."""
         self.history.append(committed)
         entry, witness, refused = committed.entry, None, False
         if self.running_epoch.mode is Mode.AUTO:
@@ -252,11 +248,11 @@ class ReplicaLog:
         return begun(self.running_epoch, payload, index, digest, self.authorities)
 
     def _unwrap(self, raw: Entry) -> tuple[Entry, Certificate | None, bool]:
-        """AUTO: return the unwrapped entry, its witness, and whether it is denied because the witness is invalid.
+        """AUTO mode: return (the unwrapped entry, its Byzantine certificate or None, whether the entry is denied).
 
-        Whether the entry is critical is not checked here. That depends on the state after the previous entry, which is
-        not available when several entries commit at once. The state machine checks it (invariant 4 of
-        `net.consensus.replica.core`).
+        An entry with an invalid certificate is denied. Whether a certificate is required depends on the state after the
+        previous entry, which is not available when several entries commit at once. The state machine therefore checks
+        that (invariant 4 of `net.consensus.replica.core`).
         """
         try:
             entry, witness = unwrapped(raw)
@@ -279,7 +275,7 @@ class ReplicaLog:
         self.noted[index] = Checkpoint(epoch, index, digest, term, floor, used, b"", self.warrant)
 
     def adopt(self, certified: CertifiedCheckpoint) -> None:
-        """Reset the history, the used witnesses and the warrant to a checkpoint of the running epoch."""
+        """Take over the log position, used Byzantine certificates and signed member list of this epoch's checkpoint."""
         checkpoint = certified.checkpoint
         self.history.restart(checkpoint.index, checkpoint.last_term, checkpoint.digest)
         if self.auto is not None:

@@ -18,8 +18,8 @@ from net.storage.records import RecordError, decode_witness
 _FORWARDED = (EntryKind.DATA, *ENDS_EPOCH)
 
 NEW_DISK_AFTER_S = 10.0
-"""Minimum time between two disk replacements by one voter. Each starts an epoch and restarts the leader's cycle, so a
-faulty voter that replaced its disk in every epoch could keep any cycle from finishing."""
+"""Minimum time between two disk replacements by one voter. Each replacement starts an epoch and restarts the leader's
+trading cycle, so without a limit a faulty voter could keep any cycle from finishing."""
 
 
 class ReplicaOrdering:
@@ -39,7 +39,7 @@ class ReplicaOrdering:
         self._sign = sign
         self._settings = settings
         self._asked_readmission_in: int | None = None
-        """The last epoch in which this node requested readmission."""
+        """The last epoch in which this node, having lost its disk, requested to vote again."""
         self._noted_epoch = 0
         self._disks: dict[int, bytes] = {}
         self._disk_named_at: dict[int, float] = {}
@@ -77,7 +77,7 @@ class ReplicaOrdering:
             self._cores.forward(self._log.peers, contents)
 
     def hand_over_waiting(self, now: float) -> None:
-        """Send the pending submissions to the leader if it has changed, or if the slow start allows more."""
+        """Send the pending submissions if the leader has changed, or the next few during a gradual resend."""
         waiting, auto = self._submissions, self._log.auto
         count, key = len(waiting), self._leader_key()
         if count and waiting.handed_to != key:
@@ -132,7 +132,7 @@ class ReplicaOrdering:
         return log.raft is not None or log.judges(kind, payload)
 
     def _order_again(self, contents: list[Content], now: float) -> None:
-        """Leader only: propose those of this node's own `contents` that its full queue had dropped."""
+        """Leader only: propose this node's own `contents` again if they were dropped because the queue was full."""
         log = self._log
         if log.raft is None:
             self._cores.absorb_byzantine(log.byzantine.on_forward(log.node, contents, now), now)
@@ -140,7 +140,7 @@ class ReplicaOrdering:
             self._cores.order(self._not_in_flight(log.raft, contents), now)
 
     def on_forward(self, sender: int, message: Forward, now: float) -> None:
-        """Handle forwarded contents: order them as the leader, or in Byzantine consensus check that the leader does."""
+        """Handle forwarded payloads. The leader proposes them; other Byzantine replicas check that the leader does."""
         if message.kind not in _FORWARDED:
             return
         log = self._log
@@ -168,10 +168,10 @@ class ReplicaOrdering:
         self._disks, self._noted_epoch = disks, log.epoch
 
     def _is_too_soon(self, kind: EntryKind, payload: bytes, now: float) -> bool:
-        """Return whether the content is a voter's disk replacement within `NEW_DISK_AFTER_S` of its previous one.
+        """Return whether the payload is a voter's disk replacement within `NEW_DISK_AFTER_S` of its previous one.
 
-        The voter resends it like any uncommitted submission. Only the leader and the nodes that monitor it apply this
-        check; no vote depends on it, because clocks differ.
+        The voter resends such a request like any uncommitted submission. This check only filters forwarded requests; no
+        vote depends on it, because clocks differ.
         """
         if kind is not EntryKind.MEMBERSHIP:
             return False

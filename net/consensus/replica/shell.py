@@ -46,16 +46,12 @@ IMMINENT_S: Final = 0.002
 
 
 class Wire(Protocol):
-    """The transport methods that the shell uses."""
-
     def broadcast(self, peer_ids: Sequence[int], message: ConsensusMessage, *, round_id: int = 0) -> None: ...
 
     def flush(self) -> None: ...
 
 
 class DurableLog(Protocol):
-    """The log methods that the shell uses."""
-
     def append(self, record: bytes) -> None: ...
 
     def sync(self) -> None: ...
@@ -143,7 +139,7 @@ class ReplicaShell:
         self._stopped = False
         self.syncs = 0
         self.on_work: Callable[[int, int, int], None] | None = None
-        """Receives the start and end (`time.perf_counter_ns`) and the CPU time of each turn of the core, in ns."""
+        """Called after each call of the core with its start, end (`time.perf_counter_ns`) and CPU time, all in ns."""
 
     def start(self) -> None:
         self._ask(lambda: self._core.start(self._clock()))
@@ -168,7 +164,6 @@ class ReplicaShell:
         self._ask(lambda: self._core.propose(payloads, self._clock()), TooManySubmissions)
 
     def set_pipelined(self, is_on: bool) -> None:
-        """See `Replica.set_pipelined`."""
         self._ask(lambda: self._core.set_pipelined(is_on, self._clock()))
 
     def switch_mode(self, order: SwitchOrder) -> None:
@@ -184,7 +179,7 @@ class ReplicaShell:
         self._ask(lambda: self._core.resign(successor, self._clock()), RuntimeError, ValueError)
 
     async def read_index(self) -> int | None:
-        """Return the index from which a read is linearizable, or None if no leader confirmed it; then retry."""
+        """Return the index from which a read is linearizable. None means that no leader confirmed it: retry."""
         if self._stopped:
             return None
         self._last_read += 1
@@ -225,10 +220,10 @@ class ReplicaShell:
         self._ask(lambda: self._core.tick(self._clock()))
 
     def _ask(self, ask: Callable[[], list[Effect]], *refusals: type[Exception]) -> None:
-        """Call the core through `ask` and apply its effects. An exception stops the shell, unless it is a refusal.
+        """Call the core through `ask` and apply its effects. Any exception not in `refusals` stops the shell.
 
         `refusals` are the exact exception types that mean that the core did nothing; they are raised to the caller. If
-        a message fails, earlier ones in the same turn count as never received, as none of their effects was applied.
+        one message of a batch fails, the earlier ones count as never received, as none of their effects was applied.
         """
         if self._stopped:
             return
@@ -318,7 +313,7 @@ class ReplicaShell:
                 raise
 
     def _send_run(self, effects: list[Effect], position: int) -> int:
-        """Broadcast the message of consecutive `Send`s that share it, and return the position after them."""
+        """Broadcast one message for all consecutive `Send`s from `position` that share it; return the next position."""
         first = effects[position]
         assert isinstance(first, Send)
         peers = [first.to]

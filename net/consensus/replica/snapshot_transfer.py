@@ -25,7 +25,7 @@ class CertifiedCheckpoint:
         return self.checkpoint.index
 
     def with_warrant(self, warrant: WarrantRecord | None) -> CertifiedCheckpoint:
-        """Return a copy that carries `warrant`, which identifies the signers to nodes that do not know them."""
+        """Return a copy with the operator-signed member list `warrant`, for nodes that do not know the signers."""
         return replace(self, checkpoint=replace(self.checkpoint, warrant=warrant))
 
     def chunk(self, epoch: int, offset: int, limit: int) -> SnapshotChunk | None:
@@ -108,9 +108,9 @@ class SnapshotReceiver:
         return min(self._progress_at + self._patience_s, self._began_at + earned)
 
     def take(self, sender: int, chunk: SnapshotChunk, now: float) -> CertifiedCheckpoint | None:
-        """Add a chunk from an admitted `sender` if it is the next one, and return the checkpoint once it is complete.
+        """Append `chunk` if it is the next one, and return the checkpoint once it is complete. Check `admits` first.
 
-        Raises `CheckpointError` if the result does not match the certificate; all of it then came from `sender`.
+        Raises `CheckpointError` if the result does not match the certificate; all chunks then came from `sender`.
         """
         if not 0 < chunk.total_bytes <= CHECKPOINT_BYTES_MAX:
             raise CheckpointError(
@@ -205,7 +205,7 @@ class Laggards:
     def checkpoint_for(
         self, peer: int, stable: CertifiedCheckpoint, first_index: int, now: float
     ) -> CertifiedCheckpoint:
-        """Return the checkpoint to send `peer`: the one in transfer if all later entries are kept, else `stable`."""
+        """Return the checkpoint being sent to `peer` if the log still holds all later entries, otherwise `stable`."""
         laggard = self._laggards.get(peer)
         if laggard is not None and laggard.checkpoint.index + 1 >= first_index:
             laggard.heard_at = laggard.asked_at = now

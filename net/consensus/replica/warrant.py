@@ -23,13 +23,13 @@ from net.messages import Certificate, CheckpointCertificate, Committed, Entry, E
 from net.storage.records import WarrantRecord
 
 _NO_ENTRY = bytes(32)
-"""The placeholder digest that marks an entry as a warrant."""
+"""The placeholder digest that marks an entry as a signed member list (warrant) rather than a log entry."""
 _KEPT = 2
-"""Warrants kept per node: one for the current members, one for the signers of its checkpoint."""
+"""Signed member lists kept per sender: one for the current members, one for the signers of the sender's checkpoint."""
 
 
 def warrant_for(ended: Epoch, payload: bytes, authorities: Mapping[int, bytes]) -> WarrantRecord | None:
-    """Return the warrant for the MEMBERSHIP `payload` that ended epoch `ended`; None if no operator signed it."""
+    """Return the MEMBERSHIP `payload` that ended epoch `ended` as a standalone proof; None if no operator signed it."""
     if decode_change(payload).author not in authorities:
         return None
     return WarrantRecord(ended.number, ended.mode, ended.base_index, ended.base_digest, ended.rules, payload)
@@ -56,7 +56,7 @@ def _warrants_in(entries: Iterable[Committed]) -> Iterator[WarrantRecord]:
 
 
 class Warrants:
-    """Warrants received from other nodes, stored per sender so that no node can displace another's."""
+    """Operator-signed member lists (warrants) from other nodes, kept per sender so that none can displace another's."""
 
     def __init__(self, authorities: Mapping[int, bytes], *, fast_path: bool) -> None:
         self._authorities = authorities
@@ -64,7 +64,7 @@ class Warrants:
         self._shown: dict[int, list[tuple[WarrantRecord, Membership]]] = {}
 
     def take(self, sender: int, entries: Sequence[Committed], epoch: int) -> None:
-        """Store the valid warrants among `entries` that end the running `epoch` or a later one."""
+        """Store the validly signed member lists among `entries` that take effect after the running `epoch`."""
         for warrant in _warrants_in(entries):
             known = self._shown.get(sender, [])
             if warrant.epoch < epoch or any(warrant == each for each, _ in known):
@@ -105,10 +105,10 @@ class Warrants:
         return False
 
     def newest_for(self, sender: int, epoch: Epoch) -> WarrantRecord | None:
-        """Return the newest warrant from `sender` that lists the members of `epoch`, or None.
+        """Return the newest signed member list from `sender` that matches the members of `epoch`, or None.
 
-        The members are compared because an operator may have signed a change that lost to another and was never
-        committed. Disks are ignored, because a node that loses its disk registers the new one without an operator.
+        The members are compared because an operator may have signed a change that was never committed. Disk identifiers
+        are ignored, because a node that loses its disk registers the new one without an operator.
         """
         return next(
             (

@@ -86,7 +86,7 @@ from net.storage.records import Record
 
 
 class BftCore:
-    """One replica's Byzantine state machine, for an epoch's main log or for an AUTO epoch's witness log."""
+    """One replica's Byzantine state machine. With `witness`, it only certifies payloads for AUTO mode's Raft log."""
 
     state_type: type[BftState] = BftState
     views_type: type[BftViews] = BftViews
@@ -105,9 +105,9 @@ class BftCore:
         voting: bool = True,
         matters: Callable[[bytes], bool] = lambda payload: True,
     ) -> None:
-        """`voting` is False for a learner, and for a voter whose disk is not the one that the membership lists.
+        """`voting` is False for a learner, and for a voter that lost its disk and has not been readmitted.
 
-        For `matters`, see `net.consensus.replica.core.Replica`.
+        `matters(payload)` returns whether the payload could still change the state, so that the leader must propose it.
         """
         self.state = state = self.state_type(node, epoch, witness, verifier, settings, validate, voting)
         self._settings = settings
@@ -178,7 +178,7 @@ class BftCore:
         return self._take(now)
 
     def step(self, sender: int, message: ConsensusMessage, now: float) -> list[Effect]:
-        """Handle a message. Raise `TypeError` if it is of another protocol, `SafetyViolation` if over f nodes lie."""
+        """Handle a message. Raise `TypeError` for another protocol's, `SafetyViolation` if over f nodes are faulty."""
         state = self.state
         if state.sealed:
             return []
@@ -222,11 +222,11 @@ class BftCore:
         return self._take(now)
 
     def on_forward(self, sender: int, contents: Sequence[Content], now: float) -> list[Effect]:
-        """Handle forwarded contents: the leader proposes those not yet in flight, and other nodes check that it does.
+        """Handle forwarded `contents`: the leader proposes those not yet in flight, and other nodes check that it does.
 
-        Committed contents from peers are ignored, or two nodes that each consider the other the leader would forward
-        them forever. Deliberate repeats are an exception (`net.consensus.submissions`), as are this node's own
-        contents.
+        Contents that are already committed are ignored; otherwise two nodes that each consider the other the leader
+        would forward them forever. This node's own contents and deliberate repeats (`net.consensus.submissions`) are
+        exempt.
         """
         state = self.state
         if sender != state.node:
@@ -260,7 +260,7 @@ class BftCore:
         return self.state.accepts(kind, payload, self.state.highest_height + 1)
 
     def resign(self, now: float) -> list[Effect]:
-        """Leader only: give up the view. Peers follow a leader's own NULLIFY at once, without a timeout."""
+        """Leader only: give up the view. Peers then change the view at once, without waiting for a timeout."""
         if self.state.leader == self.state.node:
             self._views.nullify(now)
         return self._take(now)

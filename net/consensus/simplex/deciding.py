@@ -22,7 +22,7 @@ _UNCHECKED_MAX = 64
 
 
 class SafetyViolation(RuntimeError):
-    """Two certificates contradict each other: more than f nodes lie. The node must stop."""
+    """Two certificates contradict each other, so more than f nodes are Byzantine. The node must stop."""
 
 
 class BftDeciding:
@@ -112,7 +112,7 @@ class BftDeciding:
             self._confirm_ancestors(now)
 
     def _confirm_ancestors(self, now: float) -> None:
-        """FINALIZE-vote the ancestors of the lowest finalized block, so that each gets its own certificate (R6)."""
+        """FINALIZE-vote the ancestors of the lowest finalized block, so that each gets a certificate (rule R6)."""
         state = self._state
         certificate = state.finalized[min(state.finalized)]
         digest = certificate.digest
@@ -130,7 +130,7 @@ class BftDeciding:
         state.settle(committed, block)
 
     def remember(self, committed: Committed) -> None:
-        """Record the contents for duplicate detection, except in a witness log, where a repeat needs a new witness."""
+        """Record the entry for duplicate detection, except in AUTO mode, where a repeat needs its own certificate."""
         if not self._state.witness:
             self._known.add(contents_of(committed.entry.kind, committed.entry.payload))
 
@@ -148,7 +148,7 @@ class BftDeciding:
     def install(self, committed: Committed, now: float) -> None:
         """Install the next committed entry from a peer. The caller must have verified its certificate.
 
-        A witness that the peer attached is discarded, because a Byzantine epoch has no witnesses.
+        `committed.witness` is discarded, because only AUTO mode uses that field.
         """
         state = self._state
         if committed.entry.index != state.committed_height + 1 or state.sealed:
@@ -160,7 +160,6 @@ class BftDeciding:
         self._after_decision(now)
 
     def install_snapshot(self, index: int, term: int, digest: bytes, now: float) -> None:
-        """Continue the log from a checkpoint; see `BftCore.install_snapshot`."""
         state = self._state
         if index > state.committed_height and not state.sealed:
             state.move_base_to(index, term, digest)
@@ -170,7 +169,7 @@ class BftDeciding:
             self._after_decision(now)
 
     def skip_ahead(self, now: float) -> None:
-        """Skip to the highest finalized height of a witness log, which has no state and so needs no earlier blocks."""
+        """AUTO mode: skip to the highest finalized height. Blocks there only certify payloads, so gaps are harmless."""
         state = self._state
         certificate = state.finalized[max(state.finalized)]
         self._out.persist(CertificateRecord(certificate, True))
@@ -184,7 +183,7 @@ class BftDeciding:
     # -- certificates from peers --------------------------------------------------------------------------------------
 
     def on_notice(self, sender: int, certificate: Certificate, now: float) -> None:
-        """Handle a peer's certificate. The leader's finalizations are verified only after this turn's votes are sent.
+        """Handle a peer's certificate. Verifying the leader's finalizations is deferred until pending votes are sent.
 
         The leader is waiting for those votes, whereas nobody waits for the verification.
         """

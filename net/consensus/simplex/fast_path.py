@@ -83,10 +83,10 @@ Chain = tuple[bytes, ...]
 
 
 def extendable(reports: Mapping[int, Sequence[Chain]], leader: int, quorum: int, enough: int) -> set[bytes | None]:
-    """Return the digests that a later view may extend in a view led by `leader` (F5). None means it may be skipped.
+    """Return the digests of one view's blocks that a later view may extend (rule F5); None allows skipping the view.
 
-    `reports` maps each node to the chains that its NULLIFY votes report. A Byzantine node may have several, and peers
-    may rely on any of them. `enough` is n - 3f + 1.
+    `leader` led the view. `reports` maps each node to the chains of blocks that its NULLIFY votes report. A Byzantine
+    node may report several, and peers may rely on any of them. `enough` is n - 3f + 1.
     """
     found: set[bytes | None] = set()
     for chosen in combinations(sorted(reports), quorum):
@@ -206,7 +206,10 @@ class FastBftViews(BftViews):
         return height, NO_DIGEST if slot is None or slot.voted is None else slot.voted
 
     def _cast_nullify(self, view: int, height: int, digest: bytes) -> None:
-        """Cast a NULLIFY vote (F4), except below the decided view: a forgotten vote there may have reported more."""
+        """Cast a NULLIFY vote (rule F4), unless `view` precedes the last committed view.
+
+        Votes of such views have been discarded, so a new vote could contradict one that this node already sent.
+        """
         if view >= self._state.committed_view:
             super()._cast_nullify(view, height, digest)
 
@@ -329,7 +332,7 @@ class Grounds:
         return all(None in self.extendable(each) for each in range(last, view))
 
     def extendable(self, view: int) -> set[bytes | None]:
-        """Return the digests in `view` that a later view may extend. None among them means it may be skipped."""
+        """Return the digests in `view` that a later view may extend, plus None if `view` may be skipped."""
         if view not in self._extendable:
             state = self._state
             reports: defaultdict[int, list[Chain]] = defaultdict(list)
@@ -372,6 +375,6 @@ class Grounds:
 
 
 def enough_reports(core: FastBftCore | BftState) -> int:
-    """Return n - 3f + 1: the fewest reports that a possibly decided block has if its leader equivocated (F5)."""
+    """Return n - 3f + 1: the fewest NULLIFY votes that report a decided block if the leader equivocated (rule F5)."""
     state = _state_of(core)
     return len(state.nodes) - 3 * state.faults + 1

@@ -28,9 +28,9 @@ from net.storage.records import (
 
 RECENT_BLOCKS = 256
 PAST_SLOTS = 64
-"""Number of decided slots that are kept to check late votes for equivocation."""
+"""Number of decided (view, height) slots that are kept to check late votes for equivocation."""
 PROPOSED_BYTES_MAX = 64 << 20
-"""Limit on the undecided blocks of each leader, so that a faulty one cannot use up the others' space."""
+"""Limit on the bytes of each leader's undecided blocks, so that a faulty leader cannot use up all memory."""
 SMALL_PAYLOAD_BYTES = 4_096
 """Blocks up to this size are exempt from `PROPOSED_BYTES_MAX`; only their number is limited."""
 _ORDERED = (EntryKind.DATA, EntryKind.BATCH, EntryKind.SWITCH, EntryKind.MEMBERSHIP)
@@ -139,9 +139,9 @@ class BftState:
         self.wanted = {content: None for content in self.wanted if self.accepts(*content)}
 
     def accepts(self, kind: EntryKind, payload: bytes, height: int | None = None) -> bool:
-        """Return whether this node would vote for the content. `height` is its lowest possible index, if known.
+        """Return whether this node would vote for the payload. `height` is its lowest possible log index, if known.
 
-        The height is ignored in a witness log, whose heights are not log indices.
+        The height is ignored in AUTO mode, where block heights are not log indices.
         """
         if kind is EntryKind.NOOP:
             return payload == b""
@@ -207,7 +207,7 @@ class BftState:
     def has_room(self, proposal: Propose) -> bool:
         """Return whether there is room to store a block that is not yet certified.
 
-        Each leader may use one future view. A block that is dropped here but decided by others is fetched later.
+        Proposals are kept for at most one future view per leader. A dropped block is fetched later if it gets decided.
         """
         if proposal.view > self.view + len(self.nodes):
             return False
@@ -217,9 +217,9 @@ class BftState:
         return not kept or sum(kept) + len(proposal.payload) <= PROPOSED_BYTES_MAX
 
     def _is_under_way(self, slot: Slot) -> bool:
-        """Return whether `slot` must be completed, because its leader or an honest node has voted in it.
+        """Return whether the leader must finish `slot`, because that leader or an honest node has voted in it.
 
-        Up to f votes could all be Byzantine, and must not cost an honest leader its view.
+        Up to f other votes do not count: they could all be Byzantine, and must not cost an honest leader its view.
         """
         if slot.voted is not None or slot.notarization is not None or slot.finalization is not None:
             return True
@@ -262,7 +262,7 @@ class BftState:
         return slot
 
     def settle(self, committed: Committed, block: Block | None) -> None:
-        """Advance past a committed entry and discard obsolete state. An entry that ends the epoch seals the log."""
+        """Advance past a committed entry and discard obsolete state. An entry that ends the epoch stops this core."""
         entry = committed.entry
         self.move_base(committed.certificate)
         if block is not None:

@@ -60,7 +60,7 @@ class BftViews:
     # -- timers -------------------------------------------------------------------------------------------------------
 
     def _stretch(self) -> float:
-        """Return the timeout multiplier. It doubles with each view without a commit, until a view lasts long enough."""
+        """Return the timeout multiplier, which doubles with each consecutive view without a commit, up to 64."""
         return float(2 ** min(self._barren_views, 6))
 
     def _stuck_at(self) -> float | None:
@@ -72,9 +72,9 @@ class BftViews:
         return self._waiting_since + patience
 
     def _ignored_at(self) -> float | None:
-        """Return when the oldest expected content times out, regardless of other commits; None if there is none.
+        """Return when the oldest payload that the leader must commit times out, despite other commits; None if none.
 
-        Each content's timer starts when those before it are committed (PBFT §4.4), so a long queue does not penalise an
+        Each payload's timer starts when those before it are committed (PBFT §4.4), so a long queue does not penalise an
         honest leader. The timeout doubles with each consecutive view that was abandoned for this reason.
         """
         if self._oldest is None:
@@ -84,7 +84,7 @@ class BftViews:
         return self._oldest_since + min(settings.progress_timeout_s * stretch, settings.progress_timeout_max_s)
 
     def _silent_at(self) -> float | None:
-        """Return when the leader's silence times out, or None if this node is the leader."""
+        """Return when to give up the view unless its leader sends a message; None if this node is the leader."""
         if self._state.leader == self._state.node:
             return None
         settings = self._settings
@@ -240,7 +240,7 @@ class BftViews:
     # -- peers that lag -----------------------------------------------------------------------------------------------
 
     def in_range(self, sender: int, view: int, height: int, now: float) -> bool:
-        """Return whether a slot is close enough to store, which bounds memory. Also help `sender` if it lags."""
+        """Return whether (view, height) is near enough to store messages for. Help `sender` catch up if it lags."""
         state = self._state
         if height <= state.committed_height:
             if height < state.committed_height or view < state.view:

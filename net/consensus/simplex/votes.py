@@ -24,7 +24,7 @@ class Block:
 
 @dataclass(slots=True)
 class Tally:
-    """Verified votes of one phase in one slot: each voter's first digest, and the signatures per digest."""
+    """Verified votes of one phase at one view and height: each voter's first digest, and the signatures per digest."""
 
     digest_of: dict[int, bytes] = field(default_factory=dict)
     signatures: dict[bytes, dict[int, bytes]] = field(default_factory=dict)
@@ -93,7 +93,7 @@ class Nullifications:
         return list(self._votes.get(view, {}).values())
 
     def add_other(self, vote: Vote, most: int) -> bool:
-        """Store an equivocating voter's extra vote, which a peer may rely on; return False if known or over `most`."""
+        """Store an equivocating voter's extra vote; return False if it is known or the view has `most` extra votes."""
         others = self._others.setdefault(vote.view, [])
         if vote in others or len(others) >= most:
             return False

@@ -51,10 +51,9 @@ class BftVoting:
         self._held_back: list[Certificate] = []
         self._leads_on_disk = -1
         self.relay_at: float | None = None
-        """When to send the held certificates on their own, if no proposal has been sent by then."""
+        """When to broadcast the delayed certificates, unless a proposal has taken them along by then."""
 
     def go_on(self, now: float) -> None:
-        """Vote and propose, as far as the rules allow now."""
         self.vote_where_possible(now)
         self.propose_where_possible(now)
 
@@ -80,7 +79,7 @@ class BftVoting:
             self._propose_block(*self._next_content(), now)
 
     def _next_content(self) -> Content:
-        """Pop the oldest queued content, or a batch of the oldest. The witness log never batches."""
+        """Pop the oldest queued payload, or a batch of the oldest. Payloads certified for AUTO mode are not batched."""
         state = self._state
         most = 1 if state.witness else self._settings.batch_payloads
         waiting = [state.queue[at] for at in range(min(most, len(state.queue)))]
@@ -276,7 +275,7 @@ class BftVoting:
         self._count(slot, vote.phase, vote.digest, vote.voter, vote.signature, now)
 
     def _keep_late(self, slot: Slot | None, sender: int, vote: Vote) -> None:
-        """Check a vote that is no longer needed for equivocation; otherwise the last voter could sign anything.
+        """Check a vote that arrived after the quorum for equivocation, which would otherwise go undetected.
 
         Only votes sent by the voter itself are kept, and they are verified only if they conflict with another vote.
         """

@@ -48,14 +48,14 @@ from net.transport.one_rtt.packet import (
 from net.transport.udp import Address
 
 ROUND_TRIP_EVERY_S: Final = 0.001
-"""Minimum interval between round-trip samples. aioquic treats no round trip as shorter than this."""
+"""Minimum interval between round-trip samples. It equals the shortest round trip that aioquic records."""
 SPARSE_ROUND_TRIP_EVERY_S: Final = 0.05
-"""Minimum interval between samples with at most two packets in flight, when pacing and the window do not matter."""
+"""Minimum interval between round-trip samples with at most two packets in flight, when congestion is no concern."""
 IDLE_TIMER_GRAIN_S: Final = 0.01
 IDLE_TIMER_GRAIN_FRACTION: Final = 0.01
 """The idle timer is restarted at most once per this share of the idle timeout, and once per `IDLE_TIMER_GRAIN_S`."""
 PACKETS_UNACKNOWLEDGED_MAX: Final = 8
-"""Number of further packets after which an acknowledgement is sent at once, since a bulk sender waits for it."""
+"""Number of further packets after which a delayed acknowledgement is sent at once, so a bulk sender does not stall."""
 # Enumeration members are slow to look up.
 ACKED: Final = QuicDeliveryState.ACKED
 CONNECTED: Final = QuicConnectionState.CONNECTED
@@ -78,7 +78,7 @@ class ReadingConnection(LinkConnection):
     _acknowledge_from = 0
     """The packet number from which a pending acknowledgement is sent without delay."""
     _credit_due_at = 0.0
-    """The used bytes beyond which MAX_DATA must be raised; valid only while `_plain` is set."""
+    """The total of received stream bytes beyond which MAX_DATA must be raised; valid only while `_plain` is set."""
     _local_max_data_consumed = 0
     """Bytes delivered to the application. aioquic defines this field itself from 1.8 on."""
 
@@ -202,7 +202,7 @@ class ReadingConnection(LinkConnection):
         return eliciting
 
     def _read_stream(self, kind: int, buffer: Buffer) -> bool:
-        """Read a STREAM frame with a stream's next bytes. For any other, rewind `buffer` and return False."""
+        """Read a STREAM frame that continues its stream in order. Otherwise rewind `buffer` and return False."""
         start = buffer.tell()
         try:
             buffer.pull_uint8()

@@ -58,7 +58,7 @@ class SteadyConnection(ReadingConnection):
     _written: tuple[QuicStream, ...] = ()
     """The streams written since the last packet. While `_plain` is set, no other stream has data to send."""
     _ends_streams = False
-    """Whether this side has ever ended a stream. Any acknowledgement may then finish one, which has to be discarded."""
+    """Whether this side has ever ended a stream. If so, each packet needs a check for finished streams to discard."""
 
     # Calls that may require frames other than stream data, and so clear `_plain`
 
@@ -101,9 +101,10 @@ class SteadyConnection(ReadingConnection):
     # Sending
 
     def datagrams_to_send(self, now: float) -> list[tuple[bytes, Address]]:
-        """Return the datagrams to send. A pending acknowledgement goes with outgoing data, halving a round's packets.
+        """Return the (datagram, address) pairs to send.
 
-        aioquic writes one only once its timer has expired.
+        A pending acknowledgement is added to outgoing data, whereas aioquic waits for its timer. That halves the
+        packets of a consensus round.
         """
         datagram = self._build_short(now)
         if datagram is None:
@@ -146,7 +147,7 @@ class SteadyConnection(ReadingConnection):
     def rests_until(self, at: float) -> bool:
         """Return whether nothing must be sent and no timer can be due before `at`, without computing the timer.
 
-        Data that cannot be sent yet has gone through aioquic, which clears `_plain`, so the result is then False.
+        The result is also False while data is blocked, because that case goes through aioquic and clears `_plain`.
         """
         steady = self._one_rtt
         if steady is None or not self._plain or self._pacing_at is not None:

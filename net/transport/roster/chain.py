@@ -20,7 +20,7 @@ from net.identity import Identity, Roster, RosterEntry, verify_signature
 from net.storage.files import replace_shared_file
 
 CHANGE_BYTES_MAX: Final = 640
-"""Size limit of an encoded change, which must fit one datagram together with its witnesses."""
+"""Size limit of an encoded change, which must fit one datagram together with the nodes' countersignatures."""
 _FILE_BYTES_MAX: Final = 4_096
 
 
@@ -34,7 +34,7 @@ class RosterChange(msgspec.Struct, frozen=True, array_like=True):
     """Members that are new, or have a new address."""
     revoked: tuple[int, ...]
     faults: Annotated[int, msgspec.Meta(ge=1)]
-    """Number of Byzantine nodes tolerated for this change; it needs one more witness than this."""
+    """Number of Byzantine nodes tolerated for this change; it needs countersignatures from one node more than this."""
     author: int
     signature: bytes = b""
 
@@ -68,7 +68,7 @@ def witness(change: RosterChange, node: Identity) -> WitnessedChange:
 
 
 def swarm_id_of(first: Roster) -> bytes:
-    """Return the 32 bytes that identify a swarm. They depend only on its first operator, so they never change."""
+    """Return the 32-byte id of a swarm. It depends only on the first operator's key, so it never changes."""
     founder = b"".join(entry.public_key for entry in first.of_role("operator")[:1])
     return hashlib.sha256(b"tradetui swarm" + founder).digest()
 
@@ -81,12 +81,12 @@ class RosterChain:
         self.swarm_id = self._digest = swarm_id_of(first)
         self.changes: list[WitnessedChange] = []
         self.on_unstored: Callable[[OSError], None] = lambda error: None
-        """Called if a change cannot be stored. It applies anyway: a full disk must not keep a revoked key valid."""
+        """Called if a change cannot be stored. The change still applies, so that a full disk delays no revocation."""
         self._folder = folder
         self.load()
 
     def load(self) -> None:
-        """Read further changes from the folder, up to one that is missing or damaged; peers send the rest again."""
+        """Read further changes from the folder, up to the first missing or damaged file. Peers supply the rest."""
         with suppress(OSError, ValueError, msgspec.MsgspecError):
             while self._folder is not None:
                 data = read_bytes(_file(self._folder, self.revision + 1), _FILE_BYTES_MAX, "a change of the roster")
@@ -138,7 +138,7 @@ class RosterChain:
         }
 
     def extend(self, witnessed: WitnessedChange) -> bool:
-        """Apply and store a change if it is the next one and has enough witnesses; return whether it was."""
+        """Apply and store a change if it is next and enough nodes countersigned it; return whether it was applied."""
         if not self._append(witnessed):
             return False
         if self._folder is not None:

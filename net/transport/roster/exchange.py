@@ -33,7 +33,7 @@ class _Note(msgspec.Struct, array_like=True):
 
 
 class RosterExchange:
-    """Exchanges roster revisions and changes with other processes, and collects witnesses for a committed change."""
+    """Exchanges roster changes with other processes, and collects countersignatures on a committed change."""
 
     def __init__(
         self, chain: RosterChain, send: Callable[[bytes, Address], None], on_change: Callable[[RosterChange], None]
@@ -43,7 +43,7 @@ class RosterExchange:
         self._on_change = on_change
         self._box = SecretBox(hashlib.sha256(b"tradetui roster exchange" + chain.swarm_id).digest())
         self._own: WitnessedChange | None = None
-        """The newest change that this node's log has committed, with the witnesses collected so far."""
+        """The newest change that this node's log has committed, with the countersignatures collected so far."""
 
     @property
     def is_collecting(self) -> bool:
@@ -51,12 +51,12 @@ class RosterExchange:
         return self._own is not None and self._own.change.revision > self._chain.revision
 
     def decided(self, change: RosterChange, node: Identity) -> None:
-        """Countersign a change that the log has committed, and start collecting its witnesses."""
+        """Countersign a change that the log has committed, and start collecting the other nodes' countersignatures."""
         if self._own is None or change.revision > self._own.change.revision:
             self._own = witness(change, node)
 
     def tell(self, address: Address) -> None:
-        """Send this process's revision to `address`, with the change that it is collecting witnesses for, if any."""
+        """Send this process's roster revision to `address`, with any change that still needs countersignatures."""
         self._send_note(self._own if self.is_collecting else None, address)
 
     def receive(self, data: bytes, address: Address) -> bool:

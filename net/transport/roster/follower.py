@@ -37,10 +37,10 @@ class RosterFollower:
         self._has_news.set()
 
     async def run(self, *, asks_first: bool) -> None:
-        """Announce this process's revision to the members periodically, until cancelled.
+        """Announce this process's roster revision to the members periodically, until cancelled.
 
-        While the roster has never changed, nothing is sent, except with `asks_first` at the start and while no link is
-        up.
+        Nothing is sent as long as the roster has never changed. `asks_first` overrides that at the start and whenever
+        no link is up.
         """
         endpoint, is_urgent = self._endpoint, asks_first
         while True:
