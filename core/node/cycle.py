@@ -115,6 +115,7 @@ class Cycle:
         if not self._last_end_ns:
             self._processor.lap()
         tracer.begin(self._last_end_ns or None)
+        self._last_end_ns = 0  # if this cycle fails, its time is not attributed to the next one
         started_ns = time.time_ns()
         self._answered_s = time.perf_counter()
         self._numpy_kernels = len(postponed())

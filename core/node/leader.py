@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from core.market.pace import parse_pace
 from core.model.node_status import Duty, done
@@ -47,12 +48,13 @@ class ToggleAnswer:
     """Whether the epoch that the change was signed for has ended. It must then be signed again to take effect."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Asked:
-    """A change of toggles that waits for the next cycle boundary."""
+class _Rest(NamedTuple):
+    """The reason why the leader runs no cycles."""
 
-    change: ToggleChange
-    future: asyncio.Future[ToggleAnswer]
+    activity: str
+    """The reason as monitors show it."""
+    is_outage: bool = False
+    """Whether the gateway or the venue cannot take orders. Orders are reconciled after an outage."""
 
 
 class NotLeadingError(RuntimeError):
@@ -87,7 +89,8 @@ class Leader:
         self._event = event
         self._on_cycle = on_cycle
         self._pace = parse_pace(settings.pace)
-        self._asked: deque[_Asked] = deque(maxlen=CHANGES_QUEUED_MAX)
+        self._asked: deque[tuple[ToggleChange, asyncio.Future[ToggleAnswer]]] = deque()
+        """Toggle changes that wait for the next cycle boundary."""
         self._task: asyncio.Task[None] | None = None
         self._next_start = 0.0
         self.cycles_max = settings.cycles
@@ -109,7 +112,7 @@ class Leader:
         if len(self._asked) >= CHANGES_QUEUED_MAX:
             return ToggleAnswer(f"{CHANGES_QUEUED_MAX} toggle changes are already queued")
         future: asyncio.Future[ToggleAnswer] = asyncio.get_running_loop().create_future()
-        self._asked.append(_Asked(change, future))
+        self._asked.append((change, future))
         return await future
 
     def venue_changed(self, state: VenueState) -> None:
@@ -154,48 +157,42 @@ class Leader:
 
     async def run(self) -> None:
         """Run trading cycles until cancelled or until the leadership is lost."""
-        self._cycle.forget_last()
         try:
             await self._reconcile()
             while True:
                 await self._between_cycles()
                 step = self._state.cycles_done if self._prices is None else await self._next_step(self._prices)
-                if step is None:
-                    continue
-                if self._must_end_lap(step):
-                    await self._end_lap()
-                try:
-                    record = await self._cycle.run(step, self._state.toggles)
-                except OtherBarsError as error:
-                    if self._prices is None:
-                        raise RuntimeError(
-                            f"{error} than this node's recording: give every node the same file"
-                        ) from None
-                    if self._prices.overruled(error.bars):
-                        self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
-                    self._cycle.forget_last()
-                    continue
-                except StepMissedError as error:
-                    self._event(Severity.WARNING, str(error))
-                    self._cycle.forget_last()
-                    if self._has_late_decisions():
-                        await self._reconcile()
-                    continue
-                except (GatewayAwayError, RefusedError) as error:
-                    in_doubt = isinstance(error, GatewayAwayError)
-                    what = "orders are in doubt" if in_doubt else "restarting the cycle"
-                    self._event(Severity.WARNING, f"{what}: {error}")
-                    self._cycle.forget_last()
-                    await self._reconcile()
-                    continue
-                if self._state.is_decided(record.step):
-                    self._on_cycle(record)
-                else:  # the commit decided nothing, so the step is traded again and its cycle is published then
-                    self._cycle.forget_last()
-                await self._after_cycle()
+                if step is not None:
+                    await self._trade(step)
         finally:
             self.activity = "following"
             self.stand_down()
+
+    async def _trade(self, step: int) -> None:
+        """Run one cycle and publish its record, or recover from its failure."""
+        if self._must_end_lap(step):
+            await self._end_lap()
+        try:
+            record = await self._cycle.run(step, self._state.toggles)
+        except OtherBarsError as error:
+            if self._prices is None:
+                raise RuntimeError(f"{error} than this node's recording: give every node the same file") from None
+            if self._prices.overruled(error.bars):
+                self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
+        except StepMissedError as error:
+            self._event(Severity.WARNING, str(error))
+            if self._has_late_decisions():
+                await self._reconcile()
+        except (GatewayAwayError, RefusedError) as error:
+            what = "orders are in doubt" if isinstance(error, GatewayAwayError) else "restarting the cycle"
+            self._event(Severity.WARNING, f"{what}: {error}")
+            await self._reconcile()
+        else:
+            if self._state.is_decided(record.step):
+                self._on_cycle(record)
+            else:  # the commit decided nothing, so the step is traded again and its cycle is published then
+                self._cycle.forget_last()
+            await self._after_cycle()
 
     async def _after_cycle(self) -> None:
         """Make sure that every accepted order reaches the gateway, and that its reports come back."""
@@ -210,16 +207,17 @@ class Leader:
         if self._single_round is not None and not self._goes_straight_on():
             self._single_round.pause()
         if not is_complete:
-            self._cycle.forget_last()
             await self._reconcile()
         if not has_asked and (self._settlement is None or not self._settlement.will_ask()):
             orders.request_reports(self._state.last_report)
 
     def _goes_straight_on(self) -> bool:
         """Return whether the next cycle starts without a pause."""
-        if self._prices is not None or self._asked or self._state.switch_order is not None:
-            return False
-        return self._rest_reason() is None and self._next_start <= time.monotonic()
+        return self._prices is None and not self._is_interrupted() and self._next_start <= time.monotonic()
+
+    def _is_interrupted(self) -> bool:
+        """Return whether toggles must change, or trading must stop, before the next cycle."""
+        return bool(self._asked) or self._state.switch_order is not None or self._rest() is not None
 
     def _has_late_decisions(self) -> bool:
         """Return whether an open decision was never sent to the gateway, such as a former leader's late commit."""
@@ -254,7 +252,7 @@ class Leader:
         coming = asyncio.ensure_future(prices.next_step())
         try:
             while not coming.done():
-                if self._asked or self._state.switch_order is not None or self._rest_reason() is not None:
+                if self._is_interrupted():
                     return None
                 if self._state.open_decisions:  # the next decisions should take these fills into account
                     await self._commit_reports()
@@ -270,15 +268,14 @@ class Leader:
         while True:
             if await self._apply_changes():
                 waited = True
-            reason = self._rest_reason()
-            if reason is None:
+            if (rest := self._rest()) is None:
                 break
-            self.activity = reason
+            self.activity = rest.activity
             waited = True
             if self._state.open_decisions and self.venue is VenueState.CONNECTED:
                 await self._commit_reports()
             await asyncio.sleep(CHECK_INTERVAL_S)
-            if reason.startswith("paused") and self.venue is VenueState.CONNECTED:
+            if rest.is_outage and self.venue is VenueState.CONNECTED:
                 await self._reconcile()
         pause_s = self._next_start - time.monotonic()
         self.activity = (
@@ -294,16 +291,19 @@ class Leader:
     def _is_done(self) -> bool:
         return 0 < self.cycles_max <= self._state.cycles_done
 
-    def _rest_reason(self) -> str | None:
+    def _rest(self) -> _Rest | None:
+        """Return why no cycle may run, or None if one may."""
         if self._is_done():
-            return done(self.cycles_max)
+            return _Rest(done(self.cycles_max))
         if self._state.trading is TradingState.HALTED:
-            return f"halted: {self._state.trading_reason}"
-        if self.venue is VenueState.CONNECTED:
-            return f"paused: the gateway is not accepting orders: {self._trouble}" if self._trouble else None
+            return _Rest(f"halted: {self._state.trading_reason}")
         if self.venue is VenueState.UNKNOWN:
-            return "paused: the gateway is unreachable"
-        return f"paused: venue is {self.venue.value}"
+            return _Rest("paused: the gateway is unreachable", is_outage=True)
+        if self.venue is not VenueState.CONNECTED:
+            return _Rest(f"paused: venue is {self.venue.value}", is_outage=True)
+        if self._trouble:
+            return _Rest(f"paused: the gateway is not accepting orders: {self._trouble}", is_outage=True)
+        return None
 
     async def _apply_changes(self) -> bool:
         """Commit queued toggle changes and perform any ordered consensus switch. Return whether there was either."""
@@ -311,12 +311,12 @@ class Leader:
             return False
         await self._follow_order()
         while self._asked:
-            asked = self._asked.popleft()
+            change, future = self._asked.popleft()
             answer: ToggleAnswer | None = None
             try:
-                answer = await self._carry_out(asked.change)
+                answer = await self._carry_out(change)
             finally:
-                _tell(asked.future, answer)
+                _tell(future, answer)
         return True
 
     async def _carry_out(self, change: ToggleChange) -> ToggleAnswer:
@@ -345,7 +345,7 @@ class Leader:
     def stand_down(self) -> None:
         """Fail the queued toggle changes, so that clients resend them to the new leader. Each is applied only once."""
         while self._asked:
-            _tell(self._asked.popleft().future, None)
+            _tell(self._asked.popleft()[1], None)
 
     async def _follow_order(self) -> None:
         """Perform the consensus switch that an operator ordered in the log, if any, and wait for the new epoch."""
@@ -370,8 +370,9 @@ class Leader:
         This runs after a takeover and after an outage of the gateway or the venue. The gateway never sends an order
         twice.
         """
-        while self.venue is not VenueState.CONNECTED:
-            self.activity = self._rest_reason() or "waiting for the venue"
+        self._cycle.forget_last()
+        while self.venue is not VenueState.CONNECTED and (rest := self._rest()):
+            self.activity = rest.activity
             if self._is_done():
                 return
             await self._apply_changes()
@@ -403,8 +404,8 @@ class Leader:
                 before, self._trouble = self._trouble, str(error) if isinstance(error, GatewayTroubleError) else ""
                 if not self._trouble or self._trouble != before:
                     self._event(Severity.WARNING, f"the status of some orders is still unknown: {error}")
-                if self._trouble:
-                    self.activity = self._rest_reason() or self.activity
+                if self._trouble and (rest := self._rest()):
+                    self.activity = rest.activity
                     await asyncio.sleep(TROUBLE_AGAIN_S)
                 return
             await self._commit_reports()

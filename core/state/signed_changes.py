@@ -197,6 +197,11 @@ class TradingState(StrEnum):
         """The start of a gateway's response in this state. Monitors of every release look for it."""
         return f"the gateway is {self}"
 
+    @classmethod
+    def reported_by(cls, response: str) -> TradingState | None:
+        """Return the state that ends a gateway's or leader's response. No release sends it in a field of its own."""
+        return next((state for state in cls if response.endswith(f" is {state}")), None)
+
 
 STRICTNESS: Final = {TradingState.ACTIVE: 0, TradingState.REDUCING: 1, TradingState.HALTED: 2}
 

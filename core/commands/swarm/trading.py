@@ -31,23 +31,20 @@ async def change_trading(session: Session, state: TradingState, reason: str, con
     if answer.unconfirmed and state is not TradingState.ACTIVE:
         names = " and ".join(answer.unconfirmed)
         if is_obeyed(answer, state):
-            console.print(
-                f"{names} did not confirm the command, but the swarm committed it, so it applies to every gateway",
-                highlight=False,
-            )
+            text = f"{names} did not confirm the command, but the swarm committed it, so it applies to every gateway"
         else:
-            console.print(
-                f"{names} did not confirm the command and may still send orders; repeat this command", highlight=False
-            )
+            text = f"{names} did not confirm the command and may still send orders; repeat this command"
+        console.print(text, highlight=False)
     return is_obeyed(answer, state)
 
 
 def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
     """Return whether every gateway is in this state, or the swarm has committed it."""
-    if answer.unconfirmed is not None:
-        by_gateways = not answer.unconfirmed and state is not TradingState.ACTIVE
-        return by_gateways or answer.swarm.endswith(f" is {state}")
-    return answer.gateway.endswith(f" is {state}") or answer.swarm.endswith(f" is {state}")
+    if TradingState.reported_by(answer.swarm) is state:
+        return True
+    if answer.unconfirmed is None:
+        return TradingState.reported_by(answer.gateway) is state
+    return not answer.unconfirmed and state is not TradingState.ACTIVE
 
 
 def _has_reported(client: SwarmClient) -> bool:
