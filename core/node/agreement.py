@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 from core.model.records import Fault
 from core.node.faults import FaultyWire
@@ -78,16 +79,16 @@ class PendingCommits:
 
     def refused(self, payload: bytes, reason: str) -> None:
         """Fail the waiters of a payload that the voters will not commit under any leader."""
-        _end(self._futures.pop(payload, []), RefusedError(reason))
+        fail_waiters(self._futures.pop(payload, []), RefusedError(reason))
 
     def fail(self, reason: str) -> None:
         """Fail every waiter, because this node no longer leads."""
         for futures in self._futures.values():
-            _end(futures, LeadershipLostError(reason))
+            fail_waiters(futures, LeadershipLostError(reason))
         self._futures.clear()
 
 
-def _end(futures: list[asyncio.Future[Decided]], error: Exception) -> None:
+def fail_waiters(futures: list[asyncio.Future[Any]], error: Exception) -> None:
     for future in futures:
         if not future.done():
             future.set_exception(error)

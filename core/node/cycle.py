@@ -11,14 +11,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.records import CycleRecord
-from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_OWN_UNITS, RULES_OF_PROCESSOR_TIME, RULES_OF_STRATEGY_STATE
+from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_PROCESSOR_TIME, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
-from core.node.agreement import Agreement, Decided, LeadershipLostError, Traffic
+from core.node.agreement import Agreement, Decided, Traffic
 from core.node.execution import Fence, OrderFlow
 from core.node.faults import beyond_limits
-from core.node.live_prices import LivePrices, StepMissedError
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
 from core.state.entries import (
@@ -57,12 +57,12 @@ class Cycle:
         agreement: Agreement,
         tracer: CycleTracer,
         overlimit: Callable[[], bool],
-        prices: LivePrices | None = None,
+        prices: Prices | None = None,
         single_round: SingleRound | None = None,
     ) -> None:
         """`overlimit()` returns whether to propose beyond the limits, as an injected fault (`core.node.faults`).
-        `prices` is None on a recording."""
-        self._prices = prices
+        `prices` defaults to the trader's recording."""
+        self._prices = prices or RecordedPrices(state, trader, has_strategy=bool(settings.strategy))
         self._single_round = single_round
         # Peers run a user's strategy on a recording only when asked, and a single round cannot renew its deadline.
         self._may_take_one_round = single_round is not None and (
@@ -71,8 +71,6 @@ class Cycle:
         """Whether single rounds are allowed. On a live market this requires a quorum to confirm each step's bars."""
         self._after_index = 0
         """Index of a just-committed entry that peers must apply before they judge, or 0."""
-        self._first_answered: asyncio.Future[None] | None = None
-        """Resolves when a quorum has responded to a live step's first request. No batch is proposed before that."""
         self._node = node
         self._settings = settings
         self._state = state
@@ -111,7 +109,7 @@ class Cycle:
         Raises LeadershipLostError, RefusedError or GatewayAwayError, and on a live market also OtherBarsError or
         StepMissedError. Any work left unfinished can be completed from the log.
         """
-        tracer, trader = self._tracer, self._trader
+        tracer, trader, prices = self._tracer, self._trader, self._prices
         if not self._last_end_ns:
             self._processor.lap()
         tracer.begin(self._last_end_ns or None)
@@ -136,18 +134,16 @@ class Cycle:
             trader.query_memory(tracer)  # again, with the trades that closed during the wait
         trader.vote(tracer)
         trader.assess_risk(tracer)
-        proposals = trader.propose(tracer)
-        self._cuts = trader.logged_cuts() if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
-        if self._prices is not None:
-            proposals = self._prices.held(proposals)
-            self._cuts = {at: mask for at, mask in self._cuts.items() if self._prices.is_traded(step, at)}
+        proposals = prices.held(trader.propose(tracer))
+        self._cuts = prices.traded_cuts(step, trader.logged_cuts()) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
         await self._answer_others()
         proposals = proposals.compress(self._state.decided_step[proposals["instrument"]] < step)
         with tracer.coordination():
-            if self._prices is None:
-                decided = await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
-            else:
-                decided = await self._coordinate_live(self._prices, step, proposals, toggles)
+            if prices.is_live:
+                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
+                self._may_take_one_round = is_wanted and await prices.is_confirmed(step)
+            deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
+            decided = await prices.in_time(step, self._deadlines.lifetime_ms / 1e3, deciding)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
         if orders := accepted if self.settle is None else self._orders_of(step):
             with tracer.span("order_execution"):
@@ -182,19 +178,6 @@ class Cycle:
     async def _execute(self, accepted: list[OpenDecision], toggles: Toggles) -> None:
         epoch, term = self._agreement.place()
         await self._orders.execute(accepted, toggles, self._settings.orders_in_flight, Fence(epoch, term))
-
-    async def _coordinate_live(
-        self, prices: LivePrices, step: int, proposals: NDArray[np.void], toggles: Toggles
-    ) -> list[Decided]:
-        """Coordinate a live step with a timeout, because peers never respond about bars that they do not have."""
-        is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
-        self._may_take_one_round = is_wanted and await prices.bar_check.is_confirmed(step)
-        self._first_answered = None
-        try:
-            async with asyncio.timeout(prices.left_s(step) + self._deadlines.lifetime_ms / 1e3):
-                return await with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
-        except TimeoutError:
-            raise StepMissedError(f"step {step} abandoned: no quorum responded before its orders expired") from None
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
@@ -232,22 +215,10 @@ class Cycle:
         """
         if toggles.consensus is not Consensus.AUTO:
             return np.zeros(proposals.size, np.bool_)
-        critical = self._state.critical_rows(proposals, self._bars_of(proposals))
+        critical = self._state.critical_rows(proposals, self._prices.question(proposals))
         if critical.any():
             critical |= (proposals["side"] != 0) & ~reduces_only(proposals, self._state.portfolio)
         return critical
-
-    def _bars_of(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
-        """Return the bars to log with the proposals, BAR_DTYPE[k], or None.
-
-        On a recording the limit prices serve as market prices, so bars are logged only if a strategy sets its own limit
-        prices, or if its stops may need the closes.
-        """
-        if self._prices is not None:
-            return self._prices.question(proposals)
-        is_told = self._trader.names_prices and self._state.rules >= RULES_OF_OWN_UNITS
-        is_told = is_told or (bool(self._settings.strategy) and self._state.rules >= RULES_OF_STRATEGY_STATE)
-        return self._trader.closing_bars(proposals) if is_told else None
 
     async def _batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:
         settings = self._settings
@@ -267,25 +238,24 @@ class Cycle:
         self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
     ) -> list[Decided]:
         """Gather opinions on these proposals, commit them as one batch, and return the result."""
-        overlimit = self._overlimit()
+        prices, overlimit = self._prices, self._overlimit()
         if overlimit:
-            proposals = beyond_limits(proposals, self._state.limits)
-            proposals = proposals if self._prices is None else self._prices.held(proposals)
-        bars = self._bars_of(proposals)
+            proposals = prices.held(beyond_limits(proposals, self._state.limits))
+        bars = prices.question(proposals)
         deadline_ms, single = self._new_deadline(), self._single_round
         if single is not None and self._may_take_one_round and single.applies(toggles, deadline_ms):
             batch = self._batch(step, proposals, bars, (), deadline_ms, overlimit)
             payload = encode_decisions(batch, toggles.serialization)
             if toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload):
                 # On a recording the gateway is still busy with the last cycle, so preparing would only add work.
-                prepare = self._orders.prepare if self._prices is not None and proposals["side"].any() else None
+                prepare = self._orders.prepare if prices.is_live and proposals["side"].any() else None
                 return await single.decide(batch, [*self._news(toggles, reports), payload], prepare)
         self._after_index = 0 if single is None else single.pause()
-        opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
-        if deadline_ms and self._prices is None and self._deadlines.is_half_over(deadline_ms, _now_ms()):
+        opinions = await prices.ask(self._opinions, step, proposals, bars, deadline_ms, self._after_index, reports)
+        if deadline_ms and not prices.is_live and self._deadlines.is_half_over(deadline_ms, prices.now_ms()):
             # Recorded prices do not age, so a wait for the quorum must not make the orders expire.
             deadline_ms = self._new_deadline()
-            opinions = await self._ask(step, proposals, bars, deadline_ms, first=reports)
+            opinions = await prices.ask(self._opinions, step, proposals, bars, deadline_ms, self._after_index, reports)
         batch = self._batch(step, proposals, bars, opinions, deadline_ms, overlimit)
         payloads = [*self._news(toggles, reports), encode_decisions(batch, toggles.serialization)]
         prepare = self._orders.prepare if toggles.optimistic_execution else None
@@ -325,37 +295,7 @@ class Cycle:
 
     def _new_deadline(self) -> int:
         """Return the deadline for decisions proposed now; 0 while no gateway generation has been appointed."""
-        now_ms = _now_ms() if self._prices is None else self._prices.source.clock.now_ms()
-        return self._deadlines.at(now_ms) if self._state.generations.current.number else 0
-
-    async def _ask(
-        self, step: int, proposals: NDArray[np.void], bars: NDArray[np.void] | None, deadline_ms: int, *, first: bool
-    ) -> tuple[SignedOpinions, ...]:
-        """Gather opinions on proposals.
-
-        On a live market, the `first` request of a step carries all of the step's bars. It raises StepMissedError unless
-        a quorum responds before the next step ends.
-        """
-        if self._prices is None:
-            return await self._opinions.ask(step, proposals, bars, deadline_ms, self._after_index)
-        if not first:
-            opinions = await self._opinions.ask(step, proposals, bars, deadline_ms)
-            if self._first_answered is not None:
-                await self._first_answered
-            return opinions
-        answered = self._first_answered = asyncio.get_running_loop().create_future()
-        try:
-            async with asyncio.timeout(self._prices.left_s(step)):
-                opinions = await self._opinions.ask(step, proposals, self._prices.question_of_step(step), deadline_ms)
-        except TimeoutError:
-            error = StepMissedError(f"step {step} skipped: no quorum responded before the next step ended")
-            _fail(answered, error)
-            raise error from None
-        except BaseException as error:
-            _fail(answered, error)
-            raise
-        answered.set_result(None)
-        return opinions
+        return self._deadlines.at(self._prices.now_ms()) if self._state.generations.current.number else 0
 
     def _finish(
         self,
@@ -404,15 +344,6 @@ class Cycle:
             cpu_ms=cpu_ms,
             run_queue_ms=run_queue_ms,
         )
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
-
-
-def _fail(waiting: asyncio.Future[None], error: BaseException) -> None:
-    waiting.set_exception(error if isinstance(error, Exception) else LeadershipLostError("the cycle was aborted"))
-    waiting.exception()  # Mark the exception as retrieved, so that asyncio does not log it.
 
 
 def _result(ended: list[Decided] | BaseException) -> list[Decided]:

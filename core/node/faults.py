@@ -13,6 +13,8 @@ from numpy.typing import NDArray
 
 from core.model.proposals import Side, Veto
 from core.model.records import SLOW_MS, Fault
+from core.runtime.session import Session
+from core.runtime.settings import Settings
 from core.state.limits import Limits
 from net.consensus.certificate import signed_bytes
 from net.messages import ConsensusMessage, Message, Phase, Propose, Vote
@@ -125,6 +127,16 @@ class EquivocatingWire:
             other = Vote(message.epoch, phase, message.view, message.height, digest, self._node, signature)
             # Only one peer receives both votes; the others must learn of the equivocation from that peer.
             self._wire.broadcast(peer_ids[:1], other, round_id=round_id)
+
+
+def first_fault(node: int, settings: Settings, session: Session) -> Fault:
+    """Return the fault to start with: the one in the settings, or else one injected before the process restarted."""
+    if settings.fault_equivocate_node == node:
+        return Fault.EQUIVOCATING
+    if settings.fault_overlimit_node == node:
+        return Fault.OVERLIMIT
+    asked = session.read_faults().get(node, Fault.NONE)
+    return Fault.NONE if asked is Fault.PAUSED else asked
 
 
 def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:

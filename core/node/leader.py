@@ -17,10 +17,11 @@ from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, OrderFlow
-from core.node.live_prices import LivePrices, StepMissedError
+from core.node.live_prices import StepMissedError
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import OtherBarsError
 from core.node.optimistic.single_round import SingleRound
+from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.state.entries import encode_reports, encode_toggle_change
@@ -74,11 +75,11 @@ class Leader:
         checkpoint: NodeCheckpoint,
         event: Callable[[Severity, str], None],
         on_cycle: Callable[[CycleRecord], None],
-        prices: LivePrices | None = None,
+        prices: Prices | None = None,
         single_round: SingleRound | None = None,
     ) -> None:
-        """`prices` paces the cycles on a live market, and is None on a recording."""
-        self._prices = prices
+        """`prices` paces the cycles on a live market; a recording needs none."""
+        self._prices = prices or Prices(state)
         self._single_round = single_round
         self._settings = settings
         self._state = state
@@ -102,7 +103,7 @@ class Leader:
         """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
         self._settlement: Settlement | None = None
         """Set only for a user's strategy on a recording, whose trades must not depend on timing."""
-        if settings.strategy and prices is None:
+        if settings.strategy and not self._prices.is_live:
             patience_s = settings.gateway_drain_s
             self._settlement = Settlement(state, orders, self._book_reports, self._reconcile, event, patience_s)
             cycle.settle = self._settlement.settle
@@ -161,7 +162,7 @@ class Leader:
             await self._reconcile()
             while True:
                 await self._between_cycles()
-                step = self._state.cycles_done if self._prices is None else await self._next_step(self._prices)
+                step = await (self._next_live_step() if self._prices.is_live else self._prices.next_step())
                 if step is not None:
                     await self._trade(step)
         finally:
@@ -175,8 +176,6 @@ class Leader:
         try:
             record = await self._cycle.run(step, self._state.toggles)
         except OtherBarsError as error:
-            if self._prices is None:
-                raise RuntimeError(f"{error} than this node's recording: give every node the same file") from None
             if self._prices.overruled(error.bars):
                 self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
         except StepMissedError as error:
@@ -213,7 +212,7 @@ class Leader:
 
     def _goes_straight_on(self) -> bool:
         """Return whether the next cycle starts without a pause."""
-        return self._prices is None and not self._is_interrupted() and self._next_start <= time.monotonic()
+        return not self._prices.is_live and not self._is_interrupted() and self._next_start <= time.monotonic()
 
     def _is_interrupted(self) -> bool:
         """Return whether toggles must change, or trading must stop, before the next cycle."""
@@ -227,7 +226,7 @@ class Leader:
         return is_late and self._settlement is None  # a settlement sends them with the rest of their step
 
     def _must_end_lap(self, step: int) -> bool:
-        if self._prices is not None or self._settlement is not None:
+        if self._prices.is_live or self._settlement is not None:
             return False
         return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
@@ -245,11 +244,11 @@ class Leader:
                 return
             await asyncio.sleep(CHECK_INTERVAL_S)
 
-    async def _next_step(self, prices: LivePrices) -> int | None:
+    async def _next_live_step(self) -> int | None:
         """Wait for the next live step and return it. Return None early if toggles must change or trading must pause."""
         self.activity = f"{Duty.LEADING}, live"
         self._cycle.forget_last()
-        coming = asyncio.ensure_future(prices.next_step())
+        coming = asyncio.ensure_future(self._prices.next_step())
         try:
             while not coming.done():
                 if self._is_interrupted():

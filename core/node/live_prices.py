@@ -10,15 +10,18 @@ import asyncio
 import struct
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from typing import Final, Protocol
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from typing import Final, Protocol, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.feed import BOOK_LEVELS
 from core.market.live.bar_feed import BarFeed
+from core.market.live.books import NO_BOOK, LiveBooks
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
+from core.market.live.opening import source_for
 from core.market.live.pause import Pause
 from core.market.symbol_rules import UNLISTED
 from core.model.instrument_state import Cause, InstrumentState
@@ -26,9 +29,12 @@ from core.model.node_status import InstrumentStatus, MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
 from core.model.rules import RULES_OF_INSTRUMENT_STATES
-from core.node.opinions import OpinionKind
+from core.node.agreement import LeadershipLostError, fail_waiters
+from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
+from core.node.prices import Prices
 from core.state.agreed_bars import BARS_KEPT, AgreedBars
+from core.state.entries import SignedOpinions
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
@@ -55,6 +61,7 @@ _OLD_RULES: Final = (
     "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
 )
 _WANTED: Final = struct.Struct("<Q")  # the first step wanted; the message's `step` is the last
+_Result = TypeVar("_Result")
 
 
 class Wire(Protocol):
@@ -65,8 +72,10 @@ class StepMissedError(RuntimeError):
     """No quorum responded about a step in time. Nothing more is proposed for it."""
 
 
-class LivePrices:
+class LivePrices(Prices):
     """Decides which live bars a node uses: those from its own feed, or those that its peers agree on."""
+
+    is_live = True
 
     def __init__(
         self,
@@ -81,12 +90,12 @@ class LivePrices:
         event: Callable[[Severity, str], None],
         pause: Pause | None = None,
     ) -> None:
+        super().__init__(state)
         self._pause = pause or Pause()
         self._market = market
         self._feed = feed
         self.source = feed.source
         self._bars = bars
-        self._state = state
         self._trader = trader
         self._wire = wire
         self._peers = peers
@@ -108,6 +117,8 @@ class LivePrices:
         self._steps_differing = 0
         self._last_differing = -2
         """Last step at which the agreed prices differed from those this node received from its exchange."""
+        self._first_answered: asyncio.Future[None] | None = None
+        """Resolves when a quorum has responded to a step's first request. No batch is proposed before that."""
         self.bar_check = BarCheck(state, lambda step: self._rows(step, step))
         feed.pass_on = self._pass_on
         trader.live_states = lambda step: [cause.state.value for cause in self._causes(step)]
@@ -133,6 +144,17 @@ class LivePrices:
         self._started_at = self._feed.newest_closed()
         self.restored()
         await self._feed.run()
+
+    async def follow_books(self, pause: Pause) -> None:
+        """Follow the exchange's order books until cancelled, for a strategy that reads them."""
+
+        def lost(reason: str) -> None:
+            self._event(Severity.WARNING, f"cannot fetch live order books for the strategy: {reason}")
+
+        market = self._market
+        books = LiveBooks(source_for(market, pause), len(market.traded.symbols), BOOK_LEVELS, market.step_ms, lost)
+        self._trader.live_books = lambda at: NO_BOOK if self.listed_cause(at) else books.book(at)
+        await books.follow()
 
     # This node's view of each instrument
 
@@ -225,11 +247,13 @@ class LivePrices:
         finally:
             self._asked_about = -1
 
-    def is_traded(self, step: int, instrument: int) -> bool:
-        return not self._causes(step)[instrument]
+    def now_ms(self) -> int:
+        return self.source.clock.now_ms()
+
+    def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
+        return {at: mask for at, mask in cuts.items() if not self._causes(step)[at]}
 
     def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        """Return the proposals of one step, with HOLD for each instrument that is not traded at it."""
         causes = self._causes(int(proposals["step"][0]))
         if not any(causes):
             return proposals
@@ -239,12 +263,55 @@ class LivePrices:
         proposals["target"][is_out] = self._state.portfolio.positions[proposals["instrument"][is_out]]
         return proposals
 
+    async def is_confirmed(self, step: int) -> bool:
+        return await self.bar_check.is_confirmed(step)
+
+    async def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> _Result:
+        """Await the decisions of `step` with a timeout, because peers never respond about bars that they lack."""
+        self._first_answered = None
+        try:
+            async with asyncio.timeout(self.left_s(step) + grace_s):
+                return await deciding
+        except TimeoutError:
+            raise StepMissedError(f"step {step} abandoned: no quorum responded before its orders expired") from None
+
+    async def ask(
+        self,
+        opinions: Opinions,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None,
+        deadline_ms: int,
+        after_index: int,
+        is_first: bool,
+    ) -> tuple[SignedOpinions, ...]:
+        """Gather opinions. A step's first request carries all of the step's bars, and raises StepMissedError unless a
+        quorum responds before the next step ends."""
+        if not is_first:
+            signed = await opinions.ask(step, proposals, bars, deadline_ms)
+            if self._first_answered is not None:
+                await self._first_answered
+            return signed
+        answered = self._first_answered = asyncio.get_running_loop().create_future()
+        try:
+            async with asyncio.timeout(self.left_s(step)):
+                signed = await opinions.ask(step, proposals, self.question_of_step(step), deadline_ms)
+        except TimeoutError:
+            missed = StepMissedError(f"step {step} skipped: no quorum responded before the next step ended")
+            fail_waiters([answered], missed)
+            raise missed from None
+        except BaseException as error:
+            cause = error if isinstance(error, Exception) else LeadershipLostError("the cycle was aborted")
+            fail_waiters([answered], cause)
+            raise
+        answered.set_result(None)
+        return signed
+
     def left_s(self, step: int) -> float:
         """Return the seconds left until the step after `step` closes."""
         return max(0.0, (self._market.closing_ms(step + 1) - self._feed.now_ms()) / 1e3)
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        """Return the bar of each proposal, BAR_DTYPE[k]."""
         step = int(proposals["step"][0])
         rows: NDArray[np.void] = self._rows(step, step)[proposals["instrument"]]
         return rows
@@ -316,6 +383,9 @@ class LivePrices:
                 await asyncio.sleep(1.0)
             if await self._until_settled(step, self._market.closing_ms(step + 1)):
                 yield step
+
+    def is_too_far(self, step: int) -> bool:
+        return False  # `own_bars` checks the step against the exchange's clock
 
     async def own_bars(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
         """Wait for this node's own versions of the bars in an opinion request, and return them.
@@ -416,13 +486,11 @@ class LivePrices:
         self._reported = list(causes)
 
     def restored(self) -> None:
-        """Adopt the bars of a state that came from a log or a snapshot."""
         self.adopt(self._agreed.rows())
         self.decided()
 
     @property
     def status(self) -> MarketStatus:
-        """The state of the live market, for monitors."""
         newest = self._feed.newest_closed()
         known = next((step for step in range(newest, max(-1, newest - 100), -1) if self._feed_has(step)), newest - 100)
         problem = self._feed.problem or ("prices differ from the other nodes" if self._differs else "")

@@ -14,9 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
-from core.market.feed import BOOK_LEVELS
 from core.market.live.bar_feed import BarFeed
-from core.market.live.books import NO_BOOK, LiveBooks
 from core.market.live.listing_watch import watch_listings
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import HISTORY_ROWS
@@ -33,19 +31,22 @@ from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle
 from core.node.execution import OrderFlow
-from core.node.faults import EquivocatingWire, FaultyWire, contrary
+from core.node.faults import EquivocatingWire, FaultyWire, contrary, first_fault
 from core.node.former_node import FormerNodeMethods
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
+from core.node.judge import Judge
 from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
-from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
+from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
+from core.node.prices import Prices, RecordedPrices
 from core.node.resignation import ResignationPolicy
 from core.node.resigner import resign_when_unfit
 from core.node.results import NodeResults
@@ -66,7 +67,7 @@ from core.strategy.trader import Trader
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
-from net.messages import Application, Channel, Committed, ConsensusMessage, GossipDelta, GossipDigest, Message
+from net.messages import Application, Channel, ConsensusMessage, GossipDelta, GossipDigest, Message
 from net.storage.log import DurableLog
 from net.transport.endpoint import Endpoint
 from net.transport.http import PlainHttpServer
@@ -75,9 +76,6 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 LEARN_INTERVAL_S = 1.0
 ALONE_INTERVALS = 30
 """Intervals with under half of its peers connected, after which a node dials all nodes to find their replacements."""
-STEPS_AHEAD_MAX = 256
-"""How far past the last decided step a proposal is judged. Judging advances the node's feed, which cannot go back."""
-_ABOUT_BARS = (OpinionKind.BARS_WANTED, OpinionKind.BARS, OpinionKind.BARS_DIGEST)
 
 
 class Node(FormerNodeMethods):
@@ -91,6 +89,8 @@ class Node(FormerNodeMethods):
         self._identity = identity = load_identity(session, f"node-{node}", node)
         self._background: set[asyncio.Task[object]] = set()
         self._session = session
+        self._certify = partial(with_word, node=node, sign=identity.sign)
+        """Adds this node's signature for the gateway to a Raft certificate, which has no signer."""
         self._deliver: Callable[[int, ConsensusMessage], None] | None = None
         folder = session.folder(f"node-{node}")
         chain = session.roster_chain()
@@ -114,7 +114,7 @@ class Node(FormerNodeMethods):
             tickets=folder / "tickets",
         )
         self._endpoint.early_message = lambda peer: self._gossip.digest() if peer < GATEWAY_ID else None
-        self._faults = FaultyWire(self._endpoint, _first_fault(node, settings, session))
+        self._faults = FaultyWire(self._endpoint, first_fault(node, settings, session))
         self._telemetry = NodeTelemetry(
             f"node {node}",
             self._endpoint,
@@ -133,7 +133,7 @@ class Node(FormerNodeMethods):
         self._members.attach(self._replica, self._claims.follow)
         self._agreement = Agreement(node, self._replica, self._endpoint)
         self._checkpoint = NodeCheckpoint(self._state, folder / "proofs", durable=settings.durability != "none")
-        self._prices = self._live_prices(session, settings, data) if settings.market else None
+        self._prices = self._open_prices(session, settings, data)
         self._timekeeping = contextlib.AsyncExitStack()
         accusations = Accusations(folder / "evidence.jsonl")
         self._trade()
@@ -143,12 +143,15 @@ class Node(FormerNodeMethods):
         self._observer.on_applied = lambda applied: self._resignation.applied(applied, time.monotonic())
         self._answer(session, accusations)
 
-    def _live_prices(self, session: Session, settings: Settings, data: MarketData) -> LivePrices:
-        """Set up this node's own feed of live prices from the exchange."""
+    def _open_prices(self, session: Session, settings: Settings, data: MarketData) -> Prices:
+        """Return the recording's prices, or set up this node's own feed of live prices from the exchange."""
+        if not settings.market:
+            return RecordedPrices(self._state, self._trader, has_strategy=bool(settings.strategy))
         market, bars = live_market(session), data.events
         assert isinstance(bars, LiveBars)
         pause = Pause(session.pause_file)
         source = source_for(market, pause)
+        self._trader.clock_ns = source.clock.now_ns
         listings = watch_listings(market, source, pause)
         listings.on_problem = lambda text: self._event(Severity.WARNING, text)
         # A user's strategy is not loaded yet, so fetch as many missed bars as its `history` could ask for.
@@ -169,19 +172,17 @@ class Node(FormerNodeMethods):
 
     def _trade(self) -> None:
         """Build the components that gather opinions, run cycles and send orders."""
-        if self._prices is not None:
-            self._trader.clock_ns = self._prices.source.clock.now_ns
         self._opinions = Opinions(
             self._node,
             self._state.membership.voters,
             self._state.opinion_quorum,
             self._faults,
             self._identity.sign,
-            self._trace.timed(Work.JUDGING, self._judge, names_step=True),
+            self._trace.timed(Work.JUDGING, self._opinions_on, names_step=True),
             self._trader.clock_ns,
             deadlines=deadlines_of(self._settings, len(self._state.spec.instruments)),
         )
-        self._opinions.judges_again = bool(self._settings.strategy) and self._prices is None
+        self._opinions.judges_again = bool(self._settings.strategy) and not self._prices.is_live
         self._single_round = SingleRound(self._state, self._opinions, self._agreement, self._tracer)
         self._orders = OrderFlow(
             self._endpoint,
@@ -267,7 +268,17 @@ class Node(FormerNodeMethods):
         )
 
     def _answer(self, session: Session, accusations: Accusations) -> None:
-        """Build the components that serve monitors, operators and HTTP requests."""
+        """Build the components that respond to the leader, monitors, operators and HTTP requests."""
+        self._judge = Judge(
+            trader=self._trader,
+            prices=self._prices,
+            opinions=self._opinions,
+            progress=self._observer.progress,
+            trace=self._trace,
+            has_strategy=bool(self._settings.strategy),
+            spawn=self._spawn,
+            event=self._event,
+        )
         self._reporter = NodeReporter(
             node=self._node,
             settings=self._settings,
@@ -319,18 +330,11 @@ class Node(FormerNodeMethods):
         self._http = PlainHttpServer(pages.answer)
         pages.unanswered = lambda: self._http.unanswered
 
-    def _judge(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void] | None:
-        if self._prices is None and step > int(self._state.decided_step.max()) + STEPS_AHEAD_MAX:
+    def _opinions_on(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void] | None:
+        if self._prices.is_too_far(step):
             return None
         opinions = self._trader.judge(step, proposals, proposed_ns, portfolio_before(self._state, step, proposals))
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
-
-    def _answer_now(self, sender: int, request: Application) -> None:
-        """Judge a request synchronously with the built-in agents. A bad request must not fail the current entry."""
-        try:
-            self._opinions.deliver(sender, request, self._recorded_bars(request))
-        except Exception as error:
-            self._event(Severity.ERROR, f"cannot judge the proposals of node {sender}: {error!r}")
 
     async def _prepare_forever(self, prices: LivePrices) -> None:
         """On a follower, evaluate each live step as soon as its bars arrive, in parallel with the leader."""
@@ -348,42 +352,6 @@ class Node(FormerNodeMethods):
                 prices.prepare(step)
                 await trader.foresee(step)
                 self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
-
-    async def _catch_up_first(self, sender: int, message: Application) -> None:
-        """Judge a request after applying the log entry that it names. On a timeout send nothing; the leader retries."""
-        index, request = unwrapped(message)
-        if await self._observer.progress.reached(index, ASK_AGAIN_S):
-            await self._think_first(sender, request, always=not self._trader.needs_books)
-
-    async def _think_first(self, sender: int, message: Application, *, always: bool = False) -> None:
-        """Judge a request after waiting for live bars or a user's strategy, without blocking the log or heartbeats."""
-        own = self._recorded_bars(message)
-        if self._prices is not None:
-            asked = bars_in(message)
-            own = None if asked is None else await self._prices.own_bars(asked, message.step)
-            if own is None:
-                return
-        start_ns = time.perf_counter_ns()
-        if (always or self._trader.takes_time) and (
-            self._prices is not None or message.step <= int(self._state.decided_step.max()) + STEPS_AHEAD_MAX
-        ):
-            await self._trader.foresee(message.step)
-            self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), message.step))
-        self._opinions.deliver(sender, message, own)
-
-    def _recorded_bars(self, request: Application) -> NDArray[np.void] | None:
-        """Return this node's own versions of the bars in a request.
-
-        Return None if the market is live, or if the request carries no bars or bars of another step.
-        """
-        asked = None if self._prices is not None else bars_in(request)
-        if asked is None or (asked["step"] != request.step).any():
-            return None
-        return self._trader.closing_bars(asked)
-
-    def _certify(self, committed: Committed) -> Committed:
-        """Add this node's signature for the gateway to a Raft certificate, which has no signer."""
-        return with_word(committed, self._node, self._identity.sign)
 
     def _on_disagreement(self, peer: int, index: int) -> None:
         self._event(
@@ -403,7 +371,7 @@ class Node(FormerNodeMethods):
     async def start(self) -> None:
         """Bind the socket and join consensus. On a host's first start, `take_part_when_confirmed` joins instead."""
         await self._trader.start()
-        if self._prices is not None:
+        if isinstance(self._prices, LivePrices):
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
         await self._endpoint.start()
         if self._settings.http_port:
@@ -456,25 +424,11 @@ class Node(FormerNodeMethods):
                 self._resignation, self._state, self._agreement, self._gossip, self._gateways, self._event
             )
         )
-        if self._prices is not None:
+        if isinstance(self._prices, LivePrices):
             self._spawn(self._prices.run())
             self._spawn(self._prepare_forever(self._prices))
             if self._trader.needs_books:
-                self._spawn(self._follow_books())
-
-    async def _follow_books(self) -> None:
-        """Follow the order books of a live market, for a strategy that reads them."""
-        market = live_market(self._session)
-        source = source_for(market, Pause(self._session.pause_file))
-
-        def lost(reason: str) -> None:
-            self._event(Severity.WARNING, f"cannot fetch live order books for the strategy: {reason}")
-
-        books = LiveBooks(source, len(market.traded.symbols), BOOK_LEVELS, market.step_ms, lost)
-        prices = self._prices
-        assert prices is not None
-        self._trader.live_books = lambda at: NO_BOOK if prices.listed_cause(at) else books.book(at)
-        await books.follow()
+                self._spawn(self._prices.follow_books(Pause(self._session.pause_file)))
 
     async def close(self) -> None:
         """Stop leading, close the links and the log."""
@@ -571,37 +525,14 @@ class Node(FormerNodeMethods):
                 self._deliver(sender, message)
         elif message.channel is Channel.OPINION:
             # An opinion counts as a vote, so it must wait until this node has joined consensus.
-            if self._deliver is None:
-                return
-            if self._prices is not None and message.kind in _ABOUT_BARS:
-                self._prices.deliver(sender, message)
-            elif message.kind == OpinionKind.REQUEST_AFTER and (self._settings.strategy or self._prices is not None):
-                self._spawn(self._catch_up_first(sender, message))
-            elif message.kind == OpinionKind.REQUEST_AFTER:
-                index, request = unwrapped(message)
-                self._observer.progress.when_reached(index, ASK_AGAIN_S, partial(self._answer_now, sender, request))
-            elif message.kind != OpinionKind.REQUEST:
-                self._opinions.deliver(sender, message)
-            elif self._trader.takes_time or self._prices is not None:
-                self._spawn(self._think_first(sender, message))
-            else:
-                self._opinions.deliver(sender, message, self._recorded_bars(message))
+            if self._deliver is not None:
+                self._judge.deliver(sender, message)
         elif message.channel is Channel.CONTROL and message.kind in (Control.DISK, Control.KNOWN_DISK):
             self._members.disks.deliver(sender, message)
         elif message.channel is Channel.CONTROL and message.kind in (Control.HISTORY_WANTED, Control.HISTORY):
             self._backfill.deliver(sender, message)
         elif message.channel is Channel.CONTROL and (answer := self._checkpoint.answer(message)) is not None:
             self._endpoint.send(sender, answer)
-
-
-def _first_fault(node: int, settings: Settings, session: Session) -> Fault:
-    """Return the fault to start with: the one in the settings, or else one injected before the process restarted."""
-    if settings.fault_equivocate_node == node:
-        return Fault.EQUIVOCATING
-    if settings.fault_overlimit_node == node:
-        return Fault.OVERLIMIT
-    asked = session.read_faults().get(node, Fault.NONE)
-    return Fault.NONE if asked is Fault.PAUSED else asked
 
 
 async def run_node_process(

@@ -19,10 +19,10 @@ from core.node.execution import OrderFlow
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
-from core.node.live_prices import LivePrices
 from core.node.lockstep.log_progress import LogProgress
 from core.node.operators import limits_text, parameters_text
 from core.node.opinions import Opinions
+from core.node.prices import Prices
 from core.node.results import NodeResults
 from core.runtime.process_care import end_process
 from core.state.entries import (
@@ -76,12 +76,12 @@ class ConsensusObserver:
         certify: Callable[[Committed], Committed],
         event: Callable[[Severity, str], None],
         chart: ChartHistory,
-        prices: LivePrices | None = None,
+        prices: Prices | None = None,
         results: NodeResults | None = None,
         gateways: GatewayLinks | None = None,
     ) -> None:
-        """`certify` is the same as in `OrderFlow`. `prices` is None on a recording."""
-        self._prices = prices
+        """`certify` is the same as in `OrderFlow`."""
+        self._prices = prices or Prices(state)
         self._results = results
         self._gateways = gateways
         self._node = node
@@ -150,7 +150,7 @@ class ConsensusObserver:
         if recovered:
             return
         self.on_applied(applied)
-        if self._prices is not None and applied.vetoes:
+        if applied.vetoes:
             self._prices.decided(leads=self._leader.leads)
         if order is not None and entry.entry.kind in ENDS_EPOCH and not denied:
             self._say_what_became_of(order)
@@ -244,8 +244,7 @@ class ConsensusObserver:
             self._gateways.follow_log(None)
         self._gossip.forget_hashes()
         self.stop_leading()
-        if self._prices is not None:
-            self._prices.restored()
+        self._prices.restored()
         self._orders.gateway_lost(f"the state was restored at entry {index}")
         self.apply_toggles()
         self.tell_operators_words()

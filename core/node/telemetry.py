@@ -24,9 +24,9 @@ from core.node.faults import FaultyWire
 from core.node.gateways.rules_relay import rule_notices
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
-from core.node.live_prices import LivePrices
 from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
+from core.node.prices import Prices
 from core.node.resignation import ResignationPolicy
 from core.node.results import NodeResults
 from core.runtime.hosts.systemd import journal
@@ -175,8 +175,7 @@ class NodeReporter:
     claims: ControlClaims
     denials: Counter[int]
     """How often each `Veto` denied a decision."""
-    prices: LivePrices | None = None
-    """The node's live prices; None for a recorded market."""
+    prices: Prices | None = None
     results: NodeResults | None = None
     resignation: ResignationPolicy | None = None
     backfill: HistoryBackfill | None = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -14,7 +14,7 @@ from core.model.toggles import OPTIMISED
 from core.node.agreement import LeadershipLostError
 from core.node.cycle import Cycle
 from core.node.leader import Leader
-from core.node.live_prices import StepMissedError
+from core.node.live_prices import LivePrices, StepMissedError
 from core.runtime.settings import Settings
 from core.state.entries import decode
 from core.tracing.tracer import CycleTracer
@@ -54,7 +54,8 @@ def test_a_live_step_is_given_up_if_the_opinions_on_its_entry_never_come() -> No
     async def never(*arguments: object) -> None:
         await asyncio.Event().wait()
 
-    prices = Mock(left_s=lambda step: 0.0, question=lambda rows: None, held=lambda rows: rows)
+    prices: Any = LivePrices(*(MagicMock() for _ in range(9)))
+    prices.left_s, prices.question, prices.held = lambda step: 0.0, lambda rows: None, lambda rows: rows
     prices.source.clock.now_ms.return_value = 1
     prices.bar_check.is_confirmed = AsyncMock(return_value=True)
     cycle, _ = cycle_of(Settings.model_construct(order_lifetime_s=0.0), Mock(decide=never, take_unlogged=list), prices)

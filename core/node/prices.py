@@ -1,0 +1,126 @@
+"""The interface through which a node uses recorded and live prices alike, and its implementation for a recording."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable
+from typing import TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.node_status import MarketStatus
+from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
+from core.node.opinions import Opinions
+from core.state.entries import SignedOpinions
+from core.state.machine import SwarmState
+from core.strategy.trader import Trader
+from net.messages import Application
+
+STEPS_AHEAD_MAX = 256
+"""How far past the last decided step a proposal is judged. Judging advances the node's feed, which cannot go back."""
+
+_Result = TypeVar("_Result")
+
+
+class Prices:
+    """A market's prices. These defaults suit prices that every node holds from the start; see also `LivePrices`."""
+
+    is_live = False
+    """Whether steps follow the exchange's clock, so that the leader waits for each step and decisions age."""
+
+    def __init__(self, state: SwarmState) -> None:
+        self._state = state
+
+    @property
+    def status(self) -> MarketStatus | None:
+        """The state of a live market, for monitors."""
+        return None
+
+    def now_ms(self) -> int:
+        """Return the Unix time on the clock that deadlines refer to."""
+        return time.time_ns() // 1_000_000
+
+    async def next_step(self) -> int:
+        """Return the step to trade next, once its prices are available."""
+        return self._state.cycles_done
+
+    def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
+        """Return the proposals of one step, with HOLD for each instrument that is not traded at that step."""
+        return proposals
+
+    def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
+        """Return `cuts`, which is keyed by instrument, without the instruments that are not traded at `step`."""
+        return cuts
+
+    def question(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
+        """Return the bars to log with the proposals, BAR_DTYPE[k], or None to log no bars."""
+        return None
+
+    async def is_confirmed(self, step: int) -> bool:
+        """Return whether a quorum is known to have this node's bars of `step`."""
+        return True
+
+    def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> Awaitable[_Result]:
+        """Await the decisions of `step`. Raises StepMissedError `grace_s` after the next live step has ended."""
+        return deciding
+
+    def ask(
+        self,
+        opinions: Opinions,
+        step: int,
+        proposals: NDArray[np.void],
+        bars: NDArray[np.void] | None,
+        deadline_ms: int,
+        after_index: int,
+        is_first: bool,
+    ) -> Awaitable[tuple[SignedOpinions, ...]]:
+        """Gather opinions with `Opinions.ask`. `is_first` marks the first request of the step."""
+        return opinions.ask(step, proposals, bars, deadline_ms, after_index)
+
+    def overruled(self, rows: NDArray[np.void]) -> bool:
+        """Use the bars that f + 1 peers returned, and return whether a price differed. A recording cannot change."""
+        text = "the other nodes agree on different prices than this node's recording: give every node the same file"
+        raise RuntimeError(text) from None
+
+    def is_too_far(self, step: int) -> bool:
+        """Return whether `step` lies too far ahead to judge proposals for it."""
+        return step > int(self._state.decided_step.max()) + STEPS_AHEAD_MAX
+
+    def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
+        """Return this node's versions of the bars in an opinion request, or None if it cannot without waiting."""
+        return None
+
+    async def own_bars(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
+        """Wait for this node's versions of the bars in an opinion request. Return None if it has none."""
+        return self.bars_at_hand(asked, step)
+
+    def deliver(self, sender: int, message: Application) -> None:
+        """Handle another node's message about bars."""
+
+    def decided(self, leads: bool = False) -> None:
+        """Follow the decisions that the state has just applied."""
+
+    def restored(self) -> None:
+        """Follow a state that came from a log or a snapshot."""
+
+
+class RecordedPrices(Prices):
+    """The prices of a recording.
+
+    The limit prices serve as market prices, so bars are logged only if a strategy sets its own limit prices, or if its
+    stops may need the closes.
+    """
+
+    def __init__(self, state: SwarmState, trader: Trader, *, has_strategy: bool) -> None:
+        super().__init__(state)
+        self._trader = trader
+        self._has_strategy = has_strategy
+
+    def question(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
+        is_logged = self._trader.names_prices and self._state.rules >= RULES_OF_OWN_UNITS
+        is_logged = is_logged or (self._has_strategy and self._state.rules >= RULES_OF_STRATEGY_STATE)
+        return self._trader.closing_bars(proposals) if is_logged else None
+
+    def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
+        return None if (asked["step"] != step).any() else self._trader.closing_bars(asked)
