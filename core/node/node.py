@@ -47,8 +47,7 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.prices import Prices, RecordedPrices
-from core.node.resignation import ResignationPolicy
-from core.node.resigner import resign_when_unfit
+from core.node.resignation import ResignationPolicy, resign_when_unfit
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
@@ -140,7 +139,7 @@ class Node(FormerNodeMethods):
         self._follow(accusations)
         self._observer.on_members = self._members.follow_log
         self._resignation = ResignationPolicy(node)
-        self._observer.on_applied = lambda applied: self._resignation.applied(applied, time.monotonic())
+        self._observer.followers.append(self._resignation)
         self._answer(session, accusations)
 
     def _open_prices(self, session: Session, settings: Settings, data: MarketData) -> Prices:
@@ -241,8 +240,8 @@ class Node(FormerNodeMethods):
             self._endpoint,
             self._orders,
             self._agreement,
+            self._leader,
             sign=self._identity.sign,
-            on_venue=self._leader.venue_changed,
             on_trading=lambda change: self._spawn(self._operators.commit_trading(change)),
             event=self._event,
         )

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from core.model.messages import OrderKind, application
 from core.model.node_status import mode_name
 from core.model.proposals import Veto
 from core.model.records import Severity
-from core.model.toggles import LinkToggles
 from core.node.accusations import Accusations
 from core.node.agreement import PendingCommits
 from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.decisions import DeniedDecisions
 from core.node.execution import OrderFlow
+from core.node.followers import Follower
 from core.node.gateways.links import GatewayLinks
+from core.node.gateways.updates import GatewayUpdates
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.lockstep.log_progress import LogProgress
@@ -25,39 +26,128 @@ from core.node.opinions import Opinions
 from core.node.prices import Prices
 from core.node.results import NodeResults
 from core.runtime.process_care import end_process
-from core.state.entries import (
-    Applied,
-    DecisionBatch,
-    LateOpinions,
-    encode_limits_change,
-    encode_trading_change,
-    payload_kind,
-)
+from core.state.entries import Applied, DecisionBatch, LateOpinions, Payload, payload_kind
 from core.state.machine import SwarmState
-from core.state.order_messages import Members, OperatorChange
-from core.state.signed_changes import (
-    CONSENSUS_OF,
-    MODE_OF,
-    LimitsChange,
-    ParametersChange,
-    ToggleChange,
-    TradingChange,
-    TradingState,
-)
+from core.state.signed_changes import CONSENSUS_OF, LimitsChange, ParametersChange, TradingChange, TradingState
 from core.strategy.trader import Trader
 from net.consensus.epoch import SwitchOrder
-from net.consensus.membership import Membership, encode_membership
+from net.consensus.membership import Membership
 from net.consensus.replica.checkpoint import STATE_BYTES_MAX
 from net.consensus.replica.core import Replica
-from net.messages import ENDS_EPOCH, Application, Channel, Committed, CommittedEntries, Mode
-from net.storage.records import encode_record
+from net.former_names import delegated
+from net.messages import ENDS_EPOCH, Committed, Mode
 from net.transport.endpoint import Endpoint
-from net.wire.codec import encode
-from net.wire.kinds import CodecKind
+
+
+@dataclass(frozen=True, slots=True)
+class _Trading(Follower):
+    """Passes the log on to the components that trade, and to those that show the trading."""
+
+    trader: Trader
+    gossip: NodeGossip
+    chart: ChartHistory
+    prices: Prices
+    leader: Leader
+    denials: Counter[int]
+    denied: DeniedDecisions
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        self.gossip.applied()
+        self.chart.applied()
+        for at, (_, part) in enumerate(applied.parts):
+            if isinstance(part.payload, LateOpinions):
+                self.denied.opinions_logged(part.payload)
+            elif part.denied:
+                self._note_denials(part, (entry.entry.index, at))
+        if applied.accepted and not recovered:
+            self.trader.accepted(len(applied.accepted), applied.accepted[0].step)
+        if applied.closed_trades:
+            self.trader.remember(applied.closed_trades)
+        if applied.vetoes and not recovered:
+            self.prices.decided(leads=self.leader.leads)
+
+    def _note_denials(self, part: Applied, place: tuple[int, int]) -> None:
+        self.denials.update(veto for veto in filter(None, part.vetoes) if veto != Veto.DUPLICATE)
+        self.denials.update(veto for _, veto in part.vetoed)
+        if isinstance(part.payload, DecisionBatch):
+            self.denied.applied(part.payload, part.vetoes, place)
+        self.denied.vetoed(part.vetoed)
+
+    def on_restore(self) -> None:
+        self.gossip.forget_hashes()
+        self.prices.restored()
+
+
+@dataclass(frozen=True, slots=True)
+class _LogApplier:
+    """Applies entries and snapshots to the state, notifies the followers in order, and writes the event log."""
+
+    state: SwarmState
+    checkpoints: NodeCheckpoint
+    followers: list[Follower]
+    pending: PendingCommits
+    leader: Leader
+    event: Callable[[Severity, str], None]
+
+    def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
+        order, index = self.state.switch_order, entry.entry.index
+        applied = self.state.apply(entry, denied)
+        self.checkpoints.history.applied(self.state, applied)
+        for follower in self.followers:
+            follower.on_entry(entry, applied, recovered)
+        if applied.problem:
+            self.event(Severity.WARNING, f"log entry {index} changed nothing: {applied.problem}")
+        if recovered:
+            return
+        if applied.strays:
+            text = f"{len(applied.strays)} fills of orders that the swarm did not decide or had closed"
+            advice = "the gateway's position differs from the swarm's; run `tradetui verify`"
+            self.event(Severity.ERROR, f"{text} ({', '.join(applied.strays[:3])}…): {advice}")
+        if order is not None and entry.entry.kind in ENDS_EPOCH and not denied:
+            self._warn_unless_switched(order)
+        for payload, part in applied.parts:
+            if not part.problem:
+                self._report_change(part.payload, index)
+            self.pending.committed(payload, (entry, part))
+
+    def _warn_unless_switched(self, order: SwitchOrder) -> None:
+        """Warn if a new epoch began without the consensus switch that `order` requested."""
+        running, wanted = self.state.toggles.consensus, CONSENSUS_OF[order.mode]
+        if running is not wanted and self.leader.leads:
+            text = f"consensus stays {running}: another epoch began before it could become {wanted}"
+            self.event(Severity.WARNING, f"{text}; request the switch again")
+
+    def _report_change(self, payload: Payload | None, index: int) -> None:
+        state = self.state
+        if isinstance(payload, LimitsChange):
+            self.event(Severity.WARNING, f"new trading limits from log entry {index}: {limits_text(state)}")
+        elif isinstance(payload, TradingChange):
+            severity = Severity.INFO if state.trading is TradingState.ACTIVE else Severity.WARNING
+            self.event(severity, f"trading is {state.trading} from log entry {index}: {state.trading_reason}")
+        elif isinstance(payload, ParametersChange):
+            self.event(Severity.INFO, f"new strategy parameters from log entry {index}: {parameters_text(state)}")
+
+    def checkpoint(self, index: int) -> bytes:
+        state = self.checkpoints.take(index)
+        for follower in self.followers:
+            follower.on_checkpoint()
+        if len(state) > STATE_BYTES_MAX:
+            text = f"the state takes {len(state):,} bytes, but a checkpoint holds at most {STATE_BYTES_MAX:,}"
+            self.event(Severity.ERROR, f"the log cannot be compacted: {text}")
+        return state
+
+    def restore(self, index: int, state: bytes) -> None:
+        self.checkpoints.restore(index, state)
+        for follower in self.followers:
+            follower.on_restore()
+        self.event(Severity.INFO, f"this node's state was restored from the snapshot at entry {index:,}")
 
 
 class ConsensusObserver:
-    """Receives the replica's events and updates the node's components (`net.consensus.replica.shell.Observer`)."""
+    """Receives the replica's events (`net.consensus.replica.shell.Observer`) and passes each to those it concerns.
+
+    To let another component follow the log, add a `Follower` to `followers`.
+    """
 
     def __init__(
         self,
@@ -81,174 +171,53 @@ class ConsensusObserver:
         gateways: GatewayLinks | None = None,
     ) -> None:
         """`certify` is the same as in `OrderFlow`."""
-        self._prices = prices or Prices(state)
-        self._results = results
-        self._gateways = gateways
         self._node = node
         self._state = state
         self._replica = replica
         self._endpoint = endpoint
         self._trader = trader
-        self._checkpoint = checkpoint
-        self._sought: set[int] = set()
-        """Nodes that `dial_everybody` dialled, which may not be members."""
         self._gossip = gossip
         self._opinions = opinions
         self._orders = orders
         self._pending = pending
         self._leader = leader
         self._accusations = accusations
-        self._certify = certify
         self._event = event
-        self._chart = chart
-        self.on_applied: Callable[[Applied], None] = lambda applied: None
-        """Called for each newly committed entry, but not for those recovered from the log."""
+        self._sought: set[int] = set()
+        """Nodes that `dial_everybody` dialled, which may not be members."""
         self.on_members: Callable[[], None] = lambda: None
         """Called whenever the membership may have changed, before any other reaction."""
-        self._operators_entries: dict[type, Committed] = {}
         self.progress = LogProgress(state)
         self.denials: Counter[int] = Counter()
         """How often each `Veto` denied a decision."""
         self.denied = DeniedDecisions(state.spec)
+        self._updates = GatewayUpdates(node, state, replica, endpoint, certify, gateways)
+        trading = _Trading(trader, gossip, chart, prices or Prices(state), leader, self.denials, self.denied)
+        # The chart values positions at the closes that `results` has just taken.
+        self.followers: list[Follower] = [*filter(None, (gateways, results)), trading, self._updates]
+        self._log = _LogApplier(state, checkpoint, self.followers, pending, leader, event)
 
-    def apply_toggles(self) -> None:
-        """Apply the network toggles to this node's links, and send them to the gateways."""
-        LinkToggles.of(self._state.toggles).apply(self._endpoint)
-        self._tell_toggles()
-
-    def _tell_toggles(self) -> None:
-        body = LinkToggles.of(self._state.toggles).to_dict()
-        self._tell_gateways(application(Channel.ORDER, OrderKind.TOGGLES, body))
+    apply_toggles = delegated("_updates", GatewayUpdates.apply_toggles)
+    tell_members = delegated("_updates", GatewayUpdates.tell_members)
+    tell_operators_words = delegated("_updates", GatewayUpdates.tell_changes)
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
-        order = self._state.switch_order
-        applied = self._state.apply(entry, denied)
-        self._checkpoint.history.applied(self._state, applied)
-        if self._gateways is not None:
-            self._gateways.follow_log(entry.epoch)
-        self._gossip.applied()
-        if self._results is not None:
-            self._results.applied(applied)
-        self._chart.applied()
-        for at, (_, part) in enumerate(applied.parts):
-            if isinstance(part.payload, LateOpinions):
-                self.denied.opinions_logged(part.payload)
-            elif part.denied:
-                self._note_denials(part, (entry.entry.index, at))
-        if applied.problem:
-            self._event(Severity.WARNING, f"log entry {entry.entry.index} changed nothing: {applied.problem}")
-        if applied.accepted and not recovered:
-            self._trader.accepted(len(applied.accepted), applied.accepted[0].step)
-        if applied.closed_trades:
-            self._trader.remember(applied.closed_trades)
-        if applied.strays and not recovered:
-            text = f"{len(applied.strays)} fills of orders that the swarm did not decide or had closed"
-            what = f"{text} ({', '.join(applied.strays[:3])}…)"
-            self._event(
-                Severity.ERROR, f"{what}: the gateway's position differs from the swarm's; run `tradetui verify`"
-            )
-        if recovered:
-            return
-        self.on_applied(applied)
-        if applied.vetoes:
-            self._prices.decided(leads=self._leader.leads)
-        if order is not None and entry.entry.kind in ENDS_EPOCH and not denied:
-            self._say_what_became_of(order)
-        for payload, part in applied.parts:
-            if isinstance(part.payload, ToggleChange):
-                self.apply_toggles()
-            if isinstance(part.payload, TradingChange | LimitsChange) and not part.problem:
-                self._operator_changed(entry, part.payload)
-            if isinstance(part.payload, ParametersChange) and not part.problem:
-                text = f"new strategy parameters from log entry {entry.entry.index}: {parameters_text(self._state)}"
-                self._event(Severity.INFO, text)
-            self._pending.committed(payload, (entry, part))
-        self.progress.advanced()
-
-    def _note_denials(self, part: Applied, place: tuple[int, int]) -> None:
-        self.denials.update(veto for veto in filter(None, part.vetoes) if veto != Veto.DUPLICATE)
-        self.denials.update(veto for _, veto in part.vetoed)
-        if isinstance(part.payload, DecisionBatch):
-            self.denied.applied(part.payload, part.vetoes, place)
-        self.denied.vetoed(part.vetoed)
-
-    def _say_what_became_of(self, order: SwitchOrder) -> None:
-        """Warn if a new epoch began without the consensus switch that `order` requested."""
-        running = self._state.toggles.consensus
-        if MODE_OF[running] is not order.mode and self._leader.leads:
-            wanted = CONSENSUS_OF[order.mode]
-            text = (
-                f"consensus stays {running}: another epoch began before it could become {wanted}; request the switch "
-                "again"
-            )
-            self._event(Severity.WARNING, text)
-
-    def _operator_changed(self, entry: Committed, change: TradingChange | LimitsChange) -> None:
-        state = self._state
-        if isinstance(change, LimitsChange):
-            self._event(
-                Severity.WARNING, f"new trading limits from log entry {entry.entry.index}: {limits_text(state)}"
-            )
-        else:
-            severity = Severity.INFO if state.trading is TradingState.ACTIVE else Severity.WARNING
-            self._event(
-                severity, f"trading is {state.trading} from log entry {entry.entry.index}: {state.trading_reason}"
-            )
-        self._operators_entries[type(change)] = entry
-        self.tell_operators_words()
-
-    def tell_operators_words(self) -> None:
-        """Send the latest changes of the trading state and the limits to the gateways.
-
-        A gateway accepts a change with its certificate from any node, though a Raft certificate needs the leader's
-        signature. It also accepts a change that f + 1 voters report as applied, because a snapshot contains no
-        certificate and the leader may die.
-        """
-        for word in self._operators_words():
-            self._tell_gateways(OperatorChange(applied=word).message())
-        for entry in self._operators_entries.values():
-            raft = entry.certificate.mode is not Mode.BFT
-            if raft and self._replica.leader != self._node:
-                continue
-            proof = CommittedEntries(entry.epoch, entry.entry.index, (self._certify(entry) if raft else entry,))
-            self._tell_gateways(OperatorChange(proof=encode(proof, CodecKind.CAPNP)).message())
-
-    def _operators_words(self) -> list[bytes]:
-        """Return the changes of the trading state and the limits that are in force, encoded as log payloads."""
-        trading, limits = self._state.trading_change, self._state.limits_change
-        words = [] if trading is None else [encode_trading_change(trading)]
-        return words if limits is None else [*words, encode_limits_change(limits)]
+        self._log.committed(entry, denied, recovered)
+        if not recovered:
+            self.progress.advanced()
 
     def checkpoint(self, index: int) -> bytes:
         """Return the serialised state after entry `index`, which must be the last applied entry."""
         self._trader.learn()
-        state = self._checkpoint.take(index)
-        if self._results is not None:
-            self._results.save()
-        if len(state) > STATE_BYTES_MAX:
-            text = (
-                f"the log cannot be compacted: the state takes {len(state):,} bytes, but a checkpoint holds at most "
-                f"{STATE_BYTES_MAX:,}"
-            )
-            self._event(Severity.ERROR, text)
-        return state
+        return self._log.checkpoint(index)
 
     def restore(self, index: int, state: bytes) -> None:
         """Restore the state from a snapshot, and fail all pending waits, since the snapshot may cover their entries."""
         self.on_members()
-        self._checkpoint.restore(index, state)
-        if self._results is not None:
-            self._results.restore()
+        self._log.restore(index, state)
         self.progress.advanced()
-        if self._gateways is not None:
-            self._gateways.follow_log(None)
-        self._gossip.forget_hashes()
         self.stop_leading()
-        self._prices.restored()
         self._orders.gateway_lost(f"the state was restored at entry {index}")
-        self.apply_toggles()
-        self.tell_operators_words()
-        self._event(Severity.INFO, f"this node's state was restored from the snapshot at entry {index:,}")
 
     def leader_changed(self, leader: int | None, term: int) -> None:
         if leader == self._node:
@@ -294,26 +263,6 @@ class ConsensusObserver:
     def peers(self) -> tuple[int, ...]:
         """Return the other nodes of the current epoch."""
         return tuple(node for node in self._replica.membership.nodes if node != self._node)
-
-    def tell_members(self) -> None:
-        """Send the gateways the voters, the consensus mode and the log version of the current epoch.
-
-        A gateway accepts them once f + 1 voters agree. If it was offline and knows none of the current voters, the
-        operator's signed warrant vouches for them.
-        """
-        replica = self._replica
-        membership = encode_membership(replica.membership)
-        body = Members(replica.epoch, replica.mode, membership, replica.running_epoch.rules, self._state.last_report)
-        if replica.log.warrant is not None:
-            body.warrant = encode_record(replica.log.warrant)
-        self._tell_gateways(body.message())
-        self._tell_toggles()  # the gateway may be new, or may count other voters now
-        if self._gateways is not None:
-            self._gateways.announce()
-
-    def _tell_gateways(self, message: Application) -> None:
-        for gateway in self._state.generations.keys:
-            self._endpoint.send(gateway, message)
 
     def evidence(self, culprit: int, reason: str, proof: bytes) -> None:
         if self._accusations.add(culprit, reason, proof):

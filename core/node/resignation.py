@@ -1,4 +1,4 @@
-"""Decides when a leader that cannot do its job hands over to another node. No I/O; times are monotonic seconds.
+"""Decides when a leader that cannot do its job hands over to another node. Times are monotonic seconds.
 
 A leader resigns in two cases:
 
@@ -10,19 +10,30 @@ A leader resigns in two cases:
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import time
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from core.model.proposals import Veto, veto_quorum
+from core.model.records import Severity
+from core.node.agreement import Agreement
+from core.node.followers import Follower
+from core.node.gateways.links import GatewayLinks
+from core.node.gossip import NodeGossip
 from core.state.entries import Applied, DecisionBatch
+from core.state.machine import SwarmState
+from net.messages import Committed
 
 PATIENCE_S: Final = 3.0
 """How long a fault must last. Nodes notice the loss or the return of a gateway at slightly different times."""
 CYCLES_MIN: Final = 3
 """Number of consecutive denied cycles that counts as a fault."""
 FIRST_ROUND_S: Final = 600.0
+CHECK_INTERVAL_S: Final = 0.25
 
 _AS_ORDERED: Final = frozenset({Veto.NONE, Veto.DUPLICATE, Veto.HALTED, Veto.REDUCING})
 _OF_THE_LEADER: Final = frozenset(
@@ -66,7 +77,7 @@ class _Streak:
         return Veto(self._vetoes.most_common(1)[0][0]).name.lower().replace("_", " ")
 
 
-class ResignationPolicy:
+class ResignationPolicy(Follower):
     """Decides when this node resigns. It runs on every node, so that a new leader knows which nodes have had a turn."""
 
     def __init__(self, node: int) -> None:
@@ -91,6 +102,10 @@ class ResignationPolicy:
         return (
             f"every order of the last {streak.cycles:,} cycles was denied: {streak.reason}" if streak.is_fault else ""
         )
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        if not recovered:
+            self.applied(applied, time.monotonic())
 
     def applied(self, entry: Applied, now_s: float) -> None:
         """Count the accepted and denied decisions of a committed entry."""
@@ -156,3 +171,30 @@ class ResignationPolicy:
         self._attempts += 1
         self._again_s = now_s + PATIENCE_S
         return Resignation(successor, reason)
+
+
+async def resign_when_unfit(
+    policy: ResignationPolicy,
+    state: SwarmState,
+    agreement: Agreement,
+    gossip: NodeGossip,
+    gateways: GatewayLinks,
+    event: Callable[[Severity, str], None],
+) -> None:
+    """Gossip whether this node reaches the gateway, and resign when `policy` requires. Runs on every node."""
+    while True:
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        reaches_gateway = gateways.reaches_gateway()
+        gossip.publish_gateway_link(reaches_gateway)
+        due = policy.check(
+            time.monotonic(),
+            leads=agreement.leads(),
+            reaches_gateway=reaches_gateway,
+            voters=state.membership.voters,
+            connected=gossip.peers_with_gateway_link(),
+        )
+        if due is not None:
+            event(Severity.WARNING, f"resigning as leader: {due.reason}")
+            # These errors mean that a handover or an epoch change is in progress. The policy retries if needed.
+            with contextlib.suppress(RuntimeError, ValueError):
+                agreement.shell.resign(due.successor)

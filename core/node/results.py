@@ -31,9 +31,11 @@ from core.model.proposals import Veto
 from core.model.records import ResultsRow
 from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.model.trade_changes import ChangeCount, TradeChanges
+from core.node.followers import Follower
 from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill
+from net.messages import Committed
 from net.storage.files import replace_file
 
 STEPS_WAITING_MAX: Final = 256
@@ -89,7 +91,7 @@ class _Saved(msgspec.Struct):
     are_changes_complete: bool
 
 
-class NodeResults:
+class NodeResults(Follower):
     """The results of trading as one node has seen them in the log."""
 
     def __init__(self, data: MarketData, state: SwarmState, file: Path) -> None:
@@ -106,8 +108,7 @@ class NodeResults:
         """Closes of the last decided step, int64[n] ticks; None before the first decision."""
         return np.array(self._curve.steps[-1].closes, np.int64) if self._curve.steps else None
 
-    def applied(self, applied: Applied) -> None:
-        """Update the results from an entry that the state has just applied."""
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         for _, part in applied.parts:
             if isinstance(part.payload, DecisionBatch) and part.vetoes:
                 self._decided(part.payload, part.vetoes)
@@ -225,8 +226,8 @@ class NodeResults:
             history=self._history(unsettled),
         )
 
-    def save(self) -> None:
-        """Save the results at a checkpoint. Write errors are ignored, because `restore` detects missing results."""
+    def on_checkpoint(self) -> None:
+        """Save the results. Write errors are ignored, because `on_restore` detects missing results."""
         index = self._state.applied_index
         saved = _Saved(index, self._state.chain, self._curve, self._changes.counts(), self._are_changes_complete)
         kept = [*(each for each in self._read() if each.index < index), saved][-CHECKPOINTS_KEPT:]
@@ -239,7 +240,7 @@ class NodeResults:
         except (OSError, msgspec.MsgspecError):
             return []
 
-    def restore(self) -> None:
+    def on_restore(self) -> None:
         """Load the saved results after the state was restored from a checkpoint, or mark them as incomplete."""
         state = self._state
         saved = next((each for each in reversed(self._read()) if each.index <= state.applied_index), None)

@@ -110,8 +110,8 @@ class SimulatedNode:
             port,
             self._orders,
             stand_in,
+            self._leader,
             sign=self._key.sign,
-            on_venue=self._leader.venue_changed,
             on_trading=lambda change: self.submit(encode_trading_change(decode_trading(change))),
             event=self._event,
         )
@@ -178,7 +178,7 @@ class SimulatedNode:
 
     def _apply(self, committed: Committed) -> None:
         applied = self.state.apply(committed)
-        self._gateways.follow_log(committed.epoch)
+        self._gateways.on_entry(committed, applied, recovered=False)
         if committed.entry.kind in ENDS_EPOCH:
             self._epoch += 1
             self._tell_members()

@@ -9,26 +9,28 @@ from collections.abc import Callable
 from typing import Final
 
 from core.model.messages import OrderKind
-from core.model.records import Severity, VenueState
+from core.model.records import Severity
 from core.model.rules import RULES_OF_GENERATIONS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.execution import OrderFlow
+from core.node.followers import Follower
 from core.node.gateways.appointer import Appointer
 from core.node.gateways.rules_relay import RulesRelay
+from core.node.leader import Leader
 from core.runtime.endpoints import peer_name
 from core.runtime.process_care import essential
-from core.state.entries import encode_appointment
+from core.state.entries import Applied, encode_appointment
 from core.state.generations import Candidacy, decode_candidacy
 from core.state.handover import encode_handover, handover_bytes
 from core.state.machine import SwarmState
 from core.state.order_messages import Appointed, UncommittedChange, VenueStatus, Wire
 from core.state.signed_changes import decode_trading
-from net.messages import Application
+from net.messages import Application, Committed
 
 CHECK_INTERVAL_S: Final = 0.1
 
 
-class GatewayLinks:
+class GatewayLinks(Follower):
     """Performs the I/O for `Appointer`: exchanges messages with the gateways and commits appointments."""
 
     def __init__(
@@ -37,20 +39,19 @@ class GatewayLinks:
         wire: Wire,
         orders: OrderFlow,
         agreement: Agreement,
+        leader: Leader,
         *,
         sign: Callable[[bytes], bytes],
-        on_venue: Callable[[VenueState], None],
         on_trading: Callable[[bytes], object],
         event: Callable[[Severity, str], None],
     ) -> None:
-        """`on_venue` receives the venue state of the appointed generation. `on_trading` receives each signed change of
-        the trading state that a gateway submits for commit."""
+        """`on_trading` receives each signed change of the trading state that a gateway submits for commit."""
         self._state = state
         self._wire = wire
         self._orders = orders
         self._agreement = agreement
         self._sign = sign
-        self._on_venue = on_venue
+        self._leader = leader
         self._on_trading = on_trading
         self._event = event
         self._appointer = Appointer()
@@ -70,8 +71,14 @@ class GatewayLinks:
         """Return whether this node reaches the appointed gateway, or one that it would appoint as leader."""
         return self._appointer.reaches_gateway(self._known, time.monotonic())
 
-    def follow_log(self, epoch: int | None) -> None:
-        """Act on a new appointment. Call it after each applied entry with its epoch, and after a restore with None."""
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        self._follow_log(entry.epoch)
+
+    def on_restore(self) -> None:
+        self._follow_log(None)
+
+    def _follow_log(self, epoch: int | None) -> None:
+        """Act on a new appointment. `epoch` is that of the entry just applied, or None after a snapshot."""
         self._rules.follow_log()
         current = self._state.generations.current
         if current is self._known:
@@ -83,7 +90,7 @@ class GatewayLinks:
                 self._handover = data, self._sign(handover_bytes(data))
             self._orders.turn_to(current.gateway, current.number)
         self._known = current
-        self._on_venue(self._appointer.venue(current))
+        self._leader.venue_changed(self._appointer.venue(current))
         self.announce()
 
     def announce(self) -> None:
@@ -106,7 +113,7 @@ class GatewayLinks:
     def lost(self, gateway: int) -> None:
         """Record that the link to a gateway is gone."""
         self._appointer.lost(gateway)
-        self._on_venue(self._appointer.venue(self._known))
+        self._leader.venue_changed(self._appointer.venue(self._known))
 
     def deliver(self, sender: int, message: Application) -> None:
         """Handle a gateway's message on `Channel.ORDER`."""
@@ -115,11 +122,11 @@ class GatewayLinks:
             if candidacy.gateway == sender and candidacy.is_signed(self._state.generations.keys):
                 self._appointer.offered(candidacy)
                 self._offered.set()
-                self._on_venue(self._appointer.venue(self._known))
+                self._leader.venue_changed(self._appointer.venue(self._known))
         elif message.kind == OrderKind.VENUE:
             status = VenueStatus.decode(message.body)
             self._appointer.serves(sender, status.generation, status.state)
-            self._on_venue(self._appointer.venue(self._known))
+            self._leader.venue_changed(self._appointer.venue(self._known))
         elif message.kind == OrderKind.TRADING:
             offer = UncommittedChange.decode(message.body)
             is_current = (sender, offer.generation) == (self.active, self._known.number)

@@ -41,8 +41,9 @@ class Follower:
         self.results = NodeResults(data, self.state, folder / "results.json")
 
     def apply(self, payload: bytes) -> Applied:
-        applied = self.state.apply(committed(self.state.applied_index + 1, payload))
-        self.results.applied(applied)
+        entry = committed(self.state.applied_index + 1, payload)
+        applied = self.state.apply(entry)
+        self.results.on_entry(entry, applied, recovered=False)
         return applied
 
     def decide(self, step: int, *, batched: bool = True, veto: Veto = Veto.NONE, cuts: tuple[int, ...] = ()) -> Applied:
@@ -67,7 +68,7 @@ class Follower:
 
     def restore(self, snapshot: bytes) -> None:
         restore_snapshot(self.state, snapshot)
-        self.results.restore()
+        self.results.on_restore()
 
 
 def expected_curve() -> list[int]:
@@ -99,10 +100,10 @@ def test_the_drawdown_depends_on_neither_batching_nor_late_fills(tmp_path, late_
 def test_a_restarted_node_continues_from_an_earlier_checkpoint(tmp_path):
     before = Follower(tmp_path)
     before.trade(range(3), late_steps=3)
-    before.results.save()
+    before.results.on_checkpoint()
     snapshot = take_snapshot(before.state)
     before.trade(range(3, 5))
-    before.results.save()
+    before.results.on_checkpoint()
     after = Follower(tmp_path)
     after.restore(snapshot)
     after.trade(range(3, 6))
@@ -173,7 +174,7 @@ def test_buy_and_hold_starts_again_with_each_lap_and_ignores_the_jump_back(tmp_p
 def test_the_history_survives_a_restart(tmp_path):
     before = Follower(tmp_path)
     before.trade(range(3))
-    before.results.save()
+    before.results.on_checkpoint()
     after = Follower(tmp_path)
     after.restore(take_snapshot(before.state))
     for node in (before, after):
@@ -184,7 +185,7 @@ def test_the_history_survives_a_restart(tmp_path):
 def test_results_saved_by_an_earlier_release_leave_the_earlier_profit_unknown(tmp_path):
     before = Follower(tmp_path)
     before.trade(range(3))
-    before.results.save()
+    before.results.on_checkpoint()
     saved = json.loads((tmp_path / "results.json").read_text())
     for name in ("sampler", "starting_equity", "first_closes"):
         del saved[0]["curve"][name]

@@ -1,0 +1,19 @@
+"""The interface of the components that follow a node's log."""
+
+from __future__ import annotations
+
+from core.state.entries import Applied
+from net.messages import Committed
+
+
+class Follower:
+    """A component that keeps up with the replicated state. A subclass overrides the methods that it needs."""
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        """React to an entry that the state has just applied. A `recovered` entry comes from this node's own disk."""
+
+    def on_checkpoint(self) -> None:
+        """React to a checkpoint that was just taken."""
+
+    def on_restore(self) -> None:
+        """React to a snapshot that has just replaced the state."""

@@ -1,0 +1,92 @@
+"""Sends the gateways what they cannot read in the log themselves: members, toggles, limits and the trading state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from core.model.messages import OrderKind, application
+from core.model.toggles import LinkToggles
+from core.node.followers import Follower
+from core.node.gateways.links import GatewayLinks
+from core.state.entries import Applied, encode_limits_change, encode_trading_change
+from core.state.machine import SwarmState
+from core.state.order_messages import Members, OperatorChange
+from core.state.signed_changes import LimitsChange, ToggleChange, TradingChange
+from net.consensus.membership import encode_membership
+from net.consensus.replica.core import Replica
+from net.messages import Application, Channel, Committed, CommittedEntries, Mode
+from net.storage.records import encode_record
+from net.transport.endpoint import Endpoint
+from net.wire.codec import encode
+from net.wire.kinds import CodecKind
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayUpdates(Follower):
+    node: int
+    state: SwarmState
+    replica: Replica
+    endpoint: Endpoint
+    certify: Callable[[Committed], Committed]
+    links: GatewayLinks | None
+    _changes: dict[type, Committed] = field(default_factory=dict, init=False)
+    """The entries of the latest changes of the trading state and the limits."""
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        for _, part in () if recovered else applied.parts:
+            if isinstance(part.payload, ToggleChange):
+                self.apply_toggles()
+            elif isinstance(part.payload, (TradingChange, LimitsChange)) and not part.problem:
+                self._changes[type(part.payload)] = entry
+                self.tell_changes()
+
+    def on_restore(self) -> None:
+        self.apply_toggles()
+        self.tell_changes()
+
+    def apply_toggles(self) -> None:
+        """Apply the network toggles to this node's links, and send them to the gateways."""
+        LinkToggles.of(self.state.toggles).apply(self.endpoint)
+        self._tell_toggles()
+
+    def _tell_toggles(self) -> None:
+        self._send(application(Channel.ORDER, OrderKind.TOGGLES, LinkToggles.of(self.state.toggles).to_dict()))
+
+    def tell_changes(self) -> None:
+        """Send the latest changes of the trading state and the limits to the gateways.
+
+        A gateway accepts a change with its certificate from any node, though a Raft certificate needs the leader's
+        signature. It also accepts a change that f + 1 voters report as applied, because a snapshot contains no
+        certificate and the leader may die.
+        """
+        if self.state.trading_change is not None:
+            self._send(OperatorChange(applied=encode_trading_change(self.state.trading_change)).message())
+        if self.state.limits_change is not None:
+            self._send(OperatorChange(applied=encode_limits_change(self.state.limits_change)).message())
+        for entry in self._changes.values():
+            raft = entry.certificate.mode is not Mode.BFT
+            if raft and self.replica.leader != self.node:
+                continue
+            proof = CommittedEntries(entry.epoch, entry.entry.index, (self.certify(entry) if raft else entry,))
+            self._send(OperatorChange(proof=encode(proof, CodecKind.CAPNP)).message())
+
+    def tell_members(self) -> None:
+        """Send the gateways the voters, the consensus mode and the log version of the current epoch.
+
+        A gateway accepts them once f + 1 voters agree. If it was offline and knows none of the current voters, the
+        operator's signed warrant vouches for them.
+        """
+        replica = self.replica
+        membership = encode_membership(replica.membership)
+        body = Members(replica.epoch, replica.mode, membership, replica.running_epoch.rules, self.state.last_report)
+        if replica.log.warrant is not None:
+            body.warrant = encode_record(replica.log.warrant)
+        self._send(body.message())
+        self._tell_toggles()  # the gateway may be new, or may count other voters now
+        if self.links is not None:
+            self.links.announce()
+
+    def _send(self, message: Application) -> None:
+        for gateway in self.state.generations.keys:
+            self.endpoint.send(gateway, message)
