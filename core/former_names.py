@@ -141,6 +141,8 @@ MOVED: Final = {
     "core.news.aggregate": "core.strategy.news",
     "core.news.feed": "core.strategy.news",
     "core.news.lexicon": "core.strategy.news_tone",
+    "core.node.former_leader": "core.node.former_node",
+    "core.node.process_use": "core.node.operators",
     "core.node_agreement": "core.node.agreement",
     "core.node_book": "core.report.node_book",
     "core.node_checkpoint": "core.node.checkpoint",
@@ -269,8 +271,8 @@ ELSEWHERE: Final[dict[str, dict[str, str]]] = {
         "veto_quorum": "core.model.proposals.veto_quorum",
     },
     "core.leader": {
-        "Leader": "core.node.former_leader.Leader",
-        "Swarm": "core.node.former_leader.Swarm",
+        "Leader": "core.node.former_node.Leader",
+        "Swarm": "core.node.former_node.Swarm",
     },
     "core.live": {
         "KEY_VARIABLE": "core.runtime.module_command.KEY_VARIABLE",

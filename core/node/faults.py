@@ -23,13 +23,7 @@ EQUIVOCATION_INTERVAL_S: Final = 1.0
 
 
 class Wire(Protocol):
-    def broadcast(self, peer_ids: Sequence[int], message: ConsensusMessage, *, round_id: int = 0) -> None: ...
-
-    def flush(self) -> None: ...
-
-
-class PeerWire(Protocol):
-    """The part of the transport that sends messages to other nodes."""
+    """The part of the transport that sends messages."""
 
     def broadcast(self, peer_ids: Sequence[int], message: Message, *, round_id: int = 0) -> None: ...
 
@@ -38,10 +32,13 @@ class PeerWire(Protocol):
     def flush(self) -> None: ...
 
 
+PeerWire = Wire
+
+
 class FaultyWire:
     """Forwards a node's messages to its peers, and delays or drops them while a network fault is injected."""
 
-    def __init__(self, wire: PeerWire, fault: Fault = Fault.NONE) -> None:
+    def __init__(self, wire: Wire, fault: Fault = Fault.NONE) -> None:
         self._wire = wire
         self.fault = fault
 

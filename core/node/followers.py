@@ -6,7 +6,7 @@ from core.state.entries import Applied
 from net.messages import Committed
 
 
-class Follower:
+class LogFollower:
     """A component that keeps up with the replicated state. A subclass overrides the methods that it needs."""
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:

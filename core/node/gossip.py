@@ -13,12 +13,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from enum import IntEnum
 from random import Random
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 
 import msgpack
 
 from core.model.node_status import PeerNews
 from core.model.rules import NEWEST_RULES
+from core.node.faults import Wire
 from core.state.limits import worst_exposure
 from core.state.machine import SwarmState
 from net.consensus.certificate import FIRST_RULES
@@ -58,10 +59,6 @@ class Liveness(NamedTuple):
     """Pairs of a log index and the hash of the peer's state after that entry."""
     rules: int
     """The newest log version that the peer supports (`core.model.rules`)."""
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: GossipMessage) -> bool: ...
 
 
 class NodeGossip:

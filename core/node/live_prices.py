@@ -11,7 +11,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,6 +30,7 @@ from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, vet
 from core.model.records import Fault, Severity
 from core.model.rules import RULES_OF_INSTRUMENT_STATES
 from core.node.agreement import LeadershipLostError, fail_waiters
+from core.node.faults import Wire
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
 from core.node.prices import Prices
@@ -62,10 +63,6 @@ _OLD_RULES: Final = (
 )
 _WANTED: Final = struct.Struct("<Q")  # the first step wanted; the message's `step` is the last
 _Result = TypeVar("_Result")
-
-
-class Wire(Protocol):
-    def broadcast(self, peer_ids: Sequence[int], message: Application, *, round_id: int = 0) -> None: ...
 
 
 class StepMissedError(RuntimeError):

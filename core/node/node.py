@@ -93,18 +93,17 @@ class Node(FormerNodeMethods):
         self._deliver: Callable[[int, ConsensusMessage], None] | None = None
         folder = session.folder(f"node-{node}")
         chain = session.roster_chain()
-        roster = chain.roster
-        entry = roster.get(node)
+        entry = chain.roster.get(node)
         assert entry is not None
         data = market_data(session, settings)
         self._state = genesis_state(settings, data.spec, chain.first)
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
         self._kernels = KernelSwitch()
-        self._claims = ControlClaims(roster)
+        self._claims = ControlClaims(chain.roster)
         self._endpoint = Endpoint(
             identity,
-            roster,
+            chain.roster,
             listen_address(entry, listen, has_joined=session.is_joined),
             transport_settings(settings),
             self._on_message,
@@ -231,7 +230,9 @@ class Node(FormerNodeMethods):
             self._state,
             self._trader.memory_digest,
             lambda: self._trader.step,
-            self._on_disagreement,
+            lambda peer, index: self._event(
+                Severity.ERROR, f"node {peer} has diverged: it holds another state than this node after entry {index}"
+            ),
             self._trader.strategy_digest,
             lambda peer: self._event(Severity.ERROR, f"node {peer} runs a different strategy than this node"),
         )
@@ -352,11 +353,6 @@ class Node(FormerNodeMethods):
                 await trader.foresee(step)
                 self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
-    def _on_disagreement(self, peer: int, index: int) -> None:
-        self._event(
-            Severity.ERROR, f"node {peer} has diverged: it holds another state than this node after entry {index}"
-        )
-
     def _on_cycle(self, record: CycleRecord) -> None:
         """Publish a cycle, unless the profiler slowed it."""
         if self._state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
@@ -396,11 +392,8 @@ class Node(FormerNodeMethods):
             self._settings.fast_path,
         )
         if self._lost_disk:
-            self._event(
-                Severity.WARNING,
-                "this node has lost its log; it will not vote until the other nodes readmit it through a membership "
-                "change",
-            )
+            text = "it will not vote until the other nodes readmit it through a membership change"
+            self._event(Severity.WARNING, f"this node has lost its log; {text}")
         self._agreement.start(self._log, wire, self._observer)
         self._deliver = self._agreement.shell.deliver
         self._agreement.shell.on_work = self._trace.add_consensus
@@ -478,7 +471,7 @@ class Node(FormerNodeMethods):
             if alone == ALONE_INTERVALS:
                 self._observer.dial_everybody()
             if self._checkpoint.entries_unproven:
-                self._endpoint.broadcast(self._observer.peers(), application(Channel.CONTROL, Control.PROOFS_WANTED))
+                self._endpoint.broadcast(peers, application(Channel.CONTROL, Control.PROOFS_WANTED))
             self._trader.learn()
 
     # Callbacks from the transport

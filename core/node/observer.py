@@ -15,7 +15,7 @@ from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.decisions import DeniedDecisions
 from core.node.execution import OrderFlow
-from core.node.followers import Follower
+from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gateways.updates import GatewayUpdates
 from core.node.gossip import NodeGossip
@@ -40,7 +40,7 @@ from net.transport.endpoint import Endpoint
 
 
 @dataclass(frozen=True, slots=True)
-class _Trading(Follower):
+class _Trading(LogFollower):
     """Passes the log on to the components that trade, and to those that show the trading."""
 
     trader: Trader
@@ -84,7 +84,7 @@ class _LogApplier:
 
     state: SwarmState
     checkpoints: NodeCheckpoint
-    followers: list[Follower]
+    followers: list[LogFollower]
     pending: PendingCommits
     leader: Leader
     event: Callable[[Severity, str], None]
@@ -146,7 +146,7 @@ class _LogApplier:
 class ConsensusObserver:
     """Receives the replica's events (`net.consensus.replica.shell.Observer`) and passes each to those it concerns.
 
-    To let another component follow the log, add a `Follower` to `followers`.
+    To let another component follow the log, add a `LogFollower` to `followers`.
     """
 
     def __init__(
@@ -194,7 +194,7 @@ class ConsensusObserver:
         self._updates = GatewayUpdates(node, state, replica, endpoint, certify, gateways)
         trading = _Trading(trader, gossip, chart, prices or Prices(state), leader, self.denials, self.denied)
         # The chart values positions at the closes that `results` has just taken.
-        self.followers: list[Follower] = [*filter(None, (gateways, results)), trading, self._updates]
+        self.followers: list[LogFollower] = [*filter(None, (gateways, results)), trading, self._updates]
         self._log = _LogApplier(state, checkpoint, self.followers, pending, leader, event)
 
     apply_toggles = delegated("_updates", GatewayUpdates.apply_toggles)

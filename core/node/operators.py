@@ -19,7 +19,7 @@ from typing import Any, Final
 from core.client.profile_rendering import pack_session, render_in_child
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
 from core.model.node_status import StrategyStatus
-from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, Severity
+from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, ProcessUse, Severity
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory
@@ -27,7 +27,7 @@ from core.node.decisions import DeniedDecisions, decision_of
 from core.node.faults import FaultyWire
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader, NotLeadingError
-from core.node.process_use import process_use
+from core.runtime.process_care import resident_bytes
 from core.runtime.settings import Settings
 from core.state.entries import encode_limits_change, encode_parameters_change, encode_trading_change
 from core.state.machine import SwarmState
@@ -162,6 +162,14 @@ class LoopProfiler:
             self._excluded = range(0)
             text = f"cycles {cycles[0]} to {cycles[-1]} ran under the profiler and are excluded from statistics"
             self._event(Severity.INFO, text)
+
+
+def process_use() -> ProcessUse:
+    try:
+        memory_bytes = resident_bytes()
+    except OSError:  # a sandbox may hide it
+        memory_bytes = 0
+    return ProcessUse(memory_bytes / 1e6, time.process_time())
 
 
 def limits_text(state: SwarmState) -> str:

@@ -19,12 +19,12 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
-from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import BAR_DTYPE, OPINION_DTYPE, PROPOSAL_DTYPE, Veto, veto_quorum
+from core.node.faults import Wire
 from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
 from core.state.late_opinions import is_genuine
@@ -76,10 +76,6 @@ def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.v
         raise ValueError(
             f"this node has no price bar for step {error.args[0][0]} of instrument {error.args[0][1]}"
         ) from None
-
-
-class Wire(Protocol):
-    def broadcast(self, peer_ids: Sequence[int], message: Application, *, round_id: int = 0) -> None: ...
 
 
 class Request:

@@ -21,7 +21,7 @@ from typing import Final
 from core.model.proposals import Veto, veto_quorum
 from core.model.records import Severity
 from core.node.agreement import Agreement
-from core.node.followers import Follower
+from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.state.entries import Applied, DecisionBatch
@@ -77,7 +77,7 @@ class _Streak:
         return Veto(self._vetoes.most_common(1)[0][0]).name.lower().replace("_", " ")
 
 
-class ResignationPolicy(Follower):
+class ResignationPolicy(LogFollower):
     """Decides when this node resigns. It runs on every node, so that a new leader knows which nodes have had a turn."""
 
     def __init__(self, node: int) -> None:

@@ -31,7 +31,7 @@ from core.model.proposals import Veto
 from core.model.records import ResultsRow
 from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.model.trade_changes import ChangeCount, TradeChanges
-from core.node.followers import Follower
+from core.node.followers import LogFollower
 from core.state.entries import Applied, DecisionBatch
 from core.state.machine import SwarmState
 from core.state.portfolio import Fill
@@ -91,7 +91,7 @@ class _Saved(msgspec.Struct):
     are_changes_complete: bool
 
 
-class NodeResults(Follower):
+class NodeResults(LogFollower):
     """The results of trading as one node has seen them in the log."""
 
     def __init__(self, data: MarketData, state: SwarmState, file: Path) -> None:

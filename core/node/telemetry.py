@@ -9,7 +9,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import repeat
 from operator import mul
-from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,7 +19,7 @@ from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
 from core.node.accusations import Accusations
-from core.node.faults import FaultyWire
+from core.node.faults import FaultyWire, Wire
 from core.node.gateways.rules_relay import rule_notices
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
@@ -47,10 +46,6 @@ RECORDS_PER_MESSAGE = 400
 EVENTS_KEPT = 500
 SAME_TIME_S = 0.01
 READY_LAG_ENTRIES_MAX = 256
-
-
-class Wire(Protocol):
-    def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool: ...
 
 
 class NodeTelemetry:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from core.model.messages import OrderKind
 from core.model.proposals import OPINION_DTYPE, Veto
 from core.model.toggles import Serialization
+from core.node.faults import Wire
 from core.node.opinions import OpinionKind, Opinions, Request, unwrapped
 from core.simulation.network import Port
 from core.simulation.world import NODES, Key, World
@@ -47,7 +48,8 @@ class Peer(Opinions):
     """One node's real `Opinions` component, with simulated links and random vetoes."""
 
     def __init__(self, world: World, peers: Peers, port: Port, deadlines: Deadlines) -> None:
-        super().__init__(port.id, NODES, QUORUM, self, Key(port.id).sign, self._toss, time.time_ns, deadlines)
+        wire = cast(Wire, self)  # opinions need only `broadcast`
+        super().__init__(port.id, NODES, QUORUM, wire, Key(port.id).sign, self._toss, time.time_ns, deadlines)
         self._world, self._network, self._port = world, peers, port
         self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
         """By request id, the deadline of each of this node's proposals and the first responses to it, by peer."""

@@ -13,7 +13,7 @@ from core.model.records import Severity
 from core.model.rules import RULES_OF_GENERATIONS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.execution import OrderFlow
-from core.node.followers import Follower
+from core.node.followers import LogFollower
 from core.node.gateways.appointer import Appointer
 from core.node.gateways.rules_relay import RulesRelay
 from core.node.leader import Leader
@@ -30,7 +30,7 @@ from net.messages import Application, Committed
 CHECK_INTERVAL_S: Final = 0.1
 
 
-class GatewayLinks(Follower):
+class GatewayLinks(LogFollower):
     """Performs the I/O for `Appointer`: exchanges messages with the gateways and commits appointments."""
 
     def __init__(

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from core.model.messages import OrderKind, application
 from core.model.toggles import LinkToggles
-from core.node.followers import Follower
+from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.state.entries import Applied, encode_limits_change, encode_trading_change
 from core.state.machine import SwarmState
@@ -23,7 +23,7 @@ from net.wire.kinds import CodecKind
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayUpdates(Follower):
+class GatewayUpdates(LogFollower):
     node: int
     state: SwarmState
     replica: Replica
@@ -34,10 +34,12 @@ class GatewayUpdates(Follower):
     """The entries of the latest changes of the trading state and the limits."""
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
-        for _, part in () if recovered else applied.parts:
+        if recovered:
+            return
+        for _, part in applied.parts:
             if isinstance(part.payload, ToggleChange):
                 self.apply_toggles()
-            elif isinstance(part.payload, (TradingChange, LimitsChange)) and not part.problem:
+            elif isinstance(part.payload, TradingChange | LimitsChange) and not part.problem:
                 self._changes[type(part.payload)] = entry
                 self.tell_changes()
 

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Protocol
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 from core.model.records import Severity
+from core.node.execution import OrderFlow
 from core.state.machine import SwarmState
 
 POLL_S: Final = 0.05
 """Interval at which reports are requested from the gateway while it reports no closed order."""
-
-
-class OrderWatch(Protocol):
-    async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool: ...
 
 
 class Settlement:
@@ -24,12 +21,11 @@ class Settlement:
     def __init__(
         self,
         state: SwarmState,
-        orders: OrderWatch,
+        orders: OrderFlow,
         book_reports: Callable[[], Awaitable[None]],
         hand_over: Callable[[], Awaitable[None]],
         event: Callable[[Severity, str], None],
         patience_s: float,
-        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """`book_reports` commits the gateway's next reports. `hand_over` gives all open decisions to the gateway again.
 
@@ -41,7 +37,6 @@ class Settlement:
         self._hand_over = hand_over
         self._event = event
         self._patience_s = patience_s
-        self._clock = clock
         self._abandoned: set[str] = set()
 
     def will_ask(self) -> bool:
@@ -58,16 +53,16 @@ class Settlement:
         """Wait until the orders of all steps before `step` have closed and are booked. Callbacks' errors propagate."""
         state = self._state
         self._abandoned.intersection_update(state.open_decisions)
-        deadline_s, is_handed_over, idle_polls = self._clock() + self._patience_s, False, 0
+        deadline_s, is_handed_over, idle_polls = time.monotonic() + self._patience_s, False, 0
         while pending := self._pending(step):
-            if self._clock() > deadline_s:
+            if time.monotonic() > deadline_s:
                 self._abandon(pending, step)
                 return
             booked = state.last_report
             is_watched = await self._orders.until_ended(pending, POLL_S)
             await self._book_reports()
             if state.last_report > booked:
-                deadline_s, idle_polls = self._clock() + self._patience_s, 0
+                deadline_s, idle_polls = time.monotonic() + self._patience_s, 0
             elif not is_watched and (idle_polls := idle_polls + 1) > 1:
                 # The first empty response is ignored, because it may belong to an earlier request.
                 if is_handed_over:

@@ -52,7 +52,7 @@ fcntl.F_FULLFSYNC, fcntl.fcntl, os.stat = 51, control, stat
 FINDS_ITSELF = """
 import os, sys
 from core.bench.overhead.monitor import resident_mb
-from core.node.process_use import process_use
+from core.node.operators import process_use
 from core.runtime.process_care import processor_s
 from core.runtime.session import is_alive
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -26,7 +26,11 @@ class Gateway:
         self.polls, self.sent, self.now_s, self.handed_over = polls, sent, 0, 0
         self.events: list[str] = []
         orders = cast(Any, SimpleNamespace(until_ended=self.until_ended))
-        self.settlement = Settlement(self.state, orders, self.book, self.hand_over, self.event, 10, lambda: self.now_s)
+        self.settlement = Settlement(self.state, orders, self.book, self.hand_over, self.event, 10)
+
+    def settle(self, step: int) -> None:
+        with patch("core.node.lockstep.settlement.time", SimpleNamespace(monotonic=lambda: self.now_s)):
+            asyncio.run(self.settlement.settle(step))
 
     async def until_ended(self, names: Sequence[str], timeout_s: float) -> bool:
         return self.sent
@@ -47,21 +51,21 @@ class Gateway:
 @pytest.mark.parametrize("sent", [True, False])
 def test_the_wait_lasts_while_reports_keep_coming(sent: bool) -> None:
     gateway = Gateway(polls=8, sent=sent)
-    asyncio.run(gateway.settlement.settle(5))
+    gateway.settle(5)
     assert (gateway.now_s, gateway.state.open_decisions, gateway.events) == (16, {}, [])
     assert gateway.handed_over == (not sent)
 
 
 def test_orders_of_the_same_step_are_not_awaited() -> None:
     gateway = Gateway(polls=1)
-    asyncio.run(gateway.settlement.settle(4))
+    gateway.settle(4)
     assert gateway.now_s == 0
 
 
 def test_an_order_without_a_result_delays_one_step_only_and_is_reported() -> None:
     gateway = Gateway(polls=1_000)
     for step in (5, 6):
-        asyncio.run(gateway.settlement.settle(step))
+        gateway.settle(step)
     assert gateway.now_s == 11
     (warning,) = gateway.events
     assert "trading step 5 although 2 earlier orders have had no result for 10 s" in warning
