@@ -29,6 +29,7 @@ from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
 from core.state.late_opinions import is_genuine
 from net.consensus.certificate import Verifier
+from net.identity import SIGNATURE_BYTES
 from net.messages import Application, Channel
 
 REQUESTS_IN_FLIGHT_MAX = 256
@@ -37,7 +38,6 @@ REMEMBERED_BYTES_MAX = 512 * 1024
 _ASKED = struct.Struct("<Q")  # Unix, nanoseconds
 _INDEX = struct.Struct("<Q")
 _DEADLINE = struct.Struct("<q")  # Unix, milliseconds; optional, after the bars
-_SIGNATURE_BYTES = 64
 ASK_AGAIN_S = 0.3
 """Interval at which a request is repeated to peers that have not responded, for example while reconnecting."""
 
@@ -308,11 +308,11 @@ class Opinions:
     def _take(self, request: Request, sender: int, records: bytes, body: bytes) -> None:
         if request.done.done() or len(records) != request.rows * OPINION_DTYPE.itemsize:
             return
-        signed = SignedOpinions(sender, np.frombuffer(records, OPINION_DTYPE), body[:_SIGNATURE_BYTES])
+        signed = SignedOpinions(sender, np.frombuffer(records, OPINION_DTYPE), body[:SIGNATURE_BYTES])
         if request.accepts is not None and not request.accepts(signed):
             return
         request.answers[sender] = signed
-        returned = body[_SIGNATURE_BYTES:]
+        returned = body[SIGNATURE_BYTES:]
         if returned and len(returned) == len(_split(request.message)[0]):
             request.other_bars[sender] = returned
         self._end_where_enough(request)

@@ -31,24 +31,19 @@ from core.state.signed_changes import (
     decode_parameters,
     decode_toggles,
     decode_trading,
-    encode_limits,
-    encode_parameters,
-    encode_toggles,
-    encode_trading,
+    encode_change,
 )
 from core.state.venue_rules import RulesUpdate, decode_update, encode_update
 from net.consensus.payload_batch import payloads_of
 from net.frozen import dataclass
+from net.identity import SIGNATURE_BYTES
 from net.messages import Committed
 from net.wire.kinds import CodecKind
 from net.wire.layouts import decode_records, encode_records, register_layout
 
 PROPOSAL_LAYOUT: Final = 1
-
 OPINION_LAYOUT: Final = 2
-
 REPORT_LAYOUT: Final = 3
-
 BAR_LAYOUT: Final = 4
 
 REPORT_STATES: Final[tuple[OrderState, ...]] = tuple(OrderState)
@@ -67,32 +62,20 @@ REPORT_DTYPE: Final = np.dtype(
 """One execution report of the gateway (85 bytes). In a TRANSFER (`core.model.orders`), `trade_id` is the instrument."""
 
 register_layout(PROPOSAL_LAYOUT, PROPOSAL_DTYPE)
-
 register_layout(OPINION_LAYOUT, OPINION_DTYPE)
-
 register_layout(REPORT_LAYOUT, REPORT_DTYPE)
-
 register_layout(BAR_LAYOUT, BAR_DTYPE)
 
 CODEC_OF: Final = {each: CodecKind[each.name] for each in Serialization}
 """The codec for each value of the serialization toggle; both have the same name."""
 
-_SIGNATURE_BYTES: Final = 64
-
 _DECISIONS: Final = struct.Struct("<BBHQQII")  # kind, proposer, opinions, step, judged index, bytes: records, vetoes
-
 _OPINIONS: Final = struct.Struct("<BI")  # peer, bytes of records
-
 _REPORTS: Final = struct.Struct("<BI")  # kind, bytes of records
-
 _BARS: Final = struct.Struct("<BI")  # kind, bytes of records; a DECISIONS payload follows
-
 _FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a payload of decisions follows
-
 _OF_GENERATION: Final = struct.Struct("<BQH")  # kind, generation, gateway; a payload of reports follows
-
 _LATE_OPINIONS: Final = struct.Struct("<BQH?B")  # kind, log index, part, is recalled, opinions
-
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 
 
@@ -275,19 +258,19 @@ def encode_rules_update(update: RulesUpdate) -> bytes:
 
 
 def encode_toggle_change(change: ToggleChange) -> bytes:
-    return bytes([PayloadKind.TOGGLES]) + encode_toggles(change)
+    return bytes([PayloadKind.TOGGLES]) + encode_change(change)
 
 
 def encode_trading_change(change: TradingChange) -> bytes:
-    return bytes([PayloadKind.TRADING]) + encode_trading(change)
+    return bytes([PayloadKind.TRADING]) + encode_change(change)
 
 
 def encode_limits_change(change: LimitsChange) -> bytes:
-    return bytes([PayloadKind.LIMITS]) + encode_limits(change)
+    return bytes([PayloadKind.LIMITS]) + encode_change(change)
 
 
 def encode_parameters_change(change: ParametersChange) -> bytes:
-    return bytes([PayloadKind.PARAMETERS]) + encode_parameters(change)
+    return bytes([PayloadKind.PARAMETERS]) + encode_change(change)
 
 
 _KIND_OF: Final = {kind.value: kind for kind in PayloadKind}
@@ -385,15 +368,15 @@ def _decode_opinions(payload: bytes, offset: int, count: int) -> tuple[tuple[Sig
         offset += _OPINIONS.size
         rows = decode_records(_slice(payload, offset, size), OPINION_LAYOUT)
         offset += size
-        opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, _SIGNATURE_BYTES)))
-        offset += _SIGNATURE_BYTES
+        opinions.append(SignedOpinions(peer, rows, _slice(payload, offset, SIGNATURE_BYTES)))
+        offset += SIGNATURE_BYTES
     return tuple(opinions), offset
 
 
 def _decode_reports(payload: bytes, generation: int = 0, gateway: int = GATEWAY_ID) -> ReportBatch:
     _, size = _REPORTS.unpack_from(payload)
     reports = decode_records(_slice(payload, _REPORTS.size, size), REPORT_LAYOUT)
-    return ReportBatch(reports, _slice(payload, _REPORTS.size + size, _SIGNATURE_BYTES), generation, gateway)
+    return ReportBatch(reports, _slice(payload, _REPORTS.size + size, SIGNATURE_BYTES), generation, gateway)
 
 
 def _slice(payload: bytes, offset: int, size: int) -> bytes:
