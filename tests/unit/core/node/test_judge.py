@@ -1,0 +1,79 @@
+"""A request for opinions is judged with this node's own bars, once the node is ready for it."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import numpy as np
+import pytest
+
+from core.model.proposals import BAR_DTYPE
+from core.node.judge import Judge
+from core.node.lockstep.log_progress import LogProgress
+from core.node.opinions import OpinionKind
+from core.node.prices import STEPS_AHEAD_MAX, RecordedPrices
+from net.messages import Application, Channel
+from tests.support.state.machine import make_state
+
+OWN_BARS = object()
+
+
+def request(step: int, after_index: int = 0) -> Application:
+    bars = np.zeros(1, BAR_DTYPE)
+    bars["step"] = step
+    kind = OpinionKind.REQUEST_AFTER if after_index else OpinionKind.REQUEST
+    head = after_index.to_bytes(8, "little") if after_index else b""
+    return Application(Channel.OPINION, kind, 1, step, 0, b"", head + bytes(8) + bars.tobytes())
+
+
+class Follower:
+    def __init__(self, *, has_strategy: bool = False, prices: Any = None) -> None:
+        self.state, self.opinions = make_state(), Mock()
+        self.tasks: list[asyncio.Task[None]] = []
+        self.trader = Mock(takes_time=has_strategy, foresee=AsyncMock(), closing_bars=lambda asked: OWN_BARS)
+        self.judge = Judge(
+            trader=self.trader,
+            prices=prices or RecordedPrices(self.state, self.trader, has_strategy=has_strategy),
+            opinions=self.opinions,
+            progress=LogProgress(self.state),
+            trace=Mock(),
+            has_strategy=has_strategy,
+            spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
+            event=Mock(),
+        )
+
+    async def receive(self, message: Application) -> None:
+        self.judge.deliver(2, message)
+        await asyncio.gather(*self.tasks)
+
+
+@pytest.mark.parametrize("has_strategy", [False, True])
+def test_a_request_waits_for_the_entry_that_it_names(has_strategy: bool) -> None:
+    node = Follower(has_strategy=has_strategy)
+
+    async def work() -> None:
+        node.judge.deliver(2, request(0, after_index=3))
+        await asyncio.sleep(0)
+        node.opinions.deliver.assert_not_called()
+        node.state.applied_index = 3
+        node.judge.progress.advanced()
+        await asyncio.gather(*node.tasks)
+
+    asyncio.run(work())
+    node.opinions.deliver.assert_called_once_with(2, request(0), OWN_BARS)
+    assert node.trader.foresee.called is has_strategy
+
+
+def test_a_step_far_ahead_does_not_advance_the_feed() -> None:
+    node = Follower(has_strategy=True)
+    asyncio.run(node.receive(request(STEPS_AHEAD_MAX + 1)))
+    node.trader.foresee.assert_not_called()
+
+
+@pytest.mark.parametrize("own", [None, OWN_BARS])
+def test_a_live_request_is_judged_only_if_the_bars_arrive(own: object) -> None:
+    node = Follower(prices=Mock(is_live=True, own_bars=AsyncMock(return_value=own)))
+    asyncio.run(node.receive(request(0)))
+    assert node.opinions.deliver.called is (own is not None)
