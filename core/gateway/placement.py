@@ -268,7 +268,7 @@ class Placement:
             self._settle(name)
         elif answer.unsent:
             if (order := self.known(name)).state in BEING_ANSWERED:
-                detail = f": {DEADLINE_PASSED}" if answer is TOO_LATE else ""
+                detail = f": {DEADLINE_PASSED}" if answer == TOO_LATE else ""
                 self._ledger.mark(order, OrderState.EXPIRED, NEVER_REACHED + detail)
             self._settle(name)
         else:
