@@ -12,9 +12,9 @@ from core.market.events import MarketData
 from core.market.feed import Feed
 from core.runtime.settings import ConfigError, Settings
 from core.strategy.market_view import Levels
-from core.strategy.news import SampleHeadlines, SentimentAggregator
-from core.strategy.news_tone import score
-from core.strategy.patterns import PatternConfig, forecast_from_neighbours, hindsight, library_of
+from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator
+from core.strategy.news.tone import score
+from core.strategy.patterns.library import PatternConfig, forecast_from_neighbours, hindsight, library_of
 from kernels.dtw_sliding import start_sliding
 from kernels.dtw_topk import library_topk, pack_library
 

@@ -22,7 +22,7 @@ from core.launch.sweep_run import RUNS_MAX
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import is_parameter
 from core.strategy.load import StrategyError
-from core.strategy.mining_workers import DaskCluster, LocalProcesses, WorkersError
+from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
 from net.bounded import shorten
 
 TRAIN_FRACTION: Final = 0.7

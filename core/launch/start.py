@@ -215,7 +215,7 @@ def check_data(
     from core.market.errors import MarketDataError
     from core.market.files.summary import unaffordable
     from core.market.load import load_market
-    from core.strategy.patterns import check_window, hindsight, mined_library
+    from core.strategy.patterns.library import check_window, hindsight, mined_library
 
     if settings.market:
         return traded or _opened(settings, say)

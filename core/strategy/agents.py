@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from core.model.proposals import Reason
 from core.strategy.api import Forecast, Market, Strategy
 from core.strategy.inputs import LEAST, AgentInputs
-from core.strategy.patterns import PatternForecast
+from core.strategy.patterns.library import PatternForecast
 from kernels.indicator_table import Column
 from kernels.step import market as kernels
 from net.former_names import forward

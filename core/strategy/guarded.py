@@ -32,7 +32,6 @@ from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
-from core.strategy import trial
 from core.strategy.api import Market, Parameter, Strategy, Switch
 from core.strategy.load import (
     FAULT_CHARACTERS_MAX,
@@ -45,6 +44,7 @@ from core.strategy.load import (
     sentence,
     told,
 )
+from core.strategy.user import trial
 from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.state_watch import StateWatch, state_warning

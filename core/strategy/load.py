@@ -10,7 +10,7 @@ import tempfile
 import time
 import traceback
 import types
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
 from numbers import Integral, Real
 from pathlib import Path
@@ -22,19 +22,22 @@ from core.model.toggles import SWITCH_OF_KEY
 from core.probe import probe
 from core.runtime.plain_text import without_controls
 from core.runtime.settings import ConfigError, Settings
-from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside
+from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside, modules_beside
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.strategy import api
 from core.strategy.api import Parameter, Strategy, Switch
-from core.strategy.trial import POLL_S, run_trial, serve_trial
 from core.strategy.user.history import HistoryError
-from core.strategy.user.imports import imports_beside, is_beside
+from core.strategy.user.trial import POLL_S, run_trial, serve_trial
 from net.bounded import LimitError, read_bytes
 
 FILE_BYTES_MAX: Final = CODE_BYTES_MAX
 FAULT_CHARACTERS_MAX: Final = 300
 AHEAD: Final = "; the last column is the current step, future prices are not available"
 
+_folders: Final[list[str]] = []
+"""The folders that this module added to `sys.path`, newest first."""
+_modules: Final[dict[str, Path]] = {}
+"""The files of the modules that strategies import from their own folders, by module name."""
 Described = TypeVar("Described", Switch, Parameter[Any])
 
 
@@ -120,9 +123,43 @@ def _module_of(file: Path) -> types.ModuleType:
     module.__file__ = str(file)
     sys.modules[module.__name__] = module
     code = compile(read_bytes(file, FILE_BYTES_MAX, "a strategy file"), str(file), "exec")
-    with imports_beside(file):
+    with _imports_beside(file):
         exec(code, module.__dict__)
     return module
+
+
+@contextlib.contextmanager
+def _imports_beside(file: Path) -> Iterator[None]:
+    """Make the modules that `file` imports from its folder importable, during this block and afterwards.
+
+    Execute `file` inside the block. Installed modules take precedence.
+    """
+    before = sys.dont_write_bytecode
+    if modules := {_module_name(path.relative_to(file.parent)): path for path in modules_beside(file)}:
+        _make_importable(str(file.parent), modules)
+        # Bytecode would change a session's folder of code, which the user's consent covers byte for byte.
+        sys.dont_write_bytecode = True
+    try:
+        yield
+    finally:
+        sys.dont_write_bytecode = before
+
+
+def _make_importable(folder: str, modules: dict[str, Path]) -> None:
+    # A notebook loads strategies again after an edit, and two folders can each have a `helpers.py`.
+    for name in modules.keys() & _modules.keys():
+        if getattr(sys.modules.get(name), "__file__", None) == str(_modules[name]):
+            del sys.modules[name]
+    _modules.update(modules)
+    others = [entry for entry in sys.path if entry not in _folders]
+    if folder not in others:
+        _folders[:] = dict.fromkeys([folder, *_folders])
+        sys.path[:] = [*others, *_folders]
+    importlib.invalidate_caches()
+
+
+def _module_name(relative: Path) -> str:
+    return ".".join(relative.with_suffix("").parts).removesuffix(".__init__")
 
 
 def check_strategies(settings: Settings, toggle_keys: str = "") -> None:
@@ -260,7 +297,7 @@ def told(source: StrategySource, error: BaseException) -> str:
     else:
         ahead = isinstance(error, IndexError) and "axis 1" in _text_of(error) and "index -" not in _text_of(error)
         what = f"{type(error).__name__}: {_text_of(error)}" + (AHEAD if ahead else "")
-    inner = [f"in {Path(file).name}, line {at}: " for file, at in places if is_beside(file)]
+    inner = [f"in {Path(file).name}, line {at}: " for file, at in places if Path(file) in _modules.values()]
     return sentence(source, line, "".join(inner[-1:]) + what)
 
 

@@ -15,7 +15,7 @@ from core.market.spec import MarketSpec
 from core.state.portfolio import Portfolio
 from core.strategy.api import Market
 from core.strategy.inputs import AgentInputs
-from core.strategy.patterns import PatternForecast
+from core.strategy.patterns.library import PatternForecast
 from core.strategy.step.books import Books, books_at
 from core.strategy.user.history import BarHistory as BarHistory
 

@@ -39,17 +39,17 @@ from core.strategy.guarded import Question
 from core.strategy.inputs import AgentInputs, agent_inputs
 from core.strategy.judgement import judge
 from core.strategy.market_view import BarHistory, Levels, market_at, market_before
-from core.strategy.matching import matcher
-from core.strategy.matching.matcher import Answer as Answer
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
-from core.strategy.news import HeadlineFeed, RssHeadlines, SampleHeadlines, SentimentAggregator
-from core.strategy.news_tone import score
-from core.strategy.patterns import (
+from core.strategy.news.headlines import HeadlineFeed, RssHeadlines, SampleHeadlines, SentimentAggregator
+from core.strategy.news.tone import score
+from core.strategy.patterns import matcher
+from core.strategy.patterns.library import (
     PatternForecast,
     hindsight,
     library_of,
 )
+from core.strategy.patterns.matcher import Answer as Answer
 from core.strategy.planning.planner import Planner, Wishes
 from core.strategy.sizing import (
     RiskConfig,

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from core.market.depth import DepthEvents
 from core.market.events import MarketData
 from core.market.feed import Feed
-from core.strategy.patterns import build_library
+from core.strategy.patterns.library import build_library
 from kernels.dtw import z_normalise
 from tests.support.market.observation import differences, observe, random_panel, random_ticks, spoilt_after
 

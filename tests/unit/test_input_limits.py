@@ -23,7 +23,7 @@ from core.report.comparison import load_series
 from core.report.stored_experiments import read_valid_experiments
 from core.runtime.session import OPERATOR_ID, SessionError, create_session
 from core.runtime.settings import ConfigError, load_settings
-from core.strategy.patterns import mined_library
+from core.strategy.patterns.library import mined_library
 from net.identity import Identity, IdentityError, Roster
 from tests.support.paths import REPOSITORY
 from tui.keys import keys_file, own_keys

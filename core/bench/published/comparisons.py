@@ -22,7 +22,7 @@ from core.bench.swarm import trading_swarm
 from core.client.client import SwarmClient
 from core.runtime.session import SessionError
 from core.runtime.settings import load_settings
-from core.strategy.patterns import PatternConfig, mined_library
+from core.strategy.patterns.library import PatternConfig, mined_library
 from kernels.dtw_batch import library_distances_batch
 from kernels.dtw_topk import library_topk, pack_library
 

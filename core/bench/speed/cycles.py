@@ -36,7 +36,7 @@ from core.runtime.endpoints import transport_settings
 from core.runtime.module_command import module_command
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError, load_settings
-from core.strategy.patterns import PATTERNS
+from core.strategy.patterns.library import PATTERNS
 
 WARM_UP_CYCLES: Final = 5
 BLOCK_CYCLES_MIN: Final = 4

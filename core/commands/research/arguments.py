@@ -114,8 +114,8 @@ def run_mine(arguments: argparse.Namespace, console: Console) -> int:
     """Run `tradetui mine`. Return exit code 2 for invalid market data or arguments, 1 if workers are unavailable."""
     from core.commands.research.mine import mine_library
     from core.market.errors import MarketDataError
-    from core.strategy.mining import MiningSettings
-    from core.strategy.mining_workers import WorkersError
+    from core.strategy.mining.clustering import MiningSettings
+    from core.strategy.mining.workers import WorkersError
 
     settings = MiningSettings(
         source=arguments.data,

@@ -11,8 +11,8 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.table import Table
 
 from core.runtime.consoles import remarks
-from core.strategy.mining import MinedLibrary, MiningSettings, mine, remove_work, save_library
-from core.strategy.mining_workers import DaskCluster, LocalProcesses, Workers
+from core.strategy.mining.clustering import MinedLibrary, MiningSettings, mine, remove_work, save_library
+from core.strategy.mining.workers import DaskCluster, LocalProcesses, Workers
 from kernels import cache
 
 SHOWN = 8

@@ -72,7 +72,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
 
 def _dask(address: str) -> Any:
     from core.launch.sweep_run import execute
-    from core.strategy.mining_workers import DaskCluster, WorkersError
+    from core.strategy.mining.workers import DaskCluster, WorkersError
 
     try:
         return DaskCluster(address, run=execute)

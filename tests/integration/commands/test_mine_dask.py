@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from core.strategy.mining import MiningSettings, mine
-from core.strategy.mining_workers import DaskCluster, LocalProcesses, WorkersError
+from core.strategy.mining.clustering import MiningSettings, mine
+from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
 from kernels import cache
 from tests.support.market.large_panel import LIMITED, write_panel
 from tests.support.processes.dask_cluster import dask_cluster, free_port

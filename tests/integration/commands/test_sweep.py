@@ -12,7 +12,7 @@ import pytest
 
 from core.launch.sweep import OneAfterAnother, SweepFile, sweep
 from core.launch.sweep_run import Run, execute, read_spec, runs_of
-from core.strategy.mining_workers import DaskCluster
+from core.strategy.mining.workers import DaskCluster
 from tests.support.processes.dask_cluster import dask_cluster
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(1_800)]

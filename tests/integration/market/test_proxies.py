@@ -19,7 +19,7 @@ from core.gateway.settings import GatewaySettings
 from core.market.live.binance import BinanceMarket
 from core.market.live.source import SourceError
 from core.runtime.web_request import open_request, post_request
-from core.strategy.news import _download
+from core.strategy.news.headlines import _download
 from tests.support.gateway.ccxt_offline import Heard
 from tests.support.gateway.scripted_exchange import KEYS, SCALE, ScriptedExchange
 from tests.support.market.scripted_market import TRADED, Bars, ScriptedMarket, following, scripted_market

@@ -11,7 +11,7 @@ from core.strategy.agents import all_votes, channel_place, price_votes, situatio
 from core.strategy.decide import DecisionConfig, combine
 from core.strategy.inputs import agent_inputs
 from core.strategy.memory import Trajectories, record_of_side, verdict
-from core.strategy.patterns import forecast_from_neighbours
+from core.strategy.patterns.library import forecast_from_neighbours
 from kernels import readiness
 from kernels.indicator_table import Column, indicator_table
 from kernels.timeline import span_times

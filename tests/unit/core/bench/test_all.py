@@ -27,7 +27,7 @@ from core.market.load import load_market
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED
 from core.runtime.session import SessionError
 from core.runtime.settings import Settings
-from core.strategy.patterns import mined_library
+from core.strategy.patterns.library import mined_library
 from tests.support.paths import REPOSITORY
 from tests.support.recorded.sitting import load
 

@@ -17,7 +17,7 @@ from core.model.records import OrderState
 from core.recorder.notify.sender import Alerter
 from core.runtime.consoles import PlainConsole, print_error
 from core.runtime.plain_text import write_plain_errors
-from core.strategy.news import RssHeadlines
+from core.strategy.news.headlines import RssHeadlines
 from tests.support.recorded.sitting import load
 
 BASIC = "Basic bWU6bGV0bWVpbg=="

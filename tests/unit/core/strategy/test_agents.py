@@ -23,7 +23,12 @@ from core.strategy.agents import (
     volatility_signal,
 )
 from core.strategy.decide import OWN_DECISION, Combined, DecisionConfig, close_ticks, combine, propose, target_weights
-from core.strategy.patterns import PatternConfig, PatternForecast, forecast_from_distances, forecast_from_neighbours
+from core.strategy.patterns.library import (
+    PatternConfig,
+    PatternForecast,
+    forecast_from_distances,
+    forecast_from_neighbours,
+)
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,

@@ -24,7 +24,7 @@ from core.runtime.strategy_source import strategy_source
 from core.state.portfolio import ClosedTrade
 from core.strategy.agents import DIMENSIONS
 from core.strategy.memory_file import MemoryFileError
-from core.strategy.patterns import library_of
+from core.strategy.patterns.library import library_of
 from core.strategy.sizing import RiskConfig, var_calculation
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTimes
@@ -55,8 +55,8 @@ def test_a_large_library_is_matched_in_parts_to_the_same_forecast(
     trader.ingest(0, tracer)
     forecasts = []
     for cells, distances in ((10**9, 0), (1, 10**9), (1, 700), (1, 1)):
-        monkeypatch.setattr("core.strategy.matching.matcher.CELLS_AT_ONCE", cells)
-        monkeypatch.setattr("core.strategy.matching.matcher.DISTANCES_AT_ONCE", distances)
+        monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", cells)
+        monkeypatch.setattr("core.strategy.patterns.matcher.DISTANCES_AT_ONCE", distances)
         asyncio.run(trader.match_patterns(kernel, tracer))
         assert trader._forecast is not None
         forecasts.append(trader._forecast.expected_return)
@@ -79,17 +79,17 @@ def test_messages_are_answered_while_a_large_market_is_matched(tmp_path: Path, m
         await work
         return turns
 
-    monkeypatch.setattr("core.strategy.matching.matcher.library_distances_batch", matched)
-    monkeypatch.setattr("core.strategy.matching.matcher.postponed", tuple)
+    monkeypatch.setattr("core.strategy.patterns.matcher.library_distances_batch", matched)
+    monkeypatch.setattr("core.strategy.patterns.matcher.postponed", tuple)
     trader, tracer = trader_in(tmp_path), tracer_of_a_cycle()
     trader.ingest(0, tracer)
     assert asyncio.run(turns_meanwhile()) <= 3, "a small one is matched at once"
     cells = len(trader._matcher._patterns) * 64 * 13
-    monkeypatch.setattr("core.strategy.matching.matcher.CELLS_AT_ONCE", 5 * cells)
+    monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", 5 * cells)
     assert 6 < asyncio.run(turns_meanwhile()) < 12, "a larger one in four parts"
     assert trader._forecast is not None
     assert len(trader._forecast.deviation) == len(DATA.spec.symbols)
-    monkeypatch.setattr("core.strategy.matching.matcher.CELLS_AT_ONCE", 1)
+    monkeypatch.setattr("core.strategy.patterns.matcher.CELLS_AT_ONCE", 1)
     assert asyncio.run(turns_meanwhile()) > 50, "one with more patterns than that in a thread"
     trader.close()
 

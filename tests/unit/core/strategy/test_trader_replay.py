@@ -17,9 +17,9 @@ from core.strategy.agents import DIMENSIONS, agent_inputs, all_votes, situation_
 from core.strategy.decide import combine, propose, target_weights
 from core.strategy.judgement import judge
 from core.strategy.memory import ReasoningBank, verdict
-from core.strategy.news import SampleHeadlines, SentimentAggregator
-from core.strategy.news_tone import score
-from core.strategy.patterns import build_library, forecast_from_distances
+from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator
+from core.strategy.news.tone import score
+from core.strategy.patterns.library import build_library, forecast_from_distances
 from core.strategy.sizing import position_sizing, var_calculation, within_value_at_risk
 from kernels.dtw import z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns

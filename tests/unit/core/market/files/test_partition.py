@@ -11,8 +11,8 @@ import pytest
 
 from core.market.errors import MarketDataError
 from core.market.load import DATA_DIRECTORY, load_market
-from core.strategy import mining_input
-from core.strategy.mining_input import closes_of, partitions_of
+from core.strategy.mining import partitions as mining_input
+from core.strategy.mining.partitions import closes_of, partitions_of
 from tests.support.market.large_panel import INSTRUMENTS, LIMITED, STEPS, write_panel
 
 
@@ -143,7 +143,7 @@ def test_a_panel_larger_than_memory_is_mined_within_it(tmp_path: Path) -> None:
     assert "emory" in loaded.stderr or "bad_alloc" in loaded.stderr or loaded.returncode < 0, loaded.stderr
     mined = run(
         f"""
-from core.strategy.mining_workers import LocalProcesses
+from core.strategy.mining.workers import LocalProcesses
 settings = mining.MiningSettings({str(path)!r}, window=16, patterns=20, stride=100, iterations=1)
 library = mining.mine(settings, LocalProcesses(1), Path({str(tmp_path / "work")!r}), lambda *_: None)
 print(int(library.members.sum()), flush=True)

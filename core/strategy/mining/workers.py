@@ -16,14 +16,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.runtime.masking import mask_text
-from core.strategy.mining_input import closes_of
+from core.strategy.mining.partitions import closes_of
 from kernels.dtw import z_normalise
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.dtw_topk import library_topk, pack_library
 from net.extras import install_command
 
 # The parts of mining that run in workers are pure functions of their arguments and the recording. A worker reads the
-# recording itself (`core.strategy.mining_input`), so a task carries only row numbers and the current medoids. A task
+# recording itself (see `partitions.py`), so a task carries only row numbers and the current medoids. A task
 # gives bit-identical results in any process, so the library does not depend on the workers.
 
 Numbers = NDArray[np.int32] | NDArray[np.int64]
@@ -40,7 +40,7 @@ class Candidates:
     stride: int
     instruments: int
     digest: str = ""
-    """Digest of the recording (`core.strategy.mining_input.closes_of`)."""
+    """Digest of the recording (`core.strategy.mining.partitions.closes_of`)."""
     reading: str = ""
 
     @property

@@ -11,7 +11,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.toggles import DtwKernel
-from core.strategy.patterns import PRUNED_FROM, PatternConfig, PatternForecast, PatternLibrary, forecast_from_neighbours
+from core.strategy.patterns.library import (
+    PRUNED_FROM,
+    PatternConfig,
+    PatternForecast,
+    PatternLibrary,
+    forecast_from_neighbours,
+)
 from core.tracing.tracer import CycleTracer
 from kernels.dtw import library_distances_python_range, library_distances_scalar
 from kernels.dtw_batch import library_distances_batch

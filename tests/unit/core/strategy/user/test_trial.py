@@ -10,7 +10,8 @@ import pytest
 
 from core.runtime.settings import ConfigError, Settings, load_settings
 from core.runtime.strategy_source import strategy_source
-from core.strategy import guarded, load, trial
+from core.strategy import guarded, load
+from core.strategy.user import trial
 
 pytestmark = pytest.mark.slow
 

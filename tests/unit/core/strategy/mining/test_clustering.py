@@ -19,7 +19,7 @@ from core.market.events import MarketData
 from core.market.load import load_market
 from core.market.spec import Instrument
 from core.runtime.settings import Settings
-from core.strategy.mining import (
+from core.strategy.mining.clustering import (
     MEMBERS_MAX,
     SHIFTS,
     Labels,
@@ -34,9 +34,9 @@ from core.strategy.mining import (
     remove_work,
     save_library,
 )
-from core.strategy.mining_input import closes_of
-from core.strategy.mining_workers import Candidates, LocalProcesses, Task, WorkersError
-from core.strategy.patterns import HINDSIGHT, UNDATED, hindsight, library_of, mined_library
+from core.strategy.mining.partitions import closes_of
+from core.strategy.mining.workers import Candidates, LocalProcesses, Task, WorkersError
+from core.strategy.patterns.library import HINDSIGHT, UNDATED, hindsight, library_of, mined_library
 from core.strategy.trader import Trader
 from kernels.dtw_batch import library_distances_batch, pack_patterns
 
@@ -135,7 +135,7 @@ class Deadly:
 
 @pytest.mark.slow
 def test_a_task_that_kills_every_worker_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("core.strategy.mining_workers.LOSSES_MAX", 1)
+    monkeypatch.setattr("core.strategy.mining.workers.LOSSES_MAX", 1)
     workers = LocalProcesses(2)
     try:
         with pytest.raises(WorkersError, match="workers died"):

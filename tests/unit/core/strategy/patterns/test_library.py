@@ -9,8 +9,8 @@ import pytest
 
 from core.market.events import MarketData
 from core.market.load import load_market
-from core.strategy import patterns
-from core.strategy.patterns import PatternLibrary, build_library
+from core.strategy.patterns import library as patterns
+from core.strategy.patterns.library import PatternLibrary, build_library
 from tests.support.market.look_ahead import spoilt_after
 
 EVERY_WINDOW = 10**6

@@ -21,7 +21,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.runtime.masking import mask_text, mask_url
-from core.strategy.feed_parser import DOCUMENT_BYTES_MAX, FeedEntry, parse_entries, unpacked
+from core.strategy.news.feed_parser import DOCUMENT_BYTES_MAX, FeedEntry, parse_entries, unpacked
 from net import bounded
 from net.former_names import forward
 
@@ -76,7 +76,7 @@ class LabelledHeadline:
 
 def load_sample() -> tuple[LabelledHeadline, ...]:
     """Load the labelled sample headlines that ship with the package."""
-    text = resources.files("core.strategy").joinpath("sample_headlines.csv").read_text(encoding="utf-8")
+    text = resources.files("core.strategy.news").joinpath("sample_headlines.csv").read_text(encoding="utf-8")
     rows = csv.DictReader(text.splitlines())
     return tuple(LabelledHeadline(r["part"], int(r["label"]), r["instrument"], r["text"]) for r in rows)
 
@@ -343,4 +343,4 @@ class SentimentAggregator:
         return self._sum / (self._weight + self._prior_weight)
 
 
-__getattr__ = forward("core.strategy.feed_parser")
+__getattr__ = forward("core.strategy.news.feed_parser")

@@ -15,7 +15,7 @@ from socketserver import StreamRequestHandler, TCPServer
 import numpy as np
 import pytest
 
-from core.strategy.news import (
+from core.strategy.news.headlines import (
     DOCUMENT_BYTES_MAX,
     QUEUE_MAX,
     TEXT_CHARACTERS_MAX,
@@ -28,7 +28,7 @@ from core.strategy.news import (
     parse_titles,
     unpacked,
 )
-from core.strategy.news_tone import score
+from core.strategy.news.tone import score
 
 ATOM = """<?xml version="1.0"?><feed xmlns="http://www.w3.org/2005/Atom"><title>x</title><id>x</id>
 <updated>2024-01-01T00:00:00Z</updated>{}</feed>"""

@@ -27,8 +27,8 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.strategy.mining_input import partitions_of
-from core.strategy.mining_workers import Assign, Candidates, Centre, Task, Workers
+from core.strategy.mining.partitions import partitions_of
+from core.strategy.mining.workers import Assign, Candidates, Centre, Task, Workers
 
 IN_SAMPLE: Final = 0.7
 

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from core.strategy import feed_parser
-from core.strategy.feed_parser import parse_titles
+from core.strategy.news import feed_parser
+from core.strategy.news.feed_parser import parse_titles
 
 
 def feed(title: str, entities: str = "") -> bytes:

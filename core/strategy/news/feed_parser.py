@@ -47,7 +47,7 @@ def parse_entries(document: bytes, content_type: str = "") -> list[FeedEntry]:
     if not document.strip():
         raise ValueError("the news feed's document is empty")
     child = subprocess.run(
-        module_command("core.strategy.feed_parser", clean(content_type), str(CPU_MAX_S)),
+        module_command("core.strategy.news.feed_parser", clean(content_type), str(CPU_MAX_S)),
         input=document,
         capture_output=True,
         env=environment_of("feed"),

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.runtime.settings import Settings
-from core.strategy.pattern_file import read_arrays
+from core.strategy.patterns.library_file import read_arrays
 
 PATTERNS: Final = 1_000
 

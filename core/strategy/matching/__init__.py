@@ -1,1 +1,0 @@
-"""Pattern matching in a node, which must stay responsive meanwhile."""
