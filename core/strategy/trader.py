@@ -113,10 +113,8 @@ class Trader:
         library = library_of(settings, data)
         caption = hindsight(library, data) if settings.patterns else ""
         symbols = data.spec.symbols
-        self._headlines = headline_feed(settings, symbols)
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
-        self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
         self._planner = Planner(data.spec, settings)
         self._decision = replace(self._ensemble.decision, gross_max=settings.target_gross_fraction_max)
         self._risk_config = RiskConfig(value_at_risk_max=settings.target_var_fraction_max)
@@ -159,6 +157,9 @@ class Trader:
         """Returns an instrument's order book on a live market; used only if `needs_books`."""
         self.live_states: Callable[[int], Sequence[str]] | None = None
         """Returns the state of each instrument at a step of a live market."""
+        self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
+        # Last, because an RSS feed starts a thread that nothing would stop if this constructor raised.
+        self._headlines = headline_feed(settings, symbols)
 
     async def start(self) -> None:
         """Load the user strategies, if any, and start them with the history."""

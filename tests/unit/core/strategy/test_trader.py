@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import threading
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -179,6 +180,14 @@ def test_a_memory_that_cannot_be_written_is_told_once_and_its_trades_wait(
         assert trader.memory_digest()[0] == 2 * outage
     other.close()
     trader.close()
+
+
+def test_a_trader_that_cannot_open_its_memory_leaves_no_thread_polling_the_news(tmp_path: Path) -> None:
+    (tmp_path / "memory.sqlite").mkdir()
+    before = set(threading.enumerate())
+    with pytest.raises(MemoryFileError):
+        trader_in(tmp_path, headlines=str(tmp_path / "feed.xml"))
+    assert set(threading.enumerate()) <= before
 
 
 def test_a_memory_that_failed_is_left_alone_for_a_while(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
