@@ -26,13 +26,13 @@ from core.runtime.strategy_files import CODE_BYTES_MAX, copy_files, files_beside
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.strategy import api
 from core.strategy.api import Parameter, Strategy, Switch
+from core.strategy.user.history import AHEAD as AHEAD
 from core.strategy.user.history import HistoryError
 from core.strategy.user.trial import POLL_S, run_trial, serve_trial
 from net.bounded import LimitError, read_bytes
 
 FILE_BYTES_MAX: Final = CODE_BYTES_MAX
 FAULT_CHARACTERS_MAX: Final = 300
-AHEAD: Final = "; the last column is the current step, future prices are not available"
 
 _folders: Final[list[str]] = []
 """The folders that this module added to `sys.path`, newest first."""
@@ -295,8 +295,7 @@ def told(source: StrategySource, error: BaseException) -> str:
     elif isinstance(error, SyntaxError):
         what = f"{type(error).__name__}: {error.msg}"
     else:
-        ahead = isinstance(error, IndexError) and "axis 1" in _text_of(error) and "index -" not in _text_of(error)
-        what = f"{type(error).__name__}: {_text_of(error)}" + (AHEAD if ahead else "")
+        what = f"{type(error).__name__}: {_text_of(error)}"
     inner = [f"in {Path(file).name}, line {at}: " for file, at in places if Path(file) in _modules.values()]
     return sentence(source, line, "".join(inner[-1:]) + what)
 

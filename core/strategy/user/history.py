@@ -13,6 +13,7 @@ from core.market.live.live_bars import LiveBars
 from core.strategy.api import Bars
 from net.frozen import dataclass
 
+AHEAD: Final = "; the last column is the current step, future prices are not available"
 _ROWS_AHEAD: Final = 256
 """Rows of a recording that are converted in advance, so that most steps only take a view."""
 _INTEGERS: Final = (int, np.integer)
@@ -146,7 +147,11 @@ class _Window(np.ndarray[Any, Any]):
                 f"the strategy reads {-start:,} bars back, but is given only {length:,};"
                 f" set `history = {-start}` or more in its class"
             )
-        return plain[key]
+        try:
+            return plain[key]
+        except IndexError as error:
+            is_ahead = isinstance(last, _INTEGERS) and last >= length
+            raise IndexError(f"{error}{AHEAD if is_ahead else ''}") from None
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         plain = array.view(np.ndarray)

@@ -98,6 +98,7 @@ def test_signals_come_from_the_market_and_from_what_start_made(tmp_path: Path) -
         ),
         ("        return [7, 0]\n", "mine.py, line 6: signals() returned 7 for ONE, but a signal must be -1 to +1"),
         ("        return market.closes[:, 30]\n", "future prices are not available"),
+        ("        return market.bars.high[0][30]\n", "future prices are not available"),
         ("        market.closes[0] = 1\n", "mine.py, line 7: ValueError: assignment destination is read-only"),
         ("        import nowhere\n", "mine.py, line 7: module 'nowhere' is not installed"),
         ("        raise SystemExit\n", "mine.py, line 7: SystemExit"),
