@@ -82,11 +82,6 @@ class Ensemble:
             self._members[0].options_refusal = reason
 
     @property
-    def history(self) -> int:
-        """The largest number of bars that a started strategy declares, or 0."""
-        return max((member.history for member in self._members), default=0)
-
-    @property
     def status(self) -> tuple[StrategyStatus, ...]:
         """The status of each user strategy."""
         told = tuple(member.status for member in self._members)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.indicator_table import COLUMNS, Column, indicator_table
+from kernels.indicator_table import COLUMNS, Column, IndicatorStream, indicator_table, start_indicators, step_indicators
+from kernels.readiness import is_compiled
 from kernels.step.market import LEAST as LEAST
 from kernels.step.market import read_prices
 
@@ -48,6 +49,14 @@ class AgentInputs:
         return self.close, self.indicators, self.volatility, self.long_volatility
 
 
+class StepPrices(NamedTuple):
+    """The closes up to and including one step, and the statistics that follow from them."""
+
+    closes: NDArray[np.float64]
+    inputs: AgentInputs
+    situations: NDArray[np.float32]
+
+
 def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] | None = None) -> AgentInputs:
     """Compute the inputs from `history`, float64[n, t]: the closes up to and including this step.
 
@@ -65,6 +74,19 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
     returns, close, volatility, long_volatility = np.empty((t - 1, n)), np.empty(n), np.empty(n), np.empty(n)
     read_prices(np.asarray(history, np.float64), table, returns, close, volatility, long_volatility)
     return AgentInputs(close, returns, table, volatility, long_volatility)
+
+
+def follow_indicators(stream: IndicatorStream | None, history: NDArray[np.float64]) -> IndicatorStream | None:
+    """Return the indicators of `history`, or None while their kernel is not compiled.
+
+    If `stream` is one step behind `history`, it is updated in place, which is faster than starting a new stream.
+    """
+    if not is_compiled("indicators"):
+        return None
+    if stream is None or stream.recent.tobytes() != history[:, -1 - stream.recent.shape[1] : -1].tobytes():
+        return start_indicators(history)
+    step_indicators(stream, history[:, -1])
+    return stream
 
 
 def latest_indicators(

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from core.market.events import MarketData
-from core.market.feed import Step
+from core.market.feed import Feed, Step
 from core.market.spec import MarketSpec
 from core.state.portfolio import Portfolio
 from core.strategy.api import Market
@@ -54,15 +54,21 @@ def market_at(
         inputs=inputs,
         patterns=None if patterns is None else (patterns.expected_return, patterns.deviation, patterns.confidence),
         news=news,
-        book=None if book is None else lambda instrument: _in_units(book(instrument), spec, instrument),
+        book=None if book is None else partial(book_in_units, book, spec),
         states=states,
     )
 
 
-def _in_units(levels: Levels, spec: MarketSpec, instrument: int) -> Levels:
-    """Convert levels from ticks and lots to quote currency and units."""
+def recorded_book(feed: Feed, instrument: int) -> Levels:
+    """Return an instrument's order book at the feed's current step, in ticks and lots."""
+    book = feed.book(instrument)
+    return book.bids, book.asks
+
+
+def book_in_units(book: Callable[[int], Levels], spec: MarketSpec, instrument: int) -> Levels:
+    """Return `book(instrument)`, converted from ticks and lots to quote currency and units."""
     units = spec.tick_sizes[instrument], spec.lot_sizes[instrument]
-    bids, asks = (np.asarray(side, np.float64).reshape(-1, 2) * units for side in levels)
+    bids, asks = (np.asarray(side, np.float64).reshape(-1, 2) * units for side in book(instrument))
     return bids, asks
 
 

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.market.feed import Feed, Step
-from core.model.cuts import Cut, TradeCut
+from core.model.cuts import Cut
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import StrategyStatus
 from core.model.orders.rules import OrderGrid
@@ -29,26 +29,22 @@ from core.model.rules import RULES_OF_STRATEGY_STATE
 from core.model.toggles import DtwKernel
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
-from core.state.limits import Limits
 from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade, Portfolio
 from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vectors
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
-from core.strategy.inputs import AgentInputs, agent_inputs
+from core.strategy.inputs import StepPrices, agent_inputs, follow_indicators
 from core.strategy.judgement import judge
-from core.strategy.market_view import BarHistory, Levels, market_at, market_before
+from core.strategy.market_view import BarHistory, Levels, market_at, market_before, recorded_book
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
-from core.strategy.news.headlines import HeadlineFeed, RssHeadlines, SampleHeadlines, SentimentAggregator
+from core.strategy.news.headlines import SentimentAggregator
+from core.strategy.news.headlines import headline_feed as headline_feed
 from core.strategy.news.tone import score
 from core.strategy.patterns import matcher
-from core.strategy.patterns.library import (
-    PatternForecast,
-    hindsight,
-    library_of,
-)
+from core.strategy.patterns.library import PatternForecast, hindsight, library_of
 from core.strategy.patterns.matcher import Answer as Answer
 from core.strategy.planning.planner import Planner, Wishes
 from core.strategy.sizing import (
@@ -63,8 +59,7 @@ from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
-from kernels.indicator_table import IndicatorStream, start_indicators, step_indicators
-from kernels.readiness import is_compiled
+from kernels.indicator_table import IndicatorStream
 
 PYTHON_CHUNK, CELLS_AT_ONCE, DISTANCES_AT_ONCE = matcher.PYTHON_CHUNK, matcher.CELLS_AT_ONCE, matcher.DISTANCES_AT_ONCE
 """Aliases of constants that earlier releases defined in this module."""
@@ -77,11 +72,6 @@ OLD_RULES = (
     f"they need version {RULES_OF_STRATEGY_STATE} of the log's rules, but this session uses an older one; start a new"
     " session, or run `tradetui members rules`"
 )
-
-
-def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
-    """Open the headline source that the settings select: the sample, or an RSS or Atom feed."""
-    return SampleHeadlines(symbols) if settings.headlines == "sample" else RssHeadlines(settings.headlines, symbols)
 
 
 def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
@@ -121,8 +111,6 @@ class Trader:
         self._books: Books | None = None
         self._wishes: Wishes | None = None
         self._var_scale = 1.0
-        self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
-        """Cache of this node's own proposals for the step and their vetoes, with the books and limits used."""
         self._planned: Plan | None = None
         self._is_live = data.spec.is_live
         self.clock_ns: Callable[[], int] = lambda: time.time_ns()
@@ -139,10 +127,7 @@ class Trader:
             self._captions += (GPU_CAPTION,)
         elif settings.gpu:
             event(Severity.WARNING, "the setting gpu is on, but there is no CUDA device: running on the CPU")
-        self._history: NDArray[np.float64] | None = None
-        """The closes up to and including the current step, from which `_inputs` is computed."""
-        self._inputs: AgentInputs | None = None
-        self._situations: NDArray[np.float32] | None = None
+        self._prices: StepPrices | None = None
         self._forecast: PatternForecast | None = None
         self._scores: NDArray[np.float64] = np.zeros(len(symbols))
         self._trajectories: Trajectories | None = None
@@ -199,13 +184,8 @@ class Trader:
         """Whether a strategy set its own limit prices at this step, so proposals do not indicate market prices."""
         return self._said is not None and self._said.limit_prices is not None
 
-    @property
-    def cuts(self) -> tuple[TradeCut, ...]:
-        """The rules that reduced the proposals of the last `propose`."""
-        return () if self._planned is None else self._planned.cuts
-
     def logged_cuts(self) -> dict[int, int]:
-        """Return `cuts` as the log stores them: a mask for each instrument that has any."""
+        """Return the rules that reduced the orders of the last `propose`, as a bit mask for each such instrument."""
         # The no-trade band is part of the built-in agents' own logic, so it counts as a cut only for a user's strategy.
         return {} if self._planned is None else self._planned.cut_masks(None if self._ensemble.is_own else Cut.BAND)
 
@@ -259,7 +239,7 @@ class Trader:
         if self._step is None or self._step.number != step:
             before = self._step
             self._step = self._feed.advance_to(step)
-            self._inputs = self._situations = self._books = None
+            self._prices = self._books = None
             if before is not None and before.lap != self._step.lap:
                 self._ensemble.forget()
             if self._step.first_of_lap and step:
@@ -278,17 +258,17 @@ class Trader:
             at, self._step, self._asked_at = self._step.number, None, -1
             self._advance(at)
 
-    def _prepare(self) -> tuple[AgentInputs, NDArray[np.float32]]:
-        if self._inputs is None or self._situations is None:
-            history = self._history = self._feed.history
+    def _prepare(self) -> StepPrices:
+        if self._prices is None:
+            closes, is_own = self._feed.history, self._ensemble.is_own
             # Incremental indicators depend on the step at which this process started; a user's trades must not.
-            indicators = None if self._ensemble.is_own else self._follow_indicators(history)
-            self._inputs = agent_inputs(history, indicators)
-            if self._ensemble.is_own:
-                for seen in (history, self._inputs.returns, *self._inputs.for_kernels()):
+            stream = self._indicators = None if is_own else follow_indicators(self._indicators, closes)
+            inputs = agent_inputs(closes, None if stream is None else stream.table)
+            if is_own:
+                for seen in (closes, inputs.returns, *inputs.for_kernels()):
                     seen.setflags(write=False)  # user strategies get these arrays
-            self._situations = situation_vectors(self._inputs)
-        return self._inputs, self._situations
+            self._prices = StepPrices(closes, inputs, situation_vectors(inputs))
+        return self._prices
 
     def _opening_books(self) -> Books:
         """Return the account at the start of the current step, even if part of the step is already decided."""
@@ -299,36 +279,16 @@ class Trader:
             self._books = books_at(step, self.marks.tolist(), state.portfolio, state.tracks, unsent)
         return self._books
 
-    @property
-    def _closes(self) -> NDArray[np.float64]:
-        self._prepare()
-        assert self._history is not None
-        return self._history
-
     def _open_day(self) -> None:
         assert self._step is not None
         time_ns, lap = self._step.ts_ns, self._step.lap
         if not self._planner.risk.begins_day(time_ns, lap):
             return
         if self._ensemble.is_own:
-            self._planner.open_step(self._opening_books(), self._closes, time_ns, lap)
+            self._planner.open_step(self._opening_books(), self._prepare().closes, time_ns, lap)
         else:
             portfolio = self._state.portfolio
-            self._planner.open_day(portfolio.positions.tolist(), portfolio.cash, self._closes, time_ns, lap)
-
-    def _follow_indicators(self, history: NDArray[np.float64]) -> NDArray[np.float64] | None:
-        """Return the indicator table, or None while its kernel is not compiled.
-
-        The table is updated incrementally if the feed advanced by one step, and otherwise recomputed from `history`.
-        """
-        if not is_compiled("indicators"):
-            return None
-        stream = self._indicators
-        if stream is not None and stream.recent.tobytes() == history[:, -1 - stream.recent.shape[1] : -1].tobytes():
-            step_indicators(stream, history[:, -1])
-        else:
-            stream = self._indicators = start_indicators(history)
-        return stream.table
+            self._planner.open_day(portfolio.positions.tolist(), portfolio.cash, self._prepare().closes, time_ns, lap)
 
     # The stages of a cycle, in order.
 
@@ -367,7 +327,7 @@ class Trader:
 
     def query_memory(self, tracer: CycleTracer) -> None:
         """Add newly closed trades to the memory, then look up past trades in situations like the current one."""
-        _, situations = self._prepare()
+        situations = self._prepare().situations
         start_ns = perf_counter_ns()
         self._bank.absorb(self._closed_trades)
         self._closed_trades = []
@@ -416,18 +376,16 @@ class Trader:
             if self._ensemble.is_own:
                 self._said = self._ensemble.ask_now(self._question(leads=leads))
             else:  # the built-in agents need no `Market`
-                votes = all_votes(
-                    self._prepare()[0], self._forecast if leads else None, self._scores if leads else None
-                )
+                forecast, scores = (self._forecast, self._scores) if leads else (None, None)
+                votes = all_votes(self._prepare().inputs, forecast, scores)
                 self._said = Said(votes, constant(len(AGENTS), 1.0), None, None, is_silent=False)
             self._asked_at = step
         return self._said or self._ensemble.no_opinion(len(self.marks))
 
     def _question(self, *, leads: bool) -> Question:
         """Build the strategies' inputs for the current step. Only the leader includes patterns and news."""
-        inputs, _ = self._prepare()
+        closes, inputs, _ = self._prepare()
         assert self._step is not None
-        assert self._history is not None
         if leads:
             self._books = None
         self._ensemble.refuse_options(OLD_RULES if self._state.rules < RULES_OF_STRATEGY_STATE else "")
@@ -435,19 +393,15 @@ class Trader:
             self._feed.data,
             self._bars,
             self._step,
-            self._history,
+            closes,
             inputs,
             self._opening_books(),
             patterns=self._forecast if leads else None,
             news=self._scores if leads else None,
-            book=self.live_books or self._recorded_book if self.needs_books else None,
+            book=self.live_books or partial(recorded_book, self._feed) if self.needs_books else None,
             states=self.live_states(self._step.number) if self.live_states else (),
         )
         return Question(market, self._state.toggles, self._state.parameters, leads)
-
-    def _recorded_book(self, instrument: int) -> Levels:
-        book = self._feed.book(instrument)
-        return book.bids, book.asks
 
     def vote(self, tracer: CycleTracer) -> None:
         """Combine the agents' votes, weighted by the memory, into the signals that `assess_risk` sizes."""
@@ -457,7 +411,7 @@ class Trader:
         logic_ns = perf_counter_ns()
         if self._ensemble.is_own:
             memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
-            self._wishes = self._planner.wishes(self._opening_books(), said, self._closes, memory)
+            self._wishes = self._planner.wishes(self._opening_books(), said, self._prepare().closes, memory)
         else:
             self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
         tracer.timed("strategy_decision_logic", logic_ns, 0)
@@ -465,10 +419,10 @@ class Trader:
 
     def assess_risk(self, tracer: CycleTracer) -> None:
         """Size the positions, and scale the targets down to the value-at-risk limit."""
-        inputs, _ = self._prepare()
+        closes, inputs, _ = self._prepare()
         start_ns = part_ns = perf_counter_ns()
         if self._wishes is not None:
-            self._var_scale = self._planner.var_scale(self._wishes, self._closes)
+            self._var_scale = self._planner.var_scale(self._wishes, closes)
         else:
             assert self._combined is not None
             sizing = position_sizing(inputs)
@@ -476,13 +430,14 @@ class Trader:
             wanted = var_calculation(inputs, target_weights(self._combined, sizing, self._decision))
             self._sizing = within_value_at_risk(sizing, wanted, self._risk_config)
         part_ns = tracer.timed("risk_var_calculation", part_ns)
+        # Only measured: `propose` cuts the orders to the limits, and `judge` and the log enforce them.
         exposure_checks(self._state.portfolio, self.marks, self._state.limits)
         tracer.timed("risk_exposure_checks", part_ns)
         tracer.timed("risk_calculations", start_ns)
 
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Plan the step's orders, and return one proposal per instrument, PROPOSAL_DTYPE[n]."""
-        _, situations = self._prepare()
+        situations = self._prepare().situations
         start_ns = perf_counter_ns()
         self._planned = self._plan()
         proposals = self._planned.proposals
@@ -532,7 +487,7 @@ class Trader:
         replicated portfolio, for example with a copy that lacks the reservations of these proposals.
         """
         step = self._reach(step)
-        inputs, situations = self._prepare()
+        closes, inputs, situations = self._prepare()
         state, marks, is_own, needs_books = self._state, self.marks, self._ensemble.is_own, self.needs_books
         portfolio = portfolio or state.portfolio
         said = self._ensemble.no_opinion(len(marks)) if needs_books else self._view(leads=False)
@@ -551,41 +506,23 @@ class Trader:
         )
         vetoes = opinions["veto"]
         passed = (proposals["side"] * (vetoes == 0)).nonzero()[0]
+        assert self._step is not None
         if len(passed) and in_lockstep:
-            vetoes[passed] = self._step_vetoes(proposals.take(passed), said)
+            data, planner = self._feed.data, self._planner
+            times_ns = self._step.ts_ns, data.time_ns(data.layout.row_of(step) - 1)
+            planner.grids = state.venue_rules.grids
+            terms = self._opening_books(), said, state.limits, closes, times_ns
+            vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=self._step.last_of_lap)
         elif len(passed):
-            assert self._step is not None
             clocks_ns = proposed_ns, self.clock_ns(), None if self._is_live else self._step.ts_ns
             risk = self._planner.risk
             vetoes[passed] = risk.check(proposals.take(passed), portfolio, marks, inputs.returns, *clocks_ns)
         return opinions
 
-    def _step_vetoes(self, orders: NDArray[np.void], said: Said) -> NDArray[np.uint8]:
-        """Return the risk vetoes for orders of a recorded step, independent of how the leader batches the step.
-
-        Orders that this node would also propose are checked together with the rest of its own proposals for the step.
-        """
-        assert self._step is not None
-        planner, books, limits, closes = self._planner, self._opening_books(), self._state.limits, self._closes
-        data = self._feed.data
-        times = self._step.ts_ns, data.time_ns(data.layout.row_of(self.step) - 1)
-        if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
-            planner.grids = self._state.venue_rules.grids
-            own = planner.plan(books, said, limits, closes, last_of_lap=self._step.last_of_lap).proposals
-            codes = planner.vetoes(own.tolist(), books, limits, closes, *times)
-            self._checked = books, limits, own, np.array(codes, np.uint8)
-        _, _, proposals, vetoes = self._checked
-        if (proposals[orders["instrument"]] == orders).all():
-            return vetoes.take(orders["instrument"])
-        return np.array(planner.vetoes(orders.tolist(), books, limits, closes, *times), np.uint8)
-
-    def _time_ns(self, step: int) -> int:
-        data = self._feed.data
-        return data.time_ns(data.layout.row_of(step))
-
     def accepted(self, orders: int, step: int | None = None) -> None:
         """Count orders that were just committed for `step` (by default the present one) towards the order rate."""
-        now_ns = self.clock_ns() if self._is_live else self._time_ns(self.step if step is None else step)
+        data, step = self._feed.data, self.step if step is None else step
+        now_ns = self.clock_ns() if self._is_live else data.time_ns(data.layout.row_of(step))
         self._planner.risk.accepted(orders, now_ns)
 
     def remember(self, trades: Sequence[ClosedTrade]) -> None:

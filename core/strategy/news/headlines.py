@@ -21,6 +21,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.runtime.masking import mask_text, mask_url
+from core.runtime.settings import Settings
 from core.strategy.news.feed_parser import DOCUMENT_BYTES_MAX, FeedEntry, parse_entries, unpacked
 from net import bounded
 from net.former_names import forward
@@ -290,6 +291,11 @@ def _patterns(instruments: Sequence[str], aliases: Mapping[str, Sequence[str]]) 
         either = rf"\b{re.escape(symbol)}\b" + (rf"|(?i:\b(?:{names})\b)" if names else "")
         patterns.append((symbol, re.compile(either)))
     return patterns
+
+
+def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
+    """Open the headline source that the settings select: the sample, or an RSS or Atom feed."""
+    return SampleHeadlines(symbols) if settings.headlines == "sample" else RssHeadlines(settings.headlines, symbols)
 
 
 class SentimentAggregator:

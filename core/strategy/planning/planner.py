@@ -75,6 +75,8 @@ class Planner:
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
+        self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
+        """Cache of `batch_vetoes`: the books and limits, and the step's own proposals and their vetoes."""
         self.risk = PreTradeRisk(
             PreTradeLimits(
                 settings.order_rate_max_s,
@@ -224,6 +226,30 @@ class Planner:
         for at, code in zip(passed, codes, strict=True):
             vetoes[at] = code
         return vetoes
+
+    def batch_vetoes(
+        self,
+        orders: NDArray[np.void],
+        books: Books,
+        said: Said,
+        limits: Limits,
+        history: NDArray[np.float64],
+        times_ns: tuple[int, int],
+        *,
+        last_of_lap: bool,
+    ) -> NDArray[np.uint8]:
+        """Return the `vetoes` of some of a leader's orders, independent of how the leader batches the step.
+
+        Orders that `plan` would also propose are checked together with the rest of that plan.
+        """
+        if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
+            own = self.plan(books, said, limits, history, last_of_lap=last_of_lap).proposals
+            codes = self.vetoes(own.tolist(), books, limits, history, *times_ns)
+            self._checked = books, limits, own, np.array(codes, np.uint8)
+        _, _, proposals, vetoes = self._checked
+        if (proposals[orders["instrument"]] == orders).all():
+            return vetoes.take(orders["instrument"])
+        return np.array(self.vetoes(orders.tolist(), books, limits, history, *times_ns), np.uint8)
 
 
 def _zero_without_signal(values: list[_Number], signals: list[float]) -> list[_Number]:

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.cuts import Cut, TradeCut
+from core.model.cuts import Cut
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.state.limits import Limits
@@ -47,12 +47,8 @@ class Plan:
     """The rows that are not a HOLD, in the order of the instruments."""
     cut_instruments: Mapping[Cut, set[int]]
 
-    @property
-    def cuts(self) -> tuple[TradeCut, ...]:
-        return tuple(TradeCut(at, cut) for cut, instruments in self.cut_instruments.items() for at in instruments)
-
     def cut_masks(self, ignored: Cut | None = None) -> dict[int, int]:
-        """Return `core.model.cuts.cut_masks` of the cuts other than `ignored`."""
+        """Return the cuts other than `ignored` as a bit mask for each instrument that has any; see `cuts_in`."""
         masks: dict[int, int] = {}
         for cut, instruments in self.cut_instruments.items():
             bit = 1 << (cut - 1)

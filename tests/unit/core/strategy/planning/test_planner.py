@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.model.cuts import Cut
+from core.model.cuts import Cut, cuts_in
 from core.model.proposals import Reason, Veto
 from core.state.limits import check
 from core.state.portfolio import ClosedTrade
@@ -142,7 +142,7 @@ def test_orders_at_the_exposure_limit_pass_one_by_one_as_in_a_batch(desk_of: Mak
         quanta = 140_000 * 100
         desk.state.limits = replace(desk.state.limits, gross_exposure_max=quanta, gross_exposure_soft=quanta)
         rows = desk.propose(1)
-        assert (0, Cut.EXPOSURE_LIMIT) in desk.trader.cuts
+        assert Cut.EXPOSURE_LIMIT in cuts_in(desk.trader.logged_cuts()[0])
         for part in [rows] if batched else [rows[:1], rows[1:]]:
             desk.decide(part)
         desk.fill()
@@ -198,7 +198,7 @@ def test_every_rule_that_reduces_a_trade_is_named(
     desk = desk_of(answer, [105, 100], **options)
     desk.state.limits = replace(desk.state.limits, **limits)
     rows = desk.propose(1)
-    assert [each.cut for each in desk.trader.cuts] == cuts
+    assert [cut for mask in desk.trader.logged_cuts().values() for cut in cuts_in(mask)] == cuts
     assert (rows["quantity"].tolist() == [1000]) is (not cuts)
 
 

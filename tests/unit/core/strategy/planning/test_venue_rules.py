@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.model.cuts import Cut, TradeCut
+from core.model.cuts import Cut, cuts_in
 from core.model.orders.rules import OrderGrid
 from core.node.gateways.rules_relay import describe
 from core.state.limits import limits_for_equity
@@ -79,7 +79,7 @@ def test_a_stopped_instrument_is_held_while_the_others_trade(desk_of: MakeDesk) 
     desk.trade(0)
     publish(desk.state, rules(status="BREAK"), rules())
     assert desk.trade(1) == [0, -53]
-    assert TradeCut(0, Cut.VENUE_RULE) in desk.trader.cuts
+    assert Cut.VENUE_RULE in cuts_in(desk.trader.logged_cuts()[0])
     publish(desk.state, rules(), rules())
     assert desk.trade(3) == [-53, 0]
 
