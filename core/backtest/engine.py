@@ -36,8 +36,8 @@ from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
 from core.strategy.load import StrategyError, check_classes, history_of, load_strategy
 from core.strategy.market_view import market_before
-from core.strategy.planning.planner import Planner
-from core.strategy.planning.windows import Windows
+from core.strategy.planner import Planner
+from core.strategy.sizing import Windows
 from core.strategy.step.books import Books, books_at
 from core.strategy.step.orders import Plan
 from core.strategy.user.history import BarHistory

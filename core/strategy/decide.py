@@ -156,7 +156,7 @@ def plan_of_agents(
     limit_prices: NDArray[np.float64] | None = None,
     grids: Sequence[OrderGrid] = (),
 ) -> Plan:
-    """Plan the orders of the built-in agents; `core.strategy.planning.planner` does that for a user's strategy.
+    """Plan the orders of the built-in agents; `core.strategy.planner` does that for a user's strategy.
 
     An order moves the position, with orders in flight counted as filled, to the edge of the band around its target.
     Within the band the row is a HOLD. The last step of a lap closes all positions.

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
 from core.state.limits import Limits, total, worst_exposure
@@ -89,24 +91,6 @@ def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Si
     return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS), 1.0)
 
 
-def volatilities(returns: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the root mean square, float64[..., n], of returns float64[..., n, t]."""
-    found: NDArray[np.float64] = np.sqrt(np.vecdot(returns, returns) / returns.shape[-1])
-    return found
-
-
-def default_sizes(
-    returns: NDArray[np.float64], long_volatility: NDArray[np.float64] | None = None
-) -> NDArray[np.float64]:
-    """Return the weights of `position_sizing`, float64[..., n], from simple returns and their `volatilities`."""
-    if long_volatility is None:
-        long_volatility = volatilities(returns)
-    volatility = long_volatility
-    if returns.shape[-1] >= BAND_PERIOD:
-        volatility = volatilities(np.log1p(returns[..., -BAND_PERIOD:]))
-    return _full_weights(volatility, long_volatility, _DEFAULTS)
-
-
 def _full_weights(
     volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig
 ) -> NDArray[np.float64]:
@@ -164,3 +148,52 @@ def exposure_checks(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limi
         room=max(limits.gross_exposure_max - gross, 0),
         position_room=np.maximum(limits.position_notional_max - worst, 0),
     )
+
+
+class Windows:
+    """The price windows of k consecutive steps. Each statistic is computed for all of them on first use.
+
+    A node has one step at a time. A backtest takes many, which spreads the fixed cost of each numpy call.
+    """
+
+    def __init__(self, closes: NDArray[np.float64], length: int) -> None:
+        """`closes` is float64[n, length + k - 1]; the last window ends at its last column."""
+        self._closes = closes
+        self._length = length
+
+    @property
+    def closes(self) -> NDArray[np.float64]:
+        """Read-only float64[k, n, length]."""
+        return _slid(self._closes, self._length)
+
+    @cached_property
+    def returns(self) -> NDArray[np.float64]:
+        """Simple returns, float64[k, n, length - 1]."""
+        return _slid(np.divide(self._closes[:, 1:], self._closes[:, :-1], order="C") - 1.0, self._length - 1)
+
+    @cached_property
+    def _volatilities(self) -> NDArray[np.float64]:
+        return _root_mean_square(self.returns)
+
+    @cached_property
+    def volatility_max(self) -> list[float]:
+        """The root mean square return of the most volatile instrument in each window."""
+        found: list[float] = self._volatilities.max(axis=1).tolist()
+        return found
+
+    @cached_property
+    def sizes(self) -> NDArray[np.float64]:
+        """The weights of `position_sizing`: a full position as a fraction of equity, float64[k, n]."""
+        volatility = self._volatilities
+        if self.returns.shape[-1] >= BAND_PERIOD:
+            volatility = _root_mean_square(np.log1p(self.returns[..., -BAND_PERIOD:]))
+        return _full_weights(volatility, self._volatilities, _DEFAULTS)
+
+
+def _slid(values: NDArray[np.float64], length: int) -> NDArray[np.float64]:
+    return sliding_window_view(values, length, axis=1).swapaxes(0, 1)
+
+
+def _root_mean_square(returns: NDArray[np.float64]) -> NDArray[np.float64]:
+    found: NDArray[np.float64] = np.sqrt(np.vecdot(returns, returns) / returns.shape[-1])
+    return found

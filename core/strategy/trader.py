@@ -46,7 +46,7 @@ from core.strategy.news.tone import score
 from core.strategy.patterns import matcher
 from core.strategy.patterns.library import PatternForecast, hindsight, library_of
 from core.strategy.patterns.matcher import Answer as Answer
-from core.strategy.planning.planner import Planner, Wishes
+from core.strategy.planner import Planner, Wishes
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,
@@ -101,7 +101,6 @@ class Trader:
         self._event = event
         self._feed = Feed(data)
         library = library_of(settings, data)
-        caption = hindsight(library, data) if settings.patterns else ""
         symbols = data.spec.symbols
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
@@ -119,7 +118,8 @@ class Trader:
         self._learn_not_before = 0.0
         self._memory_problem = ""
         self._captions: tuple[str, ...] = () if data.spec.has_depth or data.spec.is_live else (MODELLED_LIQUIDITY,)
-        self._captions += (caption,) if caption else ()
+        if settings.patterns and (caption := hindsight(library, data)):
+            self._captions += (caption,)
         self._step: Step | None = None
         self._indicators: IndicatorStream | None = None
         self._matcher = matcher.PatternMatcher(library, settings.band_steps, gpu=settings.gpu)
@@ -437,14 +437,13 @@ class Trader:
 
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Plan the step's orders, and return one proposal per instrument, PROPOSAL_DTYPE[n]."""
-        situations = self._prepare().situations
         start_ns = perf_counter_ns()
         self._planned = self._plan()
         proposals = self._planned.proposals
         self._open_day()
         tracer.timed("strategy_decision_logic", start_ns)
         _time_strategy(tracer, start_ns, 1)
-        self._observe(situations, self._view(leads=True))
+        self._observe(self._view(leads=True))
         return proposals
 
     def _plan(self) -> Plan:
@@ -471,10 +470,10 @@ class Trader:
         each = zip(grids or map(OrderGrid, self._feed.data.spec.order_lots), states, strict=True)
         return [grid if state == InstrumentState.TRADING else grid._replace(is_stopped=True) for grid, state in each]
 
-    def _observe(self, situations: NDArray[np.float32], said: Said) -> None:
+    def _observe(self, said: Said) -> None:
         """Record this step's situations and votes, so that the memory can rate the agents when its trades close."""
         self._observed_at = self.step
-        self._bank.observe(self._observed_at, situations, said.votes)
+        self._bank.observe(self._observed_at, self._prepare().situations, said.votes)
 
     # What a follower does.
 
@@ -492,7 +491,7 @@ class Trader:
         portfolio = portfolio or state.portfolio
         said = self._ensemble.no_opinion(len(marks)) if needs_books else self._view(leads=False)
         if self._observed_at != step:
-            self._observe(situations, said)
+            self._observe(said)
         self._open_day()
         in_lockstep = is_own and not self._is_live and state.rules >= RULES_OF_STRATEGY_STATE
         account = self._opening_books().account if in_lockstep else portfolio

@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 
 from core.strategy.inputs import agent_inputs
-from core.strategy.planning.windows import Windows
-from core.strategy.sizing import default_sizes, position_sizing, value_at_risk_or_floor, var_calculation
+from core.strategy.sizing import Windows, position_sizing, value_at_risk_or_floor, var_calculation
 
 
 def closes_of(steps: int) -> np.ndarray:
@@ -18,8 +17,8 @@ def closes_of(steps: int) -> np.ndarray:
 
 @pytest.mark.parametrize("steps", [2, 20, 21, 252])
 def test_default_sizes_are_those_of_the_risk_stage(steps: int) -> None:
-    inputs = agent_inputs(closes_of(steps))
-    assert default_sizes(inputs.returns.T) == pytest.approx(position_sizing(inputs).weight, rel=1e-12)
+    closes = closes_of(steps)
+    assert Windows(closes, steps).sizes[0] == pytest.approx(position_sizing(agent_inputs(closes)).weight, rel=1e-12)
 
 
 @pytest.mark.parametrize("steps", [3, 41, 252])

@@ -23,8 +23,7 @@ from core.state.limits import Limits, assess_rows
 from core.strategy.decide import OWN_DECISION, combine
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
-from core.strategy.planning.windows import Windows
-from core.strategy.sizing import is_far_below, value_at_risk_or_floor
+from core.strategy.sizing import Windows, is_far_below, value_at_risk_or_floor
 from core.strategy.step.books import Books, Course
 from core.strategy.step.orders import HEADROOM, Orders, Plan
 from core.strategy.user.answers import unset
