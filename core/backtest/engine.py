@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
 from core.backtest.ledger import Ledger
-from core.backtest.outcome import FillRule, Outcome
+from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, choose_period, time_text
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
@@ -114,7 +114,7 @@ class Backtester:
 
     def run(
         self, period: Period, parameters: Mapping[str, float] | None = None, progress: Progress | None = None
-    ) -> Outcome:
+    ) -> BacktestOutcome:
         """Backtest one period; `parameters` override those of the settings. Raises StrategyError."""
         values = {name: each.default for name, each in self.parameters.items()}
         values |= parse_parameters(self.settings.strategy_parameters) | dict(parameters or {})
@@ -161,7 +161,7 @@ class _Run:
         fault = next(status.fault for status in self._ensemble.status if status.fault)
         return StrategyError(f"the backtest stopped {when}: {fault}")
 
-    def trade(self, progress: Progress | None) -> Outcome:
+    def trade(self, progress: Progress | None) -> BacktestOutcome:
         """Trade every bar of the period. Raises StrategyError at the strategy's first failure."""
         backtester, data, period, ensemble = self._backtester, self._data, self._period, self._ensemble
         settings, spec, portfolio = backtester.settings, data.spec, self._ledger.portfolio
@@ -261,7 +261,7 @@ class _Run:
                 self._changes.add_unfilled(partly=bool(fills))
             self._ledger.book(order, reason, step + at_open, state, fills)
 
-    def _outcome(self) -> Outcome:
+    def _outcome(self) -> BacktestOutcome:
         backtester = self._backtester
         curve, orders = self._ledger.finish(backtester.name)
         warnings = [warning for status in self._ensemble.status for warning in status.warnings]
@@ -271,7 +271,7 @@ class _Run:
         if curve.equity.min() <= 0.0:
             row = self._period.first + min(int((curve.equity <= 0.0).argmax()), len(self._period) - 1)
             warnings.append(f"the account had lost all its equity on {time_text(self._data, row)}")
-        return Outcome(
+        return BacktestOutcome(
             exchange=backtester.exchange,
             strategy=backtester.name,
             parameters=self._parameters,

@@ -16,7 +16,7 @@ from typing import Any, Final
 import psutil
 
 from core.backtest.engine import Backtester, Progress
-from core.backtest.outcome import FillRule, Outcome
+from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, time_text
 from core.launch.sweep_run import RUNS_MAX
 from core.runtime.settings import ConfigError, Settings
@@ -130,7 +130,7 @@ def search(
     processes: int | None = None,
     scheduler: str = "",
     progress: Progress = lambda done, total: None,
-) -> tuple[Outcome, Search]:
+) -> tuple[BacktestOutcome, Search]:
     """Choose the combination with the highest Sharpe ratio on the training period, and backtest it on the rest.
 
     `processes` None uses every core. Raises ConfigError, and StrategyError if no combination ran to the end.

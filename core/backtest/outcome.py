@@ -48,7 +48,7 @@ FINAL_CLOSE: Final = "final close"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Outcome:
+class BacktestOutcome:
     """One finished backtest."""
 
     exchange: ExchangeSettings

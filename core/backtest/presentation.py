@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from core.backtest.grid import Search, in_words
-from core.backtest.outcome import ORDER_COLUMNS, FillRule, Outcome
+from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
 from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section, to_html
 from core.report.spreadsheet import as_cell, write_table
 from core.runtime.output_file import output_file, write_json
@@ -19,14 +19,14 @@ TRIALS_SHOWN: Final = 10
 ORDERS_SHOWN: Final = 200
 
 
-def title(outcome: Outcome) -> str:
+def title(outcome: BacktestOutcome) -> str:
     """Return what was traded, and when."""
     parameters = f" ({in_words(outcome.parameters)})" if outcome.parameters else ""
     start, until = outcome.dates
     return f"{outcome.strategy}{parameters} on {outcome.data.spec.name}, {start} to {until}"
 
 
-def conditions(outcome: Outcome) -> str:
+def conditions(outcome: BacktestOutcome) -> str:
     """Return the assumptions behind the figures."""
     recorded = outcome.data.spec.has_depth and outcome.fill is FillRule.CLOSE
     quotes = (
@@ -40,7 +40,7 @@ def conditions(outcome: Outcome) -> str:
     return f"{len(outcome.period):,} bars; fills at {price}; fee {outcome.fee_bps:g} bps; {quotes}"
 
 
-def summary_rows(outcome: Outcome) -> tuple[tuple[str, str], ...]:
+def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
     """Return the figures as labels and text."""
     found = outcome.figures()
     return (
@@ -56,7 +56,7 @@ def summary_rows(outcome: Outcome) -> tuple[tuple[str, str], ...]:
     )
 
 
-def notes(outcome: Outcome, search: Search | None) -> list[str]:
+def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
     """Return a sentence for each way in which trades were changed, and for each warning."""
     found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
     if search is not None and (failed := search.failed):
@@ -82,12 +82,12 @@ def search_table(search: Search) -> ReportTable:
     return ReportTable(("parameters", "Sharpe ratio", "return", "largest drawdown", "orders"), rows, caption)
 
 
-def to_dict(outcome: Outcome, search: Search | None) -> dict[str, Any]:
+def to_dict(outcome: BacktestOutcome, search: Search | None) -> dict[str, Any]:
     """Return the document of `--json`."""
     return outcome.to_dict() | ({} if search is None else {"grid": search.to_dict()})
 
 
-def document_of(outcome: Outcome, search: Search | None) -> Document:
+def document_of(outcome: BacktestOutcome, search: Search | None) -> Document:
     """Return the content of the HTML report."""
     found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+,.2%}"
     plotted = (
@@ -139,7 +139,7 @@ class Outputs:
                 raise ConfigError(f"--{flag} {path} would overwrite {taken[path.resolve()]}; name another file")
             taken[path.resolve()] = f"the file of --{flag}"
 
-    def write(self, outcome: Outcome, search: Search | None) -> list[str]:
+    def write(self, outcome: BacktestOutcome, search: Search | None) -> list[str]:
         """Write the files, and return what the user should know about them. Raises OSError and SessionError."""
         if self.json is not None:
             write_json(self.json, to_dict(outcome, search))

@@ -11,7 +11,7 @@ from rich.progress import Progress
 
 from core.backtest.engine import Backtester
 from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
-from core.backtest.outcome import FillRule, Outcome
+from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
 from core.market.files.summary import unaffordable
@@ -39,7 +39,7 @@ class Request:
     """Takes the place of the setting `strategy`."""
 
 
-def carry_out(request: Request, console: Console) -> tuple[Outcome, Search | None]:
+def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Search | None]:
     """Run the backtest and write its files; `console` gets remarks and the progress bar.
 
     Raises ConfigError, MarketDataError, OSError and SessionError, and StrategyError if the strategy fails.

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from core.backtest.engine import Backtester
-from core.backtest.outcome import FillRule, Outcome
+from core.backtest.outcome import BacktestOutcome, FillRule
 from core.bench.backtest.peer import PeerResult, frames_of, run_peer
 from core.bench.backtest.workload import SIZE, Cross, RebalancedCross, settings_for, write_minute_bars
 from core.bench.harness import Rows, Run, alternate, scratch, timed
@@ -79,7 +79,7 @@ def _quantity(equity: float, close: float) -> int:
     return int(SIZE * equity / close)
 
 
-def _check_agreement(ours: Outcome, theirs: Sequence[PeerResult]) -> None:
+def _check_agreement(ours: BacktestOutcome, theirs: Sequence[PeerResult]) -> None:
     """Raise DisagreementError unless both trade at the same bars. Sizes may differ: our instruments share an
     account."""
     for at, result in enumerate(theirs):

@@ -15,7 +15,7 @@ from core.runtime.output_file import add_json_flag, output_file
 
 if TYPE_CHECKING:
     from core.backtest.grid import Search
-    from core.backtest.outcome import Outcome
+    from core.backtest.outcome import BacktestOutcome
 
 SETTINGS_FLAGS = ("strategy", "strategy_parameters", "data", "data_reading", "lot_sizes", "patterns", *TRADING_FLAGS)
 
@@ -101,7 +101,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _show(outcome: Outcome, search: Search | None, console: Console) -> None:
+def _show(outcome: BacktestOutcome, search: Search | None, console: Console) -> None:
     from core.backtest.presentation import conditions, notes, search_table, summary_rows, title
 
     if search is not None:

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.backtest.outcome import FillRule, Outcome
+from core.backtest.outcome import BacktestOutcome, FillRule
 from core.bench.backtest.peer import PeerResult, frames_of, run_peer
 from core.bench.backtest.workload import RebalancedCross
 from core.strategy.api import Market, Targets
@@ -44,7 +44,7 @@ class FixedValue(RebalancedCross):
         return Targets(super().signals(market), sizes=sizes, rebalance=False)
 
 
-def assert_same(ours: Outcome, theirs: list[PeerResult]) -> None:
+def assert_same(ours: BacktestOutcome, theirs: list[PeerResult]) -> None:
     assert {each.reason for each in ours.changes} <= {"lot size"}
     orders = orders_of(ours, "instrument", "step", "side", "filled_quantity")
     for symbol, result in zip(ours.data.spec.symbols, theirs, strict=True):

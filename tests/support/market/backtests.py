@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from core.backtest.engine import Backtester
-from core.backtest.outcome import ORDER_COLUMNS, FillRule, Outcome
+from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
 from core.runtime.settings import load_settings
 from core.strategy.api import Market, Strategy
 
@@ -62,12 +62,12 @@ def strategy_of(signals: Callable[[Market], Any], **members: Any) -> type[Strate
 
 def run(
     strategy: type[Strategy], data: Path | str, fill: str = "next-open", start: str = "", until: str = "", **flags: Any
-) -> Outcome:
+) -> BacktestOutcome:
     """Backtest in whole lots, without costs unless `flags` set them."""
     settings = load_settings(**{"data": data, "lot_sizes": 1, "venue_fee_bps": 0, "venue_spread_bps": 0} | flags)
     backtester = Backtester(settings, FillRule(fill), strategy)
     return backtester.run(backtester.period(start, until))
 
 
-def orders_of(outcome: Outcome, *columns: str) -> list[tuple[Any, ...]]:
+def orders_of(outcome: BacktestOutcome, *columns: str) -> list[tuple[Any, ...]]:
     return [tuple(row[ORDER_COLUMNS.index(name)] for name in columns) for row in outcome.order_rows()]

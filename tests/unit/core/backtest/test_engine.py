@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from core.backtest.outcome import Outcome
+from core.backtest.outcome import BacktestOutcome
 from core.backtest.presentation import conditions
 from core.runtime.settings import ConfigError
 from core.strategy.api import Market, Targets
@@ -29,7 +29,7 @@ def gap(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return write_bars(tmp_path_factory.mktemp("bars") / "gap.csv", closes, opens)
 
 
-def changes_of(outcome: Outcome) -> dict[tuple[str, str], int]:
+def changes_of(outcome: BacktestOutcome) -> dict[tuple[str, str], int]:
     return {(each.kind, each.reason): each.count for each in outcome.changes}
 
 
