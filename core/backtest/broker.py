@@ -25,7 +25,7 @@ class Order(NamedTuple):
 
 
 class Broker:
-    """The venue's side of one account."""
+    """Simulates the venue for one account: rejects or fills its orders, and books the trades."""
 
     def __init__(self, spec: MarketSpec, settings: ExchangeSettings, start: Portfolio) -> None:
         self._order_lots = spec.order_lots
@@ -36,9 +36,9 @@ class Broker:
         self._orders = self._trades = 0
 
     def refusal(self, order: Order, prices: Sequence[int]) -> str:
-        """Return why the venue rejects an order, as `TradeChanges` names it, or an empty string.
+        """Return the reason, for `TradeChanges`, why the venue would reject the order; empty if there is none.
 
-        `prices` are those of all instruments, in ticks.
+        `prices` has the current price of each instrument, in ticks.
         """
         step, instrument, side, lots, limit = order
         for halt in self._settings.halts:
@@ -54,8 +54,8 @@ class Broker:
     ) -> list[Fill]:
         """Match an order, and return one fill for each price level that it takes.
 
-        Without a `recorded_book`, quotes are modelled around `price_ticks`. An order that `is_final` closes a position
-        at the end of the data, so the last level also fills any remainder.
+        Without a `recorded_book`, quotes are modelled around `price_ticks`. With `is_final`, the order closes a
+        position at the end of the data, so the last level also fills any remainder.
         """
         step, instrument, side, left, limit = order
         self._orders += 1

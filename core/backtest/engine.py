@@ -45,18 +45,18 @@ from core.venue.recorded import ReplayedPrices, exchange_settings
 from kernels.indicator_table import BAND_PERIOD
 
 Progress: TypeAlias = Callable[[int, int], None]
-"""Receives the number of bars done and the total."""
+"""A callback that receives the number of finished bars and the total."""
 
 BARS_PER_BLOCK: Final = 256
-"""Prices and default sizes are computed, and progress is reported, once for this many bars."""
+"""Bars in a block. Prices and default sizes are computed, and progress is reported, once per block."""
 CLOSES_PER_BLOCK: Final = 65_536
-"""Makes the blocks of a large market shorter, to bound their memory."""
+"""Maximum closes (bars times instruments) in a block, which bounds its memory on a large market."""
 HISTORY_MIN: Final = BAND_PERIOD + 1
 """The default position size needs the volatility of this many closes."""
 
 
 class Backtester:
-    """A loaded strategy and market, for any number of backtests."""
+    """Loads a strategy and market data once, and runs any number of backtests on them."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class Backtester:
         strategy_class: type[Strategy] | None = None,
         data: MarketData | None = None,
     ) -> None:
-        """`strategy_class` and `data` replace those that the settings name. Raises ConfigError and StrategyError."""
+        """`strategy_class` and `data` override the settings. Raises ConfigError and StrategyError."""
         if settings.market:
             raise ConfigError(
                 "a backtest needs recorded prices, but the setting `market` names the live market "
@@ -92,7 +92,7 @@ class Backtester:
         self.exchange = exchange_settings(settings, scale_of(self.data.spec))
 
     def checked(self, flag: str, name: str, value: float) -> float:
-        """Return a parameter's value in its own type. Raises ConfigError, which names `flag`."""
+        """Return `value` as the int or float that the parameter `name` takes. Raises ConfigError, naming `flag`."""
         if name not in self.parameters:
             known = ", ".join(self.parameters) or "none: declare one in its class, such as fast = parameter(20)"
             raise ConfigError(f"{flag}: the strategy has no parameter {name}; it has {known}")
@@ -137,7 +137,7 @@ def _load(settings: Settings) -> MarketData:
 
 
 class _Run:
-    """The state of one backtest."""
+    """Runs one backtest and holds its changing state."""
 
     def __init__(self, backtester: Backtester, period: Period, parameters: dict[str, float]) -> None:
         settings, spec = backtester.settings, backtester.data.spec
@@ -220,9 +220,9 @@ class _Run:
         return self._outcome()
 
     def _blocks(self) -> Iterator[tuple[int, int, Windows]]:
-        """Yield the first row, the end and the windows of each block of bars.
+        """Yield the first row, the row after the last, and the price windows of each block of bars.
 
-        A window is as long as a swarm's on the same data. Before there are that many bars, it grows with each bar.
+        A window has as many closes as a swarm would keep. While fewer exist, the window grows with each bar.
         """
         first, full_length = self._period.first, self._backtester.data.layout.history_rows
         bars = max(1, min(BARS_PER_BLOCK, CLOSES_PER_BLOCK // len(self._data.spec.instruments)))
@@ -233,7 +233,7 @@ class _Run:
             first = stop
 
     def _execute(self, plan: Plan, vetoes: list[int], said: Said, step: int, closes: list[int]) -> None:
-        """Fill the orders that passed.
+        """Send the plan's orders to the broker, unless they are vetoed, and book the results.
 
         Fills at the next open are booked right away: nothing looks at the portfolio before the next close.
         """
@@ -295,6 +295,6 @@ def _opens(data: MarketData, row: int) -> NDArray[np.int64]:
 
 
 def _has_own_limit(said: Said, instrument: int, reason: int) -> bool:
-    """Return whether the order has the strategy's limit price. The exit of a stop never has."""
+    """Return whether the order has a limit price that the strategy set. A stop's exit order never has one."""
     prices = said.limit_prices
     return prices is not None and not math.isnan(prices[instrument]) and reason not in STOP_REASONS

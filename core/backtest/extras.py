@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -11,7 +12,7 @@ from numpy.typing import NDArray
 from core.market.events import MarketData
 from core.market.feed import Feed
 from core.runtime.settings import ConfigError, Settings
-from core.strategy.market_view import Levels
+from core.strategy.market_view import book_in_units, recorded_book
 from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator
 from core.strategy.news.tone import score
 from core.strategy.patterns.library import PatternConfig, forecast_from_neighbours, hindsight, library_of
@@ -23,7 +24,7 @@ class Extras:
     """Computes the inputs in `needs` at each step of one backtest."""
 
     def __init__(self, needs: Collection[str], settings: Settings, recorded: MarketData, traded: MarketData) -> None:
-        """`recorded` has the swarm's layout and `traded` the backtest's. Raises ConfigError."""
+        """`recorded` is the data as a swarm divides it, and `traded` is `Period.of` that data. Raises ConfigError."""
         self._needs = needs
         self._settings = settings
         self._feed = Feed(traded)
@@ -47,7 +48,7 @@ class Extras:
             self._sentiment = SentimentAggregator(traded.spec.symbols)
 
     def at(self, step: int) -> dict[str, Any]:
-        """Return the arguments of `Market` for this step."""
+        """Return the inputs at `step`, as keyword arguments of `Market`."""
         self._feed.advance_to(step)
         found: dict[str, Any] = {}
         if "patterns" in self._needs:
@@ -56,7 +57,7 @@ class Extras:
             headlines = self._headlines.fetch(step)
             found["news"] = self._sentiment.update(step, headlines, [score(each.text) for each in headlines], 1)
         if "book" in self._needs:
-            found["book"] = self._book
+            found["book"] = partial(book_in_units, partial(recorded_book, self._feed), self._feed.data.spec)
         return found
 
     def _forecast(self) -> tuple[NDArray[np.float64], ...]:
@@ -65,9 +66,3 @@ class Extras:
         indices, distances = library_topk(live.windows, self._library, neighbours, live.band, live.hulls)
         forecast = forecast_from_neighbours(indices, distances, self._returns)
         return forecast.expected_return, forecast.deviation, forecast.confidence
-
-    def _book(self, instrument: int) -> Levels:
-        book = self._feed.book(instrument)
-        spec = self._feed.data.spec
-        units = spec.tick_sizes[instrument], spec.lot_sizes[instrument]
-        return book.bids * units, book.asks * units

@@ -31,7 +31,7 @@ FORM: Final = "expected NAME=FIRST:LAST:STEP or NAME=A/B/C, such as fast=5:50:5,
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One combination on the training period: its figures, or the error that stopped it."""
+    """The backtest of one parameter combination on the training period: its figures, or the error that stopped it."""
 
     parameters: dict[str, float]
     figures: dict[str, Any]
@@ -40,12 +40,12 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """A finished search."""
+    """The results of all parameter combinations on the training period."""
 
     dates: tuple[str, str]
-    """The first and the last bar of the training period."""
+    """The times of the first and the last bar of the training period."""
     trials: tuple[Trial, ...]
-    """Trials by descending Sharpe ratio, then those without orders, then the failed ones. The first was chosen."""
+    """Best first: by descending Sharpe ratio, then trials without orders, then failed trials."""
 
     @property
     def failed(self) -> tuple[Trial, ...]:
@@ -133,7 +133,7 @@ def search(
 ) -> tuple[BacktestOutcome, Search]:
     """Choose the combination with the highest Sharpe ratio on the training period, and backtest it on the rest.
 
-    `processes` None uses every core. Raises ConfigError, and StrategyError if no combination ran to the end.
+    Without `processes`, every core is used. Raises ConfigError, and StrategyError if every combination fails.
     """
     train, test = split(period, train_fraction)
     every = combinations(backtester, grid)
@@ -189,18 +189,18 @@ def _processes_that_fit() -> int:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """What a worker needs to run one combination. It reads the strategy and the data from their files."""
+    """One combination for a worker to backtest. The worker reads the strategy and the data from their files."""
 
     settings: Settings
     fill: FillRule
     period: Period
     parameters: dict[str, float]
     search_id: str
-    """Differs for each search: a Dask worker outlives one, and the files may have changed since."""
+    """Unique to each search, so that a long-lived Dask worker reads the files again: they may have changed."""
 
 
 def run_task(task: Task) -> Trial:
-    """Run one combination in a worker."""
+    """Backtest the combination; this is the entry point in a worker."""
     try:
         backtester = _backtester(task.settings, task.fill, task.search_id)
     except (ConfigError, StrategyError) as error:

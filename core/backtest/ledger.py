@@ -4,45 +4,46 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.backtest.broker import Order
-from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES, in_units
+from core.backtest.outcome import ORDER_DTYPE, ORDER_STATES
 from core.market.events import MarketData
+from core.market.spec import scaled
 from core.model.records import OrderState
 from core.report.profit import EquityCurve
 from core.state.portfolio import Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
-"""Bounds the temporary memory for valuing a long stretch without fills."""
+"""Maximum number of closes valued in one go, which bounds the temporary memory."""
 _STRETCHES_AT_ONCE: Final = 64
-"""Stretches between fills are valued together, which spreads the fixed cost of each numpy call."""
+"""Number of stretches (runs of bars without a fill) valued together, to spread the fixed cost of numpy calls."""
 
 
 class Ledger:
     """The portfolio of one backtest, with its orders and equity curve."""
 
     def __init__(self, data: MarketData, portfolio: Portfolio) -> None:
-        """`data` is laid out for the traded period."""
+        """`data` comes from `Period.of`, so its step 0 is the first traded bar."""
         self.portfolio = portfolio
         self.round_trips = self.winning_round_trips = 0
-        """Positions that were closed or reversed, and those among them with a profit after fees."""
+        """Number of positions that were closed or reversed, and how many of them made a profit after fees."""
         self._profits = [0] * portfolio.instruments
-        """Realised so far by each open position, in quanta."""
+        """Profit realised so far by each open position, in quanta."""
         self._turnover = 0
         self._data = data
         self._orders = array("q")
-        self._money = np.empty((4, data.layout.steps_per_lap + 1))
+        self._money: NDArray[Any] = np.empty((4, data.layout.steps_per_lap + 1))
         """Equity, exposure, fees and turnover by step, in quanta."""
         self._valued = 0
         self._holdings: list[tuple[int, ...]] = []
         """For each stretch that is not valued yet: its end, cash, fees, turnover and the lots of each instrument."""
 
     def value_until(self, step: int) -> None:
-        """Value the current holdings at the closes up to and including `step`. Call it before booking its fills."""
+        """Value the current holdings at the closes up to and including `step`, before its fills are booked."""
         portfolio = self.portfolio
         money = portfolio.cash, portfolio.fees_paid, self._turnover
         self._holdings.append((step + 1, *money, *portfolio.positions.tolist()))
@@ -82,13 +83,13 @@ class Ledger:
         self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
 
     def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:
-        """Return the equity curve and the orders, ORDER_DTYPE[k]. Call it once, after the last order."""
+        """Return the equity curve and the orders, ORDER_DTYPE[k]. Call this once, after the last order."""
         layout, spec = self._data.layout, self._data.spec
         self.value_until(layout.steps_per_lap)
         if self._holdings:
             self._value()
         for series in self._money:
-            series[:] = in_units(series, spec.quantum)
+            series[:] = scaled(series, spec.quantum)
         equity, exposure, fees, turnover = self._money
         steps = np.arange(layout.steps_per_lap + 1)
         curve = EquityCurve(name, spec.name, steps, equity, exposure, fees, turnover, spec.annualisation)

@@ -25,7 +25,7 @@ _FRAME_FILE: Final = "data.csv"
 def run_backtest(
     strategy: Any, data: Any, settings: dict[str, Any], files: dict[str, Any], **flags: Any
 ) -> dict[str, Any]:
-    """Return the fields of `tradetui.BacktestResult`. `files` are fields of `Outputs`, and `flags` of `Request`.
+    """Return the fields of `tradetui.BacktestResult`. `files` are passed to `Outputs`, and `flags` to `Request`.
 
     Raises ValueError for anything that the command would refuse.
     """
@@ -105,7 +105,7 @@ def _write_frame(frame: Any, path: Path) -> None:
 
 
 def _level_name(level: Any, levels: int) -> Any:
-    """Name an unnamed level of a pandas index, as `pandas.concat({"A": a, "B": b})` makes one."""
+    """Return a name for a level of a pandas index. `pandas.concat({"A": a, "B": b})` leaves the levels unnamed."""
     if level.name is not None:
         return level.name
     return "date" if levels == 1 or level.inferred_type in ("datetime64", "datetime", "date", "period") else "symbol"

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 import numpy as np
-from numpy.typing import ArrayLike, NDArray
+from numpy.typing import NDArray
 
 from core.analysis.equity import buy_and_hold, largest_drawdown
 from core.backtest.period import Period, time_text
@@ -37,19 +37,17 @@ ORDER_DTYPE: Final = np.dtype(
         )
     ]
 )
-"""One order. `limit_ticks` is 0 for a market order; `state` is an index into `ORDER_STATES`."""
+"""The record of an order. `limit_ticks` is 0 for a market order; `state` is an index into `ORDER_STATES`."""
 ORDER_STATES: Final = (OrderState.FILLED, OrderState.EXPIRED, OrderState.REJECTED)
 ORDER_COLUMNS: Final = (
     *("step", "market_time", "instrument", "side", "quantity", "limit_price"),
     *("state", "fill_time", "filled_quantity", "average_price", "fee", "reason"),
 )
-FINAL_CLOSE: Final = "final close"
-"""The reason of the orders that close all positions at the last bar."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BacktestOutcome:
-    """One finished backtest."""
+    """The inputs and results of a finished backtest."""
 
     exchange: ExchangeSettings
     strategy: str
@@ -59,11 +57,11 @@ class BacktestOutcome:
     period: Period
     fill: FillRule
     curve: EquityCurve
-    """Values at each bar's close, before the orders decided on it, and one more after the final close."""
+    """The account at each bar's close, before that bar's orders, and once more after all positions were closed."""
     orders: NDArray[np.void]
-    """ORDER_DTYPE[k]: the orders that were sent, in order."""
+    """ORDER_DTYPE[k]: the orders that were sent, oldest first."""
     round_trips: int
-    """Positions that were closed or reversed, however many orders and fills that took."""
+    """Number of times that a position was closed or reversed, however many orders and fills that took."""
     winning_round_trips: int
     changes: tuple[ChangeCount, ...]
     warnings: tuple[str, ...]
@@ -90,13 +88,13 @@ class BacktestOutcome:
         return self.exchange.fees.taker_ppm / 100
 
     def buy_and_hold(self) -> NDArray[np.float64]:
-        """Return the benchmark's return at each value of `curve`; it buys at the first traded close."""
+        """Return the cumulative return of buying at the first traded close and holding, for each value of `curve`."""
         closes = self.data.events.closes(self.period.first, self.period.stop)
         returns = buy_and_hold(closes[0], closes)
         return np.append(returns, returns[-1])
 
     def figures(self) -> dict[str, Any]:
-        """Return the figures by name. Money is in the quote currency; return and drawdown are fractions."""
+        """Return the summary statistics by name. Money is in the quote currency; return and drawdown are fractions."""
         curve = self.curve
         first, last = float(curve.equity[0]), float(curve.equity[-1])
         return {
@@ -115,7 +113,7 @@ class BacktestOutcome:
         }
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the document of `--json`. It has no wall-clock time, so equal backtests give equal files."""
+        """Return what `--json` writes. The result has no wall-clock time, so equal backtests give equal files."""
         start, until = self.dates
         return {
             **self.figures(),
@@ -135,7 +133,7 @@ class BacktestOutcome:
         }
 
     def order_rows(self) -> Iterator[tuple[Cell, ...]]:
-        """Yield each order with the cells of `ORDER_COLUMNS`, in units and quote currency."""
+        """Yield a row of `ORDER_COLUMNS` for each order, with quantities in units and money in the quote currency."""
         data, first, spec = self.data, self.period.first, self.data.spec
         symbols = spec.symbols
         for row in self.orders:
@@ -150,16 +148,12 @@ class BacktestOutcome:
             )
 
 
-def in_units(counts: ArrayLike, unit: float) -> NDArray[np.float64]:
-    """Convert counts of ticks, lots or quanta, which may have fractions, to the decimals that they stand for."""
-    return scaled(np.asarray(counts), unit)
-
-
 def _amount(count: float, unit: float) -> float:
-    return float(in_units(count, unit))
+    """Convert a number of ticks, lots or quanta to a price, a quantity or an amount of money."""
+    return float(scaled(np.asarray(count), unit))
 
 
 def _reason_text(reason: Reason) -> str:
     if reason is Reason.END_OF_LAP:
-        return FINAL_CLOSE
+        return "final close"
     return "signal" if reason in (Reason.NONE, Reason.OWN) else reason.name.lower().replace("_", " ")

@@ -15,7 +15,7 @@ from core.runtime.settings import ConfigError
 from net.bounded import shorten
 
 BARS_MIN: Final = 2
-"""One bar to open a position, and the last bar, which only closes positions."""
+"""The shortest period: one bar to open a position, and the last bar, which only closes positions."""
 _LESS_HISTORY: Final = "or set `history` in the strategy's class to fewer bars"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_NS: Final = 86_400 * 10**9
@@ -23,7 +23,7 @@ _DAY_NS: Final = 86_400 * 10**9
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """Rows `first` to `stop - 1` of a recording are traded."""
+    """The rows of a recording that a backtest trades: `first` to `stop - 1`."""
 
     first: int
     stop: int
@@ -32,7 +32,7 @@ class Period:
         return self.stop - self.first
 
     def of(self, data: MarketData) -> MarketData:
-        """Return `data` laid out so that its only lap is this period, with step 0 at the first traded bar."""
+        """Return `data` with a layout in which only this period is traded, and step 0 is its first bar."""
         history_rows = min(self.first, data.layout.history_rows)
         return replace(data, layout=Layout(self.stop, self.first - history_rows, history_rows))
 
@@ -71,7 +71,7 @@ def choose_period(
 ) -> Period:
     """Return the bars from `start` to `until`, both included. Raises ConfigError if too few remain.
 
-    Without `start`, trading begins after `history` bars. `remedy` tells the user how to need fewer.
+    Without `start`, trading begins after `history` bars. `remedy` is advice for the error on too little history.
     """
     rows = len(data.ts_ns)
     span = f"the data runs from {time_text(data, 0)} to {time_text(data, rows - 1)}"

@@ -20,14 +20,14 @@ ORDERS_SHOWN: Final = 200
 
 
 def title(outcome: BacktestOutcome) -> str:
-    """Return what was traded, and when."""
+    """Return a heading that names the strategy, its parameters, the data and the period."""
     parameters = f" ({in_words(outcome.parameters)})" if outcome.parameters else ""
     start, until = outcome.dates
     return f"{outcome.strategy}{parameters} on {outcome.data.spec.name}, {start} to {until}"
 
 
 def conditions(outcome: BacktestOutcome) -> str:
-    """Return the assumptions behind the figures."""
+    """Return a line with the number of bars and the assumptions about fills, fees and liquidity."""
     recorded = outcome.data.spec.has_depth and outcome.fill is FillRule.CLOSE
     quotes = (
         "recorded order books"
@@ -41,7 +41,7 @@ def conditions(outcome: BacktestOutcome) -> str:
 
 
 def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
-    """Return the figures as labels and text."""
+    """Return a label and a formatted value for each figure of the summary."""
     found = outcome.figures()
     return (
         ("final equity", f"{found['final_equity']:,.2f}"),
@@ -57,7 +57,7 @@ def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
 
 
 def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
-    """Return a sentence for each way in which trades were changed, and for each warning."""
+    """Return a sentence for each rule that cut or stopped orders, for each warning, and for failed combinations."""
     found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
     if search is not None and (failed := search.failed):
         found.append(
@@ -83,7 +83,7 @@ def search_table(search: Search) -> ReportTable:
 
 
 def to_dict(outcome: BacktestOutcome, search: Search | None) -> dict[str, Any]:
-    """Return the document of `--json`."""
+    """Return what `--json` writes, including the parameter search if there was one."""
     return outcome.to_dict() | ({} if search is None else {"grid": search.to_dict()})
 
 
@@ -140,7 +140,7 @@ class Outputs:
             taken[path.resolve()] = f"the file of --{flag}"
 
     def write(self, outcome: BacktestOutcome, search: Search | None) -> list[str]:
-        """Write the files, and return what the user should know about them. Raises OSError and SessionError."""
+        """Write the files, and return any warnings for the user. Raises OSError and SessionError."""
         if self.json is not None:
             write_json(self.json, to_dict(outcome, search))
         if self.orders is not None:

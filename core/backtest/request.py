@@ -36,11 +36,11 @@ class Request:
     processes: int | None = None
     scheduler: str = ""
     strategy_class: type[Strategy] | None = None
-    """Takes the place of the setting `strategy`."""
+    """A class to backtest instead of the file that the setting `strategy` names."""
 
 
 def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Search | None]:
-    """Run the backtest and write its files; `console` gets remarks and the progress bar.
+    """Run the backtest and write its files; notes and the progress bar are printed on `console`.
 
     Raises ConfigError, MarketDataError, OSError and SessionError, and StrategyError if the strategy fails.
     """
@@ -81,7 +81,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
 
 
 def _check(request: Request) -> None:
-    """Refuse what can be refused before the data is loaded, which may take a while."""
+    """Raise ConfigError for invalid flags and output paths, before the slow loading of the data."""
     if request.fill not in tuple(FillRule):
         raise ConfigError(f"--fill {request.fill!r} is unknown; choose {' or '.join(FillRule)}")
     for flag, text in (("--from", request.start), ("--until", request.until)):
