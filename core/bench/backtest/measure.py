@@ -21,7 +21,6 @@ from core.bench.worker import run_watched
 from core.market.layout import HISTORY
 from core.runtime.module_command import module_command
 from core.runtime.settings import ConfigError
-from net.extras import install_command
 
 INSTRUMENTS: Final = (1, 20)
 MINUTES_PER_YEAR: Final = 525_600
@@ -36,7 +35,7 @@ async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float
     run.settings = {"bars": bars, "rounds": rounds, "years": list(years)}
     has_peer = find_spec("backtesting") is not None
     if rounds and not has_peer:
-        run.say(f"{PEER} is not installed, so there is no comparison: {install_command('peers')}")
+        run.say(f"{PEER} is not installed, so there is no comparison: install tradetui's extra `peers`")
     with scratch() as folder:
         file = folder / "minutes.parquet"
         for instruments in INSTRUMENTS if rounds else ():

@@ -99,3 +99,15 @@ def test_the_benchmark_compares_and_measures_memory(
         f"backtest.{case}.instruments.{count}" for count in (1, 20) for case in ("cross", "rebalanced")
     ]
     assert rows["backtest.years.0.01.peak_memory"]["ours"] > 10
+
+
+def test_the_benchmark_runs_without_its_peer(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr("core.bench.backtest.measure.find_spec", lambda name: None)
+    file = tmp_path / "bench.json"
+    flags = ("--bars", "1000", "--years", "0.01", "--json", str(file))
+    assert said(capsys, monkeypatch, "bench", "backtest", *flags)[0] == 0
+    rows = json.loads(file.read_text(encoding="utf-8"))["rows"]
+    assert all(row["ours"] > 0 and row["against"] is None for row in rows)
+    assert rows[-1]["name"] == "backtest.years.0.01.peak_memory"
