@@ -56,14 +56,12 @@ def add_new_session_flag(parser: argparse.ArgumentParser, whose: str = "the new 
 
 
 def add_live_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--live` to a command that may start a gateway."""
     parser.add_argument(
         "--live", action="store_true", help="allow orders to a venue on another machine; asks you to type its address"
     )
 
 
 def add_trust_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--trust` to a command that may restart a stopped session."""
     parser.add_argument(
         "--trust",
         action="store_true",

@@ -39,13 +39,11 @@ def add_attach_command(
 
 
 def add_place_arguments(attach: argparse.ArgumentParser) -> None:
-    """Add the arguments that select a local session or a remote swarm."""
     add_remote_flags(attach)
     add_session_argument(attach, RUNNING, word=False)
 
 
 def add_remote_flags(attach: argparse.ArgumentParser) -> None:
-    """Add the address of a remote swarm and the credentials to connect with."""
     attach.add_argument(
         "address",
         nargs="?",
@@ -73,9 +71,10 @@ def add_remote_flags(attach: argparse.ArgumentParser) -> None:
 
 
 def remote_place(arguments: argparse.Namespace) -> RemotePlace | None:
-    """Return the remote swarm, or None for a local one, whose directory (if given) is stored in `arguments.session`.
+    """Return the remote swarm that the arguments name, or None if they name a local session.
 
-    Raises SessionError, or ConfigError for incompatible flags.
+    A local session's directory, if given, is stored in `arguments.session`. Raises SessionError, or ConfigError for
+    incompatible flags.
     """
     word = arguments.address
     if word is not None and arguments.session is None and (":" not in word or session_directory(word).exists()):

@@ -55,7 +55,7 @@ _FAULTS: Final = (
     ("--disconnect-rate", 0.0, "share of requests on which the exchange drops the connection"),
     ("--shutdown-every", "0s", "announce a shutdown and close every connection at this interval"),
 )
-"""Flag, default and help of each injected fault. A text is a duration, and a number is a probability."""
+"""Flag, default and help of each injected fault. A string default is a duration, and a float is a probability."""
 
 
 def add_exchange_command(commands: Commands) -> None:

@@ -19,7 +19,7 @@ EXIT_CODES: Final = dict.fromkeys(FAILED_RUN, 1) | dict.fromkeys(INVALID_INPUT, 
 
 
 def report_failure(error: Exception, console: Console) -> int:
-    """Print `error` and return its exit code. Raise it again if neither its class nor a base class has one."""
+    """Print `error` and return its exit code. Re-raise it if `EXIT_CODES` lists neither its class nor a base class."""
     for kind in type(error).__mro__:
         if kind.__name__ in EXIT_CODES:
             print_error(explained(error) if isinstance(error, OSError) else error, console)

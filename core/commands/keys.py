@@ -23,7 +23,6 @@ ROLES = ("node", "gateway", "operator", "observer")
 
 
 def add_keys_command(commands: Commands) -> None:
-    """Add `tradetui keys` with its actions `new`, `show` and `roster`."""
     keys = commands.add_parser(
         "keys", help="create and show identity keys; show and change a swarm's roster, the file that lists its members"
     )

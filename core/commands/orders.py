@@ -25,7 +25,6 @@ _TRADING: Final = {
 
 
 def add_order_commands(commands: Commands) -> None:
-    """Add `tradetui kill`, `reduce`, `resume`, `verify` and `pnl`."""
     for name, text in _TRADING.items():
         command = commands.add_parser(name, help=text)
         command.add_argument(

@@ -14,7 +14,6 @@ from core.runtime.masking import mask_text
 
 
 def add_process_commands(commands: Commands) -> None:
-    """Add `tradetui node`, `gateway`, `venue` and `recorder`."""
     node = commands.add_parser("node", help="run one node of a session as its own process")
     add_number(node, "--id N", None, "number of the node to run, counted from 0; not on a joined host")
     add_session_argument(node)

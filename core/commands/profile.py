@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 SPANS_MAX: Final = 200
 STAGES_SHOWN: Final = 10
 JSON_TRY_CALLS: Final = 500
-"""Default of `--try-calls` with `--json`. A difference in 1 call of 50 is then missed once in 24,000 runs."""
+"""Default of `--try-calls` with `--json`. If 1 call in 50 gives a different result, only 1 run in 24,000 misses it."""
 TRY_FIELDS: Final = ("old", "new", "calls", "ratio", "ratio_lo", "ratio_hi", "equal", "first_difference")
 _INTERRUPTED: Final = (-2, 130, -15, 143)
 """Exit codes of a program that SIGINT or SIGTERM ended."""

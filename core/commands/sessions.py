@@ -115,7 +115,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _chosen(names: list[str], older_than_days: float | None) -> list[StoredSession]:
-    """Return the sessions to remove. All names are resolved first, so that a typing error removes nothing."""
+    """Return the sessions to remove. All names are resolved first, so that nothing is removed if one is mistyped."""
     from core.runtime.retention import stored_sessions
 
     if bool(names) == (older_than_days is not None):

@@ -65,7 +65,6 @@ def flags_of(name: str) -> list[str]:
 
 
 def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = SETTINGS_FLAGS) -> None:
-    """Add `--config` and a flag for each of `names`, which are among `SETTINGS_FLAGS`."""
     from core.runtime.settings import Settings
 
     group = parser.add_argument_group(SETTINGS_GROUP)

@@ -1,4 +1,4 @@
-"""Starts a recorder beside a node or gateway of a swarm that was spread by hand, where nothing else would.
+"""Starts a recorder next to a node or gateway of a multi-host swarm that was set up without `tradetui join`.
 
 Such a swarm has no recorder among its members, so its `on_alert` would otherwise never be used.
 """
@@ -17,7 +17,8 @@ from core.runtime.session import Session
 
 @contextlib.contextmanager
 def recorder_beside(name: str, session: Session) -> Iterator[None]:
-    """Run a recorder while the block runs the process `name`, if alerts are wanted and this host has a key for it."""
+    """Run a recorder during the block, next to process `name`, if `on_alert` is set and this host has one observer
+    key."""
     with contextlib.ExitStack() as stack:
         if name.startswith(("node", "gateway")) and not (is_service() or session.is_joined) and session.is_spread():
             _start(session, stack)
@@ -41,7 +42,7 @@ def _start(session: Session, stack: contextlib.ExitStack) -> None:
     unused.close()
     print("starting a recorder for on_alert, with this host's observer key", file=sys.stderr)
     command = module_command("core.launch.process", "recorder", str(session.directory))
-    # It ends when its standard input closes, also if this process is killed.
+    # The recorder exits when its standard input closes, which also happens if this process is killed.
     stack.enter_context(
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, env=environment_of("recorder"))
     )

@@ -1,7 +1,7 @@
-"""Starts a supervisor before its session exists, so that it imports on one core while the command uses another.
+"""Starts a supervisor before its session exists, so that its imports run in parallel with those of the command.
 
 The early supervisor touches nothing until the command writes a byte to its standard input, and exits if that pipe
-closes instead. Both sides import this module first, so it must stay light.
+closes instead. Both processes import this module first, so it must import little.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _waiting: EarlySupervisor | None = None
 
 
 def launch(session: str | None, *, owned: bool) -> None:
-    """Start a supervisor for the session that the user named, or for a new one; not if the session exists already.
+    """Start a supervisor for the named session, or for a new unnamed one. Do nothing if the session already exists.
 
     A failure here is not reported, because `start_swarm` then starts a supervisor itself and reports its failure.
     """
@@ -65,7 +65,7 @@ def launch(session: str | None, *, owned: bool) -> None:
 
 
 def may_be_running() -> bool:
-    """Guess cheaply whether a swarm runs here. The monitor would attach to it, and the imports would slow it down."""
+    """Guess cheaply whether a swarm runs here. If so, an early supervisor is not needed and would only slow it down."""
     with contextlib.suppress(OSError, RuntimeError):
         for file in sessions_root().glob("*/swarm.json"):
             with contextlib.suppress(OSError, ValueError, LookupError, TypeError, OverflowError):
@@ -82,7 +82,7 @@ def planned_directory() -> Path | None:
 
 
 def take(directory: Path, *, owned: bool) -> EarlySupervisor | None:
-    """Return the supervisor that waits for this session, if any. One that waits for another is ended."""
+    """Return the early supervisor if it waits for this session. Otherwise kill it, and return None."""
     global _waiting
     taken = _waiting
     if taken is None or (taken.directory, taken.owned) != (directory, owned) or taken.process.poll() is not None:
@@ -93,7 +93,6 @@ def take(directory: Path, *, owned: bool) -> EarlySupervisor | None:
 
 
 def discard() -> None:
-    """End the waiting supervisor, if there is one."""
     global _waiting
     if _waiting is not None:
         with _waiting.process as process:

@@ -1,9 +1,8 @@
-"""Starts processes quickly, by forking one that has already imported everything.
+"""Starts processes quickly, by forking a process that has already imported everything.
 
-Importing takes most of a node's start, and includes loading the compiled kernels. The supervisor imports everything,
-then forks a helper process whose only job is to fork one process for each member of the swarm. It cannot do that
-itself, because it runs an event loop, which must not be forked. The new processes become children of the supervisor,
-which waits for them as for any others.
+Imports, including the compiled kernels, take most of a node's start-up time. The supervisor imports everything, then
+forks a helper whose only job is to fork one process for each member of the swarm. The supervisor cannot fork the
+members itself, because its event loop must not be forked. The new processes are reparented to the supervisor.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ class ForkedProcess:
     """A forked child, with the part of the interface of `asyncio.subprocess.Process` that the supervisor uses."""
 
     def __init__(self, pid: int, stdin: int, stdout: asyncio.StreamReader) -> None:
-        """`stdin` is the write end of the child's standard input. The child exits when it is closed."""
+        """`stdin` is the write end of the child's standard input. The child exits when that pipe is closed."""
         self.pid = pid
         self.stdout = stdout
         self.returncode: int | None = None
@@ -112,7 +111,7 @@ class Forking:
 
 
 def _serve(channel: socket.socket) -> str:
-    """Fork a process for each request, and return its name in that process. The helper exits with the supervisor."""
+    """Run the helper: fork a process for each request. Only the forked process returns, with its name."""
     while True:
         name, files, _, _ = socket.recv_fds(channel, _NAME_BYTES_MAX, 3)
         if not name:

@@ -24,7 +24,8 @@ def host_processes(session: Session, settings: Settings) -> tuple[str, ...]:
 
 
 def own_address(session: Session, name: str) -> str | None:
-    """Return the roster's address of a process of a swarm that was spread by hand, as the value of `--listen`."""
+    """Return the `--listen` value for process `name` of a manually configured multi-host swarm; None for other
+    swarms."""
     if session.is_joined or not session.is_spread():
         return None
     entry = next((entry for entry in session.roster() if entry.name == name), None)

@@ -24,7 +24,7 @@ from core.runtime.session import Session
 
 
 def main() -> None:
-    """Run the supervisor, and in the processes that it forks what they are to run."""
+    """Run the supervisor. In each process that is forked from it, run that process's member instead."""
     write_plain_errors()
     directory = Path(sys.argv[1])
     begun = _begin() if _may_fork() else None
@@ -36,13 +36,12 @@ def main() -> None:
 
 
 def run() -> NoReturn:
-    """Call `main` and end the process."""
     main()
     end_at_once()
 
 
 def _may_fork() -> bool:
-    # A venue's keys are the gateway's alone, and what is forked has the environment of this process.
+    # Only the gateway may see the venue's keys, but every forked process would inherit this environment.
     return hasattr(os, "pidfd_open") and not os.environ.keys() & set(KEY_VARIABLES)
 
 
@@ -62,7 +61,7 @@ def preload() -> None:
 
 
 def _load_market(session: Session) -> None:
-    """Load the market for the forks. A request to stop waits for that, so that unpacked copies are removed."""
+    """Load the market for the forked processes. SIGTERM is deferred meanwhile, so that temporary files are removed."""
     from core.runtime.session.market import share_market
 
     stops: list[int] = []

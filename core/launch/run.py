@@ -41,11 +41,11 @@ SETTLE_POLL_S = 0.02
 ASK_AGAIN_S = 1.0
 """Interval for repeating a raised cycle goal, because a restarted node or a new leader has not received it."""
 SETTLE_S = 10.0
-"""Orders confirmed in the background are waited for this long after the last cycle."""
+"""How long to wait after the last cycle for orders that are confirmed in the background."""
 QUIET_S = 2.0
-"""Every reachable node reports more often than this, so a record that has not arrived by then does not exist."""
+"""How long to wait for a missing cycle record. Every reachable node reports more often than this."""
 AWAY_S = 10.0
-"""How long to wait for an unreachable node, which may have led and may return with its records."""
+"""How long to wait for an unreachable node, which may have been the leader and may return with its cycle records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +58,10 @@ class RunOutcome:
 
 
 class CycleGoal:
-    """Decides from each snapshot how many cycles the swarm must trade in total.
+    """Decides from each snapshot how many cycles the swarm must trade to produce `records` cycle records.
 
-    A cycle can leave no record, because its leader lost the lead or the gateway, or died before it could report. The
-    swarm counts it all the same and stops after the requested number, so it is asked for one more.
+    A cycle leaves no record if its leader loses the leadership or the gateway, or dies before it reports. The swarm
+    still counts that cycle and stops at the requested number, so the goal is raised by one for each missing record.
     """
 
     def __init__(self, records: int, clock: Callable[[], float] = time.monotonic) -> None:
@@ -98,7 +98,7 @@ class MarketTrouble:
         self._due_s = 0.0
 
     def lines(self, snapshot: SwarmSnapshot, now_s: float) -> list[str]:
-        """Return what to print now. `now_s` is monotonic; the watch expects one snapshot per second."""
+        """Return the new warnings to print. `now_s` is monotonic time; at most one snapshot per second is examined."""
         if now_s < self._due_s or market_of(snapshot) is None:
             return []
         self._due_s = now_s + 1.0
@@ -126,7 +126,7 @@ async def run_cycles(
     session = new_session(settings, session_directory, traded, console)
     began_s = time.time()
     started = start_swarm(settings, owned=True, session=session, live=live)
-    # The swarm starts meanwhile.
+    # Imported here, so that the swarm starts during the import.
     from core.client.client import SwarmClient
     from core.recorder.process import complete_recording
 
@@ -322,7 +322,6 @@ def trading_lines(snapshot: SwarmSnapshot) -> list[str]:
 
 
 def summary_line(result: dict[str, Any]) -> str:
-    """Summarise the speed and the orders of a run in one line."""
     orders = result["orders"]
     unfilled = f", {orders['rejected']} unfilled" if orders["rejected"] else ""
     pace = f"in {result['wall_s']:.2f} s: {result['cycles_per_s']:.1f} cycles/s"

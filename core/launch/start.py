@@ -41,7 +41,7 @@ LET_GO_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class StartedSwarm:
-    """A session whose supervisor was just started. An owned supervisor stops when its standard input is closed."""
+    """A session whose supervisor was just started."""
 
     session: Session
     supervisor: subprocess.Popen[bytes]
@@ -59,8 +59,10 @@ def new_session(
     traded: Instruments | OpenedMarket | None = None,
     console: Console | None = None,
 ) -> Session:
-    """Create a session as `create_session` does. One without a `directory` replaces the oldest stored sessions
-    (`kept_sessions`), whose names go to `console` and to the new session's events.
+    """Create a session as `create_session` does.
+
+    Without a `directory`, first remove the stored sessions beyond `kept_sessions`. Their names are printed to `console`
+    and added to the new session's events.
     """
     sentences = prune_sessions(settings.kept_sessions) if directory is None else []
     for sentence in sentences:
@@ -74,11 +76,11 @@ def new_session(
 def start_swarm(settings: Settings, *, owned: bool, session: Session | None = None, live: bool = False) -> StartedSwarm:
     """Create a session (unless one is given) and start its supervisor.
 
-    `live`: a person has confirmed that orders go beyond this machine (`core.gateway.adapters.live_venue.confirm_live`);
-    without it a swarm whose venue is elsewhere is refused with SessionError.
+    `live` means that a person has confirmed sending orders to another machine (`confirm_live`). Without it, a swarm
+    whose venue is on another machine is refused with SessionError.
 
-    An owned swarm ends with this process, whatever ends it; one that is not owned goes on until `tradetui stop`.
-    The supervisor has a process group of its own, so that Ctrl-C reaches only the command that asked for it.
+    If `owned`, the swarm stops when this process exits for any reason; otherwise it runs until `tradetui stop`. The
+    supervisor has its own process group, so that Ctrl-C reaches only the calling command.
     """
     if settings.quic != "aioquic":
         from core.runtime.endpoints import transport_settings
@@ -116,8 +118,8 @@ def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subproces
 
 
 def refuse_taken_ports(session: Session, settings: Settings) -> None:
-    """Raise SessionError, with the port and a remedy, if a port is in use and a process would keep crashing."""
-    if session.is_spread():  # Most ports are on other hosts; a process here names its own if it is in use.
+    """Raise SessionError if a port of the swarm is in use, because its process would keep crashing."""
+    if session.is_spread():  # Most ports are on other hosts. Each local process reports its own port conflict.
         return
     nodes, roster = session.wanted_nodes(), session.roster()
     entries = [entry for entry in map(roster.get, (*nodes, *session.gateways())) if entry is not None]
@@ -206,11 +208,10 @@ def check_data(
     *,
     with_dates: bool = False,
 ) -> Instruments | OpenedMarket:
-    """Refuse bad data before anything starts: raises ConfigError. Returns the instruments of the data, or the live
-    market as its exchange describes it.
+    """Validate the market data before anything starts, and return its instruments or the opened live market.
 
-    `traded`: see `core.market.load.load_market`. `say` is told how the user's own data was understood and,
-    `with_dates`, which bars will be traded.
+    For `traded`, see `core.market.load.load_market`. `say` receives a description of how the user's data was read and,
+    if `with_dates`, of the bars that will be traded. Raises ConfigError.
     """
     from core.market.errors import MarketDataError
     from core.market.files.summary import unaffordable

@@ -42,18 +42,18 @@ STOP_AT_WORK_S = 20.0
 LAST_WORD_S = 1.0
 """How long to wait for the last output of an ended process, whose own child may hold the pipe open."""
 ENDED_BY = b"ended by "
-"""Begins the line on standard output in which a process names the exception that ends it."""
+"""Prefix of the output line in which a child reports its fatal exception."""
 GATEWAY_BACK_S = 10.0
-"""How long a stopping swarm waits for a restarting gateway, which may hold orders in doubt."""
+"""How long a stopping swarm waits for a restarting gateway, which may have orders whose outcome is unknown."""
 APPOINTMENT_S = 2.0
-"""The nodes then run this much longer, because without them the gateway is not appointed and queries no order."""
+"""How long the nodes keep running after such a gateway is back. It cannot query its orders until they appoint it."""
 STUCK_S = 60.0
 """A starting process that has used no processor time for this long is considered stuck."""
 PROGRESS_INTERVAL_S = 1.0
 RECORDER_BACK_S = 10.0
 """How long a stopping swarm waits for a starting recorder, which must receive the last cycles."""
 QUICK_DEATHS_MAX = 5
-"""A process that dies this often within `QUICK_DEATH_S` of its start is given up, and the monitor says why."""
+"""After this many consecutive exits within `QUICK_DEATH_S` of starting, a process is not restarted again."""
 QUICK_DEATH_S = 5.0
 ROTATE_INTERVAL_S = 5.0
 """How often the sizes of the processes' logs are checked."""
@@ -62,7 +62,7 @@ DISK_AGAIN_S = 1.0
 LAST_WORDS_BYTES = 4_096
 """Bytes read from the end of a process's log to find its last line."""
 CAUSE_CHARACTERS_MAX = 1_000
-"""Enough for a message with a long path, because its remedy comes last."""
+"""Length limit for the cause of an exit. It is generous, because the advice comes last, after any long path."""
 
 
 class StartError(RuntimeError):
@@ -70,8 +70,6 @@ class StartError(RuntimeError):
 
 
 class Child:
-    """One supervised process."""
-
     def __init__(self, name: str) -> None:
         self.name = name
         self.process: asyncio.subprocess.Process | ForkedProcess | None = None
@@ -83,9 +81,9 @@ class Child:
         self.started = 0.0
         self.processor_s = -1.0
         self.moved = 0.0
-        """Monotonic time at which its processor time was last seen to grow."""
+        """Monotonic time at which the process's CPU time was last seen to grow."""
         self.log_from = 0
-        """Bytes of its log that earlier processes of this name wrote."""
+        """Offset in the log file at which the current process's output begins."""
         self.cause = ""
         """The exception that ended the process, as the process reported it."""
         self.ready = asyncio.Event()
@@ -93,7 +91,7 @@ class Child:
         self.failure = ""
         """Why the process is no longer restarted; empty while it is."""
         self.is_damaged = False
-        """Whether it last ended for a reason that a restart cannot fix, such as a damaged file."""
+        """Whether the last exit had a cause that a restart cannot fix, such as a damaged file."""
 
     async def last_word(self) -> None:
         """Wait until the output of an ended process has been read."""
@@ -101,7 +99,8 @@ class Child:
             await asyncio.wait({self.reader}, timeout=LAST_WORD_S)
 
     def idle_s(self, forking: int) -> float:
-        """Return the seconds since the process last used the processor. Until it exists, process `forking` counts."""
+        """Return the seconds since the process last used the CPU. Until it exists, watch the fork helper, pid
+        `forking`."""
         used_s = -1.0
         with contextlib.suppress(OSError):
             used_s = processor_s(self.process.pid if self.process else forking)
@@ -129,7 +128,7 @@ class Supervisor:
         self._stopping = asyncio.Event()
         self._phase = "starting"
         self._failure = ""
-        """Why the swarm is stopping by itself. It stays in the status to the end."""
+        """Why the swarm is stopping by itself. The final status keeps this text."""
         self._compiling = ""
         """The kernel compiler's progress, while it runs."""
         self._started_ns = time.time_ns()
@@ -144,8 +143,7 @@ class Supervisor:
         self._stopping.set()
 
     def look_again(self) -> None:
-        """Start the wanted nodes that do not run, including failed ones, and stop the nodes that are no longer
-        wanted."""
+        """Start the wanted nodes that are not running, including failed ones, and stop the unwanted nodes."""
         if not self._ready or self._stopping.is_set():
             return
         wanted = {name for name in host_processes(self._session, self._settings) if name.startswith("node")}
@@ -171,7 +169,7 @@ class Supervisor:
             self._watchers[child.name] = asyncio.create_task(self._keep_alive(child))
 
     async def run(self) -> None:
-        """Start everything, compile kernels beside trading, supervise, and stop everything at the end."""
+        """Start all processes, compile kernels in the background, supervise, and stop everything at the end."""
         self._session.forget_pauses()
         compiler: asyncio.Task[None] | None = None
         rotating = asyncio.create_task(self._rotate_logs())
@@ -200,7 +198,7 @@ class Supervisor:
             cause = str(error) if isinstance(error, StartError) else in_words(error)
             self._session.add_event(Severity.ERROR, "supervisor", cause)
             self._failure = f"failed: {cause}"
-            if self._settings.on_alert and "recorder" not in self._watchers:  # Somebody must be told.
+            if self._settings.on_alert and "recorder" not in self._watchers:  # The recorder sends the alert.
                 self._watch([child for child in self._children if child.name == "recorder"])
             raise
         finally:
@@ -336,7 +334,7 @@ class Supervisor:
     async def _fork(self, child: Child, log: BinaryIO) -> ForkedProcess | None:
         """Fork the process, or return None if it must be started as a new interpreter.
 
-        A process that died is never forked: it would be back before a passing fault clears or a monitor shows the gap.
+        A restart never forks: the process would be back before a transient fault clears or a monitor shows the outage.
         """
         if self._forking is None or child.restarts:
             return None
@@ -397,7 +395,7 @@ class Supervisor:
             await is_set_within(child.ready, timeout_s)
 
     async def _stop_stage(self, children: list[Child], more_s: float = 0.0) -> None:
-        """Ask some children to stop, and kill those that are still there after the grace and `more_s`."""
+        """Ask `children` to stop, and kill those that still run after `STOP_GRACE_S + more_s` seconds."""
         grace_s = STOP_GRACE_S + more_s
         await asyncio.gather(*(self._end(child, self._watchers.get(child.name), grace_s) for child in children))
         self._say(self._phase)
@@ -466,7 +464,7 @@ async def _main(session: Session, owned: bool, forking: Forking | None) -> None:
 
 
 def stop_when_closed(loop: asyncio.AbstractEventLoop, stop: Callable[[], object]) -> None:
-    """Call `stop` once standard input is closed: its other end was held by the process that started us."""
+    """Call `stop` once standard input is closed, which happens when the parent process exits."""
 
     def readable() -> None:
         if not os.read(sys.stdin.fileno(), 4096):

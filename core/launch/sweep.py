@@ -113,7 +113,7 @@ class SweepFile:
         self._db.execute("CHECKPOINT")
 
     def finished(self) -> list[Finished]:
-        """Return the stored runs, ordered by cell and replicate."""
+        """Return the stored runs, ordered by combination of factor levels and then by replicate."""
         rows = self._db.execute(
             "SELECT cell, replicate, cycle_ms_p50, decisions FROM runs ORDER BY cell, replicate"
         ).fetchall()

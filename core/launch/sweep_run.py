@@ -1,8 +1,7 @@
-"""One run of a sweep, in processes of its own: a child compiles the kernels that its machine's cache lacks, trades the
-cycles and writes what they took.
+"""The design of a sweep, and the execution of one run in a child process.
 
-The child ends when whoever started it is gone: it waits for the end of its standard input. So a worker that was killed
-leaves no swarm behind that would slow the others.
+The child compiles any uncached kernels, trades the cycles and writes their timings. It exits when its standard input
+closes, so a killed worker leaves no swarm behind to slow down other runs.
 """
 
 from __future__ import annotations
@@ -77,7 +76,7 @@ def _wait(child: subprocess.Popen[str]) -> str:
 
 
 def _end_with_owner() -> None:
-    """Stop as Ctrl-C does when standard input ends."""
+    """Send SIGTERM to this process when its standard input closes."""
 
     def wait() -> None:
         while os.read(0, 1):
@@ -88,7 +87,6 @@ def _end_with_owner() -> None:
 
 
 def main() -> None:
-    """Entry point of the child."""
     from core.launch.run import run_cycles
     from core.runtime.consoles import PlainConsole
     from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
@@ -137,7 +135,8 @@ class Factor:
 
 
 def _label(name: str, value: Any) -> Any:
-    """Mask a setting. Sixteen bits of a hash tell masked values apart, and are too few to confirm a guessed secret."""
+    """Mask a setting's secrets. A 16-bit hash is appended: enough to tell values apart, too short to confirm a
+    guess."""
     shown = shown_value(name, value)
     return value if shown == value else f"{shown} ({hashlib.sha256(str(value).encode()).hexdigest()[:4]})"
 
@@ -169,7 +168,10 @@ class SweepSpec:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One run of one cell, as plain data that can be sent to a worker. `flags` are arguments of `load_settings`."""
+    """One run of a sweep, as plain data for a worker.
+
+    `cell` has the index of each factor's level, and `flags` are arguments of `load_settings`.
+    """
 
     cell: tuple[int, ...]
     replicate: int
@@ -178,7 +180,7 @@ class Run:
 
 
 def read_spec(path: Path) -> SweepSpec:
-    """Read a specification; every cell's settings are checked. Raises ConfigError that names what is wrong."""
+    """Read a sweep's specification and validate the settings of every combination. Raises ConfigError."""
     values = read_toml(path)
     unknown = set(values) - _KEYS
     if unknown:
@@ -237,7 +239,8 @@ def _factors(path: Path, values: Any) -> tuple[Factor, ...]:
 
 
 def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
-    """Return the settings of a cell. Toggles that are factors override `settings.toggles`."""
+    """Return the settings for the combination of levels `cell`. Toggles that are factors override
+    `settings.toggles`."""
     flags = dict(spec.settings)
     toggles = [str(flags.get("toggles", "baseline"))]
     for factor, place in zip(spec.factors, cell, strict=True):
@@ -255,7 +258,7 @@ def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
 
 
 def runs_of(spec: SweepSpec) -> tuple[Run, ...]:
-    """Return all runs, by replicate. Each replicate's cells are shuffled, so that drift favours none of them."""
+    """Return all runs, by replicate. Each replicate is shuffled, so that drift favours no combination of levels."""
     random = np.random.default_rng(spec.seed)
     cells = spec.cells()
     return tuple(

@@ -77,7 +77,6 @@ WantedBy=multi-user.target
 
 
 def unit_name(directory: Path, process: str) -> str:
-    """Return the name of the unit that runs `process` of the session in `directory`."""
     return f"tradetui-{_swarm(directory)}-{process}.service"
 
 

@@ -147,7 +147,10 @@ def compare(
 def _resampled(
     table: NDArray[np.float64], resamples: int, random: np.random.Generator, by_means: bool
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return the medians (or `by_means` the means) and the means of each resample, float64 (resamples, spans) each."""
+    """Resample the cycles of `table`, and return each span's medians and means, both of shape (resamples, spans).
+
+    With `by_means`, the first array holds the means too.
+    """
     n = table.shape[0]
     medians, means = [], []
     for first in range(0, resamples, _CHUNK):
@@ -166,7 +169,7 @@ ROWS = (*NAMES, "untimed")
 """The column names of a swarm's profile. The root's column holds the whole cycle, as its exclusive time would be 0."""
 
 CYCLES_KEPT = 1_000
-"""Number of latest cycles kept from a session; more would not narrow an interval that drift has widened."""
+"""Number of latest cycles kept from a session. More would not narrow the intervals, because drift dominates them."""
 
 PROGRAM_CYCLES_KEPT = 2_000
 """Number of latest cycles kept from a program; more than for a swarm, because its heavy cycles may be rare."""
@@ -174,13 +177,12 @@ PROGRAM_CYCLES_KEPT = 2_000
 FILE_BYTES_MAX = 8 * MIB
 FILE_CYCLES_MAX = 5 * CYCLES_KEPT
 FILE_STRATEGY_SPANS_MAX = 256
-"""Limit on a file's strategy spans. Omitted spans are filled with zeros, so the file's size does not bound the
-table."""
+"""Limit on a file's strategy spans. The file's size does not bound the table, since omitted spans become zeros."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
-    """A profile's exclusive times per cycle: `own_ms` is float64 (cycles, `rows`), and column 0 is the wall time."""
+    """A profile's exclusive times. `own_ms` has a row per cycle and a column per span; column 0 is the wall time."""
 
     name: str
     toggles: Toggles
@@ -191,7 +193,7 @@ class ProfileSeries:
     own_names: tuple[str, ...] = ()
     """The names of the user strategy's spans, which are the last columns of `own_ms`."""
     tree: SpanTree = SWARM_SPANS
-    """The profile's spans. A program has its own instead of those in `ROWS`, and its command line is in `settings`."""
+    """The profile's span tree: the swarm's spans, or a profiled program's own."""
 
     @property
     def rows(self) -> tuple[str, ...]:
@@ -244,7 +246,7 @@ def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], 
 
 
 def own_times(cycles: Sequence[CycleRecord]) -> NDArray[np.float64]:
-    """Return each cycle's wall time and exclusive span times in ms, float64 (cycles, `ROWS`)."""
+    """Return a table in ms with a row per cycle. Its columns are `ROWS`: the wall time, then exclusive span times."""
     return np.array([[record.wall_ms, *record.exclusive_ms[1:], record.untimed_ms] for record in cycles])
 
 

@@ -22,7 +22,6 @@ _STEP_WORDS = {span: stage.name for span, stage in STAGES.items()} | {"untimed":
 
 
 def document_of(report: Report) -> Document:
-    """Build all sections of a swarm's report."""
     return Document(
         title="Where the cycle's time goes",
         subtitle=f"session {report.evidence.session}, report made {report.made}",

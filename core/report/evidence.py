@@ -59,7 +59,7 @@ class Evidence:
     machine: dict[str, Any]
     """A description of the machine; empty if the session did not record one."""
     captions: tuple[str, ...]
-    """The captions that were active during any of `cycles`; `caption_history` can count in how many."""
+    """The captions (notes on conditions, such as injected faults) that were active during any of `cycles`."""
     caption_history: CaptionHistory
     market: str
     end: SwarmSnapshot
@@ -79,7 +79,7 @@ class Evidence:
     all_orders_ended: dict[str, int] = field(default_factory=dict)
     """The same counts as `orders_ended`, for every cycle that was read."""
     changes: tuple[ChangeCount, ...] = ()
-    """Changed trades by reason, over the whole session."""
+    """Counts of the trades that were cut, vetoed, denied or unfilled, by reason, over the whole session."""
     are_changes_complete: bool = False
     coordination: CoordinationSample | None = None
     """The sampled breakdown of coordination time; None if no cycle was sampled under `toggles`."""
@@ -171,7 +171,7 @@ def _began_at(experiments: Sequence[dict[str, Any]], groups: dict[Toggles, tuple
 
 @dataclass(frozen=True, slots=True)
 class CaptionHistory:
-    """The active captions at each recorded moment, oldest first, including those of faults that have ended."""
+    """The captions (notes on conditions, such as injected faults) at each recorded moment, oldest first."""
 
     taken_ns: NDArray[np.int64]
     captions: tuple[tuple[str, ...], ...]
@@ -197,7 +197,8 @@ class CaptionHistory:
         return found
 
     def told(self, cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
-        """Return the captions active during `cycles`; one that covered only some of them states how many."""
+        """Return the captions active during `cycles`. A caption that covered only some cycles gets their count
+        appended."""
         whole = len(cycles)
         return tuple(
             caption if count == whole else f"{caption} (in {count:,} of {whole:,} cycles)"

@@ -18,7 +18,11 @@ SEPARATED = 1.5
 
 
 def reach_of(ratios: Iterable[PairedRatio]) -> float:
-    """Return the axis limit for `ratios`. It ignores their intervals and only doubles, so they visibly narrow."""
+    """Return the axis limit for `ratios`.
+
+    The limit ignores the confidence intervals and changes only by doubling, so that the intervals can be seen to
+    narrow.
+    """
     furthest = max((max(each.ratio, 1.0 / each.ratio) for each in ratios), default=1.0)
     reach = SEPARATED
     while reach < 1.1 * furthest:
@@ -48,7 +52,7 @@ def interval_line(ratio: PairedRatio, width: int, reach: float) -> str:
 
 
 def setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) -> tuple[str, ...]:
-    """Return a short label for each setting of an experiment, such as `off` and `on`; numbers unless there are two."""
+    """Return a short label for each setting of an experiment: words such as `off` and `on` for two, else numbers."""
     if len(cells) != 2:
         return tuple(str(number) for number in range(1, len(cells) + 1))
     first, second = cells

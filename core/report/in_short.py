@@ -46,7 +46,7 @@ def headline(evidence: Evidence) -> str:
 
 
 def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], tuple[Toggles, float], dict[str, Any]]:
-    """Return an experiment's two settings with their cycle times in ms, and its contrast, oriented from off to on."""
+    """Return (toggles, median cycle time in ms) for an experiment's off side and on side, and their comparison."""
     told = stored_from_off_to_on(values)
     first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in told["cells"])
     return first, second, told["contrasts"][0]

@@ -57,7 +57,6 @@ def safe_text(text: str) -> str:
 
 
 def escape(text: str) -> str:
-    """Escape text for HTML."""
     return html.escape(safe_text(text))
 
 
@@ -166,8 +165,6 @@ class Headline:
 
 @dataclass(frozen=True, slots=True)
 class Items:
-    """A list of sentences."""
-
     items: tuple[str, ...]
 
 

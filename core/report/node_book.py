@@ -42,9 +42,9 @@ class NodeBook:
     hashes: dict[int, bytes]
     """The state's hash after every `HASH_EVERY_ENTRIES`th entry and after the last one, keyed by index."""
     undecided: dict[tuple[int, int], tuple[Entry, ...]]
-    """Entries that the log does not mark as decided, keyed by epoch and index; competing blocks give several."""
+    """Entries that the log does not mark as decided, keyed by epoch and index. Competing blocks can share a key."""
     orders: tuple[EntryOrders, ...] = ()
-    """The accepted decisions and counted reports of the entries after the checkpoint."""
+    """The accepted decisions and applied order reports of each entry after the checkpoint."""
 
     def holds_undecided(self, request: OrderRequest) -> bool:
         """Return whether `request` comes from an entry that this log holds but does not mark as decided."""

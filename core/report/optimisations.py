@@ -195,7 +195,7 @@ def _change(
 def _experiment(evidence: Evidence, keys: tuple[str, ...]) -> Mapping[str, Any] | None:
     """Return the last completed A/B experiment, run in either direction, whose off side is the profile's setting.
 
-    It must change only the toggle `keys[0]` or, for several keys, exactly what key 9 changes.
+    It must change only the toggle `keys[0]` or, for several keys, exactly what the all-on preset (key 9) changes.
     """
     base = evidence.toggles.as_dict()
     # Key 9 also changes toggles that are already on, such as Raft to auto.

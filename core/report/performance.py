@@ -75,9 +75,9 @@ class EveryStep:
     """Supplies the closes of every market step, because the venue's events cover only steps with an order."""
 
     closes_of: Callable[[int], NDArray[np.int64]]
-    """Returns a step's closes in ticks, int64 [instruments]."""
+    """Returns each instrument's closing price at a step, in ticks."""
     last: int = -1
-    """The last step that was traded; a later step with an order overrides it."""
+    """The last step that was traded. If an order has a later step, that step is used instead."""
     order_delay_steps: int = 0
     """Steps between an order's decision and its events: 1 for paper orders, which fill during the next live bar."""
 
@@ -101,8 +101,10 @@ class Performance:
     paid: tuple[tuple[int, int], tuple[int, int]] = ((0, 0), (0, 0))
     """(fees, turnover) in quanta, first as taker and then as maker."""
     closes: tuple[MarketClose, ...] = ()
-    """The equity curve (`core.analysis.equity`); filled only if `performance` was given `EveryStep`. Its last element
-    has the number of the next step, and the prices of the last one.
+    """The equity curve (`core.analysis.equity`); filled only if `performance` was given `EveryStep`.
+
+    The final element shows the account after the last step's orders, at that step's prices, and is numbered one step
+    later.
     """
     step: int = 0
     """The step at whose close open positions are valued."""

@@ -48,7 +48,6 @@ LIMITS = (
 
 
 def verdict_of(share: float) -> Verdict:
-    """Return the verdict for a share of wall time from 0 to 1."""
     return next((verdict for limit, verdict in LIMITS if share >= limit), Verdict.NEGLIGIBLE)
 
 
@@ -174,7 +173,6 @@ class Profile:
 
 
 def make_profile(evidence: Evidence) -> Profile:
-    """Compute the profile from a session's cycle records."""
     cycles = evidence.cycles
     table = span_table(cycles)
     return Profile(

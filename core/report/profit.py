@@ -23,7 +23,7 @@ SEED = 1
 
 @dataclass(frozen=True, slots=True, eq=False)
 class EquityCurve:
-    """The equity curve of a session (`core.analysis.equity`); float64 [k] each, in the quote currency."""
+    """The equity curve of a session. Each array has one value per market step; money is in the quote currency."""
 
     name: str
     market: str
@@ -40,12 +40,12 @@ class EquityCurve:
 
     @property
     def returns(self) -> NDArray[np.float64]:
-        """Relative change of equity from each close to the next, float64 [k - 1]."""
+        """Relative change of equity from each close to the next; one element shorter than `equity`."""
         return step_returns(self.equity)
 
     @property
     def drawdown(self) -> NDArray[np.float64]:
-        """The fraction by which equity is below its highest value so far, float64 [k]."""
+        """The fraction by which equity is below its highest value so far, at each step."""
         return drawdowns(self.equity)
 
     @property

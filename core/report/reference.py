@@ -22,7 +22,6 @@ class ReferenceProfile:
     total_ms: dict[str, float]
 
     def inclusive_share(self, name: str) -> float:
-        """Return the span's inclusive share of wall time, 0 to 1."""
         return self.total_ms[name] / self.wall_ms
 
     def exclusive_ms(self, name: str) -> float:
@@ -36,7 +35,6 @@ class ReferenceProfile:
 
 @cache
 def reference_profile() -> ReferenceProfile:
-    """Load the reference profile that ships with this package."""
     data = json.loads(resources.files("core.report").joinpath("reference_profile.json").read_text(encoding="utf-8"))
     operations = data["operations"]
     return ReferenceProfile(

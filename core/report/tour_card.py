@@ -43,7 +43,7 @@ def _is_noise(result: StepResult) -> bool:
 
 
 def summary(tour: Tour) -> list[str]:
-    """Return the overall gain and the pause after the leader's loss, in sentences."""
+    """Return sentences on the overall gain, and on how long trading paused when the leader was killed."""
     first, *_, last = (each.cycle for each in tour.results if not each.step.kills_leader)
     ratio, before, after = first.wall_ms / last.wall_ms, duration(first.wall_ms), duration(last.wall_ms)
     lines = [f"All on, with Raft, a cycle took {after} instead of {before}: {ratio:.1f}× as fast."]

@@ -1,5 +1,6 @@
-"""A session's trades as events for `core.report.performance` to replay. They come from the session's own venue, or from
-the gateways' journals and the nodes' copy of them if it traded at an external venue.
+"""A session's trades as events for `core.report.performance` to replay.
+
+They come from the embedded venue or, for an outside venue, from the gateways' journals and the nodes' logs.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def last_recorded_step(session: Session) -> int:
 def performance_of(
     session: Session, settings: Settings, data: MarketData, last_step: int = -1
 ) -> tuple[Performance, tuple[Commission, ...]]:
-    """Return a session's trading result and its commissions by asset and role. `last_step` is the last step traded.
+    """Return a session's trading result up to `last_step`, and its commissions by asset and maker or taker role.
 
     Raises OSError, ValueError or JournalError for unreadable records, and SessionError if nothing was traded.
     """
@@ -111,7 +112,7 @@ def _in_cash(found: Performance, quantum: float) -> tuple[Commission, ...]:
 
 
 class _Commissions:
-    """Adds up the commissions of reports by asset and role."""
+    """Adds up the commissions of fills, by asset and by maker or taker role."""
 
     def __init__(self) -> None:
         self._totals: dict[tuple[str, bool], Commission] = {}

@@ -32,7 +32,7 @@ def explained(error: OSError) -> str:
 _ROOM_MIN_BYTES: Final = 1 << 20
 """Free space below which a starting process cannot create its files."""
 _FULL_DISK: Final = "the disk that holds "
-"""Begins the note about a full disk in a swarm's `phase`. Recordings store the note, so this must not change."""
+"""Start of the full-disk note in a swarm's status text. Recordings store the note, so this must not change."""
 _NO_ROOM: Final = tuple(os.strerror(number) for number in (errno.ENOSPC, errno.EDQUOT))
 
 
@@ -52,7 +52,7 @@ def full_disk(folder: Path) -> str:
 
 
 class FullDisk(NamedTuple):
-    """The note about a full disk that a monitor appends to a swarm's `phase` (`core.model.phase`)."""
+    """The note about a full disk that a monitor appends to a swarm's status text (`core.model.phase`)."""
 
     message: str
 
@@ -63,10 +63,9 @@ class FullDisk(NamedTuple):
 
 
 def full_disk_in(phase: str) -> str:
-    """Return the message of `FullDisk.in_phase`, or an empty string."""
+    """Return the full-disk note in a swarm's status text, or an empty string."""
     return note.message if (note := FullDisk.in_phase(phase)) else ""
 
 
 def names_full_disk(cause: str) -> bool:
-    """Return whether an error message reports a full disk or an exceeded quota."""
     return any(words in cause for words in _NO_ROOM)

@@ -1,4 +1,4 @@
-"""Turns the settings of a swarm into those of its network endpoints."""
+"""Derives transport settings and listen addresses from a swarm's settings and roster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The error that commands report to the user. It has its own module, because importing `Session` loads numpy."""
+"""`SessionError`, in its own module so that commands can import it without loading numpy."""
 
 
 class SessionError(RuntimeError):

@@ -13,7 +13,7 @@ from core.runtime.module_command import module_command
 from kernels import cache, readiness
 
 CAPTION: Final = "numpy kernels"
-"""Start of the caption shown with every result computed while some kernels are not compiled."""
+"""Start of the note shown with every result computed while some kernels are not compiled."""
 POLL_S: Final = 0.2
 LAST_WORDS: Final = 300
 """Number of characters kept from the last output line of a failed compiler process."""

@@ -32,7 +32,7 @@ def _asked_plain(library: str) -> bool:
 
 
 def path_taken(library: str) -> str:
-    """Describe a library's installed version and whether its fast path is used, with the reason if it is not."""
+    """Describe a library's installed version, and whether its private APIs are used; if not, give the reason."""
     installed, known = version(library), ", ".join(KNOWN_VERSIONS[library])
     if fast_path(library):
         return f"{installed}, fast path"

@@ -11,7 +11,6 @@ PACKAGES = ("tradetui", "textual", "numpy", "numba", "aioquic", "msgpack", "pyca
 
 
 def machine() -> dict[str, object]:
-    """Describe this machine and the installed packages, to be stored with measurements."""
     described = _first_processor()
     return {
         "processor": described.get("model name") or platform.processor(),
@@ -33,7 +32,7 @@ def _first_processor() -> dict[str, str]:
 
 
 def _processor_kind(described: dict[str, str]) -> str:
-    """Return a text like `family 25, model 17, AVX-512`. Virtual machines give different processors the same name."""
+    """Return a text like `family 25, model 17, AVX-512`. In a virtual machine, the CPU's name alone is ambiguous."""
     flags = described.get("flags", "").split()
     vectors = [name for flag, name in (("avx512f", "AVX-512"), ("avx2", "AVX2")) if flag in flags]
     numbers = [

@@ -25,7 +25,6 @@ def output_file(text: str) -> Path:
 
 
 def add_json_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--json FILE`, which saves a command's result in addition to printing it."""
     parser.add_argument("--json", type=output_file, metavar="FILE", help="also write the result to this file as JSON")
 
 

@@ -33,7 +33,7 @@ def _end_process_on_failure(task: asyncio.Task[None]) -> None:
 
 
 def end_process(error: BaseException) -> NoReturn:
-    """Print the traceback and exit with code 1, also from a task or callback. The supervisor shows its last lines."""
+    """Print the traceback and exit with code 1. This works from a task or callback too."""
     traceback.print_exception(error)
     raise SystemExit(1)
 
@@ -58,9 +58,9 @@ SELDOM: Final = (50_000, 20, 50)
 """Collector thresholds for processes that create almost no reference cycles."""
 
 SCREENS: Final = (10_000, 5, 5)
-"""Collector thresholds for the monitor, where each change of screen leaves thousands of objects in cycles.
+"""Collector thresholds for the monitor, where each change of screen leaves thousands of objects in reference cycles.
 
-With `SELDOM` they grow to 100 MB and take a second to collect; with these, at most 250,000 await collection.
+With `SELDOM` that garbage grows to 100 MB and takes a second to collect. With these, it stays below 250,000 objects.
 """
 
 

@@ -17,9 +17,9 @@ PUSH_INTERVAL_S = 0.1
 BESIDE_INTERVAL_S = 0.4
 """Minimum push interval of all other members; each push costs CPU time at both ends."""
 BYTES_A_TICK = 32_768
-"""The push interval grows by one tick for each multiple of this size in a push, as with a large market's positions."""
+"""Each multiple of this many bytes in a pushed update adds one tick of 0.1 s to the interval between updates."""
 LARGEST_INTERVAL_S = 0.8
-"""Cap on the interval that large pushes cause. After a longer silence a monitor soon considers a member lost."""
+"""Longest interval that large updates can cause. With a longer one, a monitor could consider the member lost."""
 LAST_WORD_S = 1.0
 """How long a stopping process waits for the monitors and the recorder to acknowledge its last push."""
 

@@ -1,7 +1,7 @@
 """Lists the sessions below the home directory, and removes old ones.
 
-Automatic removal never touches a session that is in use, or one that traded at an outside venue: its journal is the
-only local record of real orders. A session whose settings cannot be read may have done so, and is kept too.
+Automatic removal never touches a session that is in use. It also keeps a session that traded at an outside venue, whose
+journal is the only local record of real orders, and a session whose settings cannot be read.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class StoredSession:
     age_s: float
     """Time since the session last started or stopped. Negative if the clock has been set back since."""
     state: State
-    """`running` means that a supervisor runs it; `in use`, that only a monitor or a manually started process does."""
+    """`running` if a supervisor runs the session; `in use` if only a monitor or a manually started process uses it."""
     venue: Venue
     """Where the session traded; `none` for a profiled program."""
 
@@ -46,7 +46,6 @@ class StoredSession:
         return not self.is_active and self.venue in ("embedded", "none") and not Session(self.directory).is_joined
 
     def size_bytes(self) -> int:
-        """Return the total size of the session's files."""
         total = 0
         for folder, _, files in os.walk(self.directory):
             for name in files:

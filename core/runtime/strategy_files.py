@@ -1,6 +1,6 @@
-"""Finds the modules and data files next to a strategy file that it uses, so that a session can keep copies of them.
+"""Finds the modules and data files that a strategy file uses from its folder, so that a session can copy them.
 
-The code is read, not run: a file that only `start` or a rare branch opens is found too.
+The code is parsed, not run, so a file that only `start` or a rare branch opens is found too.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Waits with a timeout that is an ordinary result, not an exception."""
+"""Waits that report a timeout by returning False instead of raising."""
 
 from __future__ import annotations
 

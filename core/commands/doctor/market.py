@@ -20,7 +20,7 @@ LISTEN_S = 5.0
 SNAPSHOT_MS = 500
 """Some streams begin with a snapshot of older bars, which all arrive within this time."""
 SHORTEST = "1s"
-"""Bar length for measuring a Binance stream's delay: short bars close soon, whatever the session's step."""
+"""Bar length used to measure a Binance stream's delay. It is short, so that the check need not wait long for a bar."""
 
 
 def doctor_market(settings: Settings, console: Console) -> bool:
@@ -74,7 +74,7 @@ def _clock(skew_ms: float) -> Finding:
 async def _symbol(source: MarketSource, name: str) -> tuple[Finding, bool]:
     """Return the finding for one symbol, and whether the exchange lists it."""
     try:
-        (listing,) = await source.listings([name])  # Given several, exchanges do not name the unknown one.
+        (listing,) = await source.listings([name])  # A request for several symbols would not name the bad one.
     except SourceError as error:
         return (name, False, str(error)), False
     if listing.obstacle:

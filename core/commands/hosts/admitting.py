@@ -34,8 +34,8 @@ NEAR_ENTRIES: Final = 64
 """A learner is promoted to voter once it is within this many entries of the highest commit index."""
 VOTERS_MIN: Final = 4
 _MONITOR_IDS: Final = range(400, 1 << 16)
-"""Ids for monitors: above those of a single-machine session, and within the 16 bits that a signed switch of the
-consensus mode has for its author."""
+"""Ids for monitors. They lie above the ids of a single-machine session, and fit the 16-bit author field of a signed
+change of the consensus mode."""
 _OTHER_OPERATOR: Final = "another operator is changing the members right now; run the command again"
 
 Say = Callable[[str], None]
@@ -65,7 +65,6 @@ def _least_recent(ids: range, chain: RosterChain) -> int:
 
 
 def member_named(roster: Roster, name: str) -> RosterEntry:
-    """Return the member called `name`. Raises SessionError, listing the members, if there is none."""
     if found := [entry for entry in roster if entry.name == name]:
         return found[0]
     raise SessionError(f"there is no member {name[:80]}; the members are {', '.join(each.name for each in roster)}")
@@ -223,8 +222,10 @@ class _RosterEditor:
     async def change(
         self, entries: list[RosterEntry], leaving: RosterEntry | None = None, *, voter: int | None = None
     ) -> None:
-        """Commit one roster change and wait for the nodes to confirm it. New nodes are learners; `voter` is
-        promoted."""
+        """Commit one roster change, and wait for the nodes to confirm it.
+
+        New nodes join as learners. `voter` is the id of a learner to promote.
+        """
         chain, revoked = self.chain, [] if leaving is None else [leaving.id]
         if self.operator.id in revoked:
             raise SessionError("an operator cannot revoke itself; run this command as another operator")
@@ -253,7 +254,7 @@ class _RosterEditor:
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
 
     async def check_spared(self, member: RosterEntry, voters: Sequence[int]) -> None:
-        """Raise SessionError if the quorum needs `member`, because a move to a wrong address could not be undone."""
+        """Raise SessionError if there is no quorum without `member`: a move to a wrong address could not be undone."""
         reached = list(compress(voters, await asyncio.gather(*map(self.client.reach, voters))))
         if member.id in reached and len(reached) <= quorum(len(voters), self.client.snapshot().toggles.consensus):
             raise SessionError(

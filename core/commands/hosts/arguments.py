@@ -40,7 +40,6 @@ Then, for each host:
 
 
 def say(text: str) -> None:
-    """Print a remark for the user on standard error."""
     PlainConsole(stderr=True).print(text, highlight=False, markup=False, soft_wrap=True)
 
 
@@ -73,7 +72,6 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def add_host_commands(commands: Commands) -> None:
-    """Add `tradetui invite`, `join`, `admit`, `revoke` and `move`."""
     invite = commands.add_parser("invite", help="write the invitation, a file without secrets, from which hosts join")
     invite.add_argument("--output", type=Path, metavar="FILE", help="write to this file; default: standard output")
     invite.add_argument("--found", action="store_true", help="make the hosts admitted so far the swarm's first members")

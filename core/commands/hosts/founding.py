@@ -1,4 +1,4 @@
-"""`tradetui init` and `invite`, and the first roster, which grows until the swarm is founded."""
+"""`tradetui init` and `invite`. Hosts are added to a draft roster until `invite --found` makes it the first roster."""
 
 from __future__ import annotations
 
@@ -105,6 +105,6 @@ def found(session: Session) -> None:
 
 
 def invite(session: Session) -> tuple[Invitation, bytes, Seal]:
-    """Return an invitation to the session's swarm, its file's contents, and its seal. Raises SessionError."""
+    """Return an invitation, its encoded bytes, and the operator's signature. Raises SessionError."""
     invitation = invitation_to(session, known_members(session))
     return invitation, *encode_invitation(invitation, operator_of(session))

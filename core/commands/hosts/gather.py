@@ -54,7 +54,6 @@ class Gathered:
 
 
 def add_local_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--local` to a command that reads a session's records."""
     parser.add_argument(
         "--local", action="store_true", help="for a swarm on several hosts: read only this host's files, and ask nobody"
     )
@@ -138,8 +137,8 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
     async with linked(
         session, read_only=True, past_cycles=wants_cycles, keep_cycles=CYCLES_KEPT, push_interval_s=1.0
     ) as link:
-        # Each round takes new snapshots of all members, because they must be taken in order. The cache makes that
-        # cheap.
+        # Each round takes new snapshots of all members, because the snapshots must be taken in order. Cached pages make
+        # a repeated round cheap.
         for _ in range(ROUNDS_MAX):
             contacts = await contact_members(link)
             results = link.snapshot().results

@@ -1,6 +1,6 @@
 """`tradetui join`: turns an invitation into this host's session directory, and creates the host's own key.
 
-Address and files are checked first, because after the swarm is founded a mistake costs it a member.
+The address and files are checked first, because admitting a host that cannot run leaves the swarm one member short.
 """
 
 from __future__ import annotations
@@ -287,7 +287,7 @@ def ask_to_join(
 
 
 def own_names(session: Session) -> list[str]:
-    """Return the names of this host's members. Also renames the files of newly admitted keys after their members."""
+    """Return the names of this host's members. Also rename each newly admitted key's file to its member's name."""
     if not session.roster_file.exists():
         return []
     return [entry.name for role in HOST_ROLES for _, entry in own_identities(session, role)]

@@ -31,7 +31,6 @@ def add_permit_command(commands: Commands) -> None:
 
 
 def add_permit_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--permit` to a command that starts a gateway without a terminal."""
     parser.add_argument(
         "--permit",
         metavar="FILE",
@@ -40,7 +39,7 @@ def add_permit_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def take_permit(session: Session, settings: Settings, source: str | None) -> None:
-    """Store the permit given with `--permit`, if any. Raises SessionError, ConfigError or OSError."""
+    """Store the signed live-trading permission from `--permit`, if any. Raises SessionError, ConfigError or OSError."""
     from core.gateway.adapters.live_permit import PERMIT_BYTES_MAX, store_permit
 
     if source is None:

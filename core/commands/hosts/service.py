@@ -93,7 +93,7 @@ def _command(session: Session, name: str, health: str | None) -> list[str]:
 
 
 def _start_units(names: list[str]) -> int:
-    """Return 0 once all units are ready. systemctl itself reports what failed."""
+    """Enable and restart the systemd units. Return 0 once all are ready, or 1 if systemctl fails."""
     for words in (["daemon-reload"], ["enable", *names], ["restart", *names]):
         try:
             if subprocess.run(["systemctl", *words], check=False).returncode:

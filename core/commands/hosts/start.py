@@ -97,8 +97,7 @@ def _refuse_second_copies(session: Session) -> None:
 
 
 def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
-    """Return a joined host's roles that its supervisor stopped restarting, or whose key is newer than the
-    supervisor."""
+    """Return this host's roles that lack a process: the supervisor gave up on it, or started before its key existed."""
     from core.runtime.hosts.own_keys import usable_key_files
 
     absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}

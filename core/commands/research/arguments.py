@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 
 def add_kernel_commands(commands: Commands) -> None:
-    """Add `tradetui risk` and `mine`."""
     _risk_flags(commands)
     _mine_flags(commands)
 

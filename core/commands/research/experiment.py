@@ -112,7 +112,7 @@ async def _run(
         await _first_cycles(client)
         for keys in experiments:  # Validate the keys now: only the nodes know a strategy's switches.
             design_of(client, keys)
-        if not own:  # Take control, so that a monitor that had it shows who has it now.
+        if not own:  # Take control, so that the monitor that had it shows the new controller.
             remarks(console).print(await client.take_control(), style="dim", highlight=False)
         for keys in experiments:
             state = await _one(client, settings, keys, plan, console)
@@ -207,7 +207,6 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
 
 
 def lines_of(state: ExperimentState) -> list[str]:
-    """Format a finished experiment as lines for the terminal."""
     if state.result is None:
         return [f"{state.label}: {state.failure}"]
     lines = [_line(state, each) for each in state.result.contrasts]

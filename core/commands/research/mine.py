@@ -26,7 +26,7 @@ def mine_library(
     """Mine a pattern library, write it to `out` and print a summary.
 
     Finished tasks are kept in `OUT.work` until the library is written, so that an interrupted run can resume. Raises
-    what `core.strategy.mining.mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
+    what `mine` raises, OSError if `out` cannot be written, and ValueError if `processes` < 1.
     """
     if processes < 1:
         raise ValueError(f"--processes {processes}: must be at least 1")

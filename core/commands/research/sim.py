@@ -31,7 +31,7 @@ KINDS_OF_FAMILY = {
 def simulate(
     family: str, seeds: int, first: int, events: int, jobs: int, json_file: Path | None, console: Console
 ) -> bool:
-    """Spread `seeds` evenly over the kinds of `family` (or all) and print the results. Return False on a violation."""
+    """Simulate `seeds` clusters, spread evenly over the cluster kinds of `family`. Return False on a violation."""
     kinds = KINDS_OF_FAMILY[family]
     shares = {name: seeds // len(kinds) + (at < seeds % len(kinds)) for at, name in enumerate(kinds)}
     tallies = {name: Tally() for name in kinds}

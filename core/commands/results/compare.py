@@ -26,7 +26,7 @@ SEED = 1
 MOST_MOVED = 3
 MACHINE_KEYS = ("processor", "cores", "python", "system")
 NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
-"""Settings whose differences are not reported: they do not affect a cycle, and toggles are compared as they ran."""
+"""Settings whose differences are not reported. Two do not affect a cycle; toggles are read from the cycles instead."""
 
 
 def add_compare_command(commands: Commands) -> None:
@@ -175,9 +175,9 @@ def toggles_of(text: str | None) -> Toggles | None:
 
 
 def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) -> list[ProfileSeries]:
-    """Return each side's series for `wanted`, or for the toggles that have the most cycles on all sides.
+    """Return one profile per session: for the toggles `wanted`, or else for the shared toggles with the most cycles.
 
-    Raises SessionError if the sides have no toggles in common.
+    `sides` has each session's profiles by toggles. Raises SessionError if the sessions have no toggles in common.
     """
     common = [toggles for toggles in sides[0] if all(toggles in side for side in sides)]
     if wanted is not None:
@@ -223,7 +223,6 @@ def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
 
 
 def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> Table:
-    """Return a table of all spans' times before and after, with slowdowns highlighted."""
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
         f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
@@ -310,7 +309,6 @@ def where_it_went(found: Regression) -> str:
 
 
 def verdict(found: Regression) -> str:
-    """Return one sentence that lists the significant slowdowns, or says that there are none."""
     if not found.slowdowns:
         return f"no span is significantly slower by {found.threshold:.0%} or more"
     return f"slower by {found.threshold:.0%} or more: " + ", ".join(

@@ -40,7 +40,6 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def recording_of(path: Path) -> Path:
-    """Return the session's recording if `path` is a directory, otherwise `path` itself."""
     from core.recorder.process import recording_file
     from core.runtime.session import Session
 

@@ -40,7 +40,6 @@ def _completion(whole: argparse.ArgumentParser, arguments: argparse.Namespace, c
 
 
 def script(parser: argparse.ArgumentParser, shell: str) -> str:
-    """Return the completion script of `parser` for `shell`, which is one of `SHELLS`."""
     import shtab
 
     sessions = _sessions()

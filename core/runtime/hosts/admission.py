@@ -82,7 +82,6 @@ async def stop_when_displaced(session: Session, name: str, listen: str | None, s
 
 
 def change_text(chain: RosterChain, change: RosterChange) -> str:
-    """Describe the newest change of `chain` in a sentence."""
     history = chain.history()
     names = {entry.id: entry.name for entry in history}
     known = {entry.public_key for entry in history[: len(history) - len(change.entries)]}
@@ -92,5 +91,4 @@ def change_text(chain: RosterChain, change: RosterChange) -> str:
 
 
 def member_text(entry: RosterEntry) -> str:
-    """Return a member's name, with its address if it has one."""
     return entry.name if entry.address is None else f"{entry.name} at {host_port(*entry.address)}"

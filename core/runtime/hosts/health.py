@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Health:
-    """Serves health checks. Live means that the event loop responds; the process's member decides readiness."""
+    """Serves health checks. The process is live if its event loop responds, and ready if `why_not_ready` is empty."""
 
     def __init__(self) -> None:
         self.why_not_ready: Callable[[], str] = lambda: "starting"

@@ -53,7 +53,7 @@ class Invitation(msgspec.Struct, frozen=True):
     """Whether the list `first` is final. Until then it holds the members admitted so far."""
 
     def chain(self) -> RosterChain:
-        """Return the verified roster chain. Raises SessionError if a change or a member's name is invalid."""
+        """Return the verified history of the roster. Raises SessionError if a change or a member's name is invalid."""
         try:
             chain = RosterChain(Roster(self.first))
             if all(map(chain.extend, self.changes)) and all(_is_file_name(each.name) for each in chain.history()):
@@ -140,7 +140,7 @@ def _files_of(path: Path) -> Iterator[Path]:
 
 
 def encode_invitation(invitation: Invitation, operator: Identity) -> tuple[bytes, Seal]:
-    """Return the signed invitation file's contents, and its seal. Raises SessionError if it is too large."""
+    """Return the invitation file's contents, and the operator's signature. Raises SessionError if it is too large."""
     body = msgspec.msgpack.encode(invitation)
     if len(body) > INVITATION_BYTES_MAX - MIB:
         raise SessionError(f"the invitation would be larger than {size_text(INVITATION_BYTES_MAX)}, its limit")

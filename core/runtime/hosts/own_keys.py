@@ -44,7 +44,7 @@ def own_identities(session: Session, role: str) -> list[tuple[Identity, RosterEn
 
 
 def joined_processes(session: Session, settings: Settings) -> tuple[str, ...]:
-    """Return the processes of a joined host. They are named by role: a member has no name until it is admitted."""
+    """Return the processes of a host that ran `tradetui join`, named by role: a member has no name until admitted."""
     roles = [role for role in ("gateway", "node", "recorder") if usable_key_files(session, role)]
     return ("venue", *roles) if "gateway" in roles and not settings.venue_address else tuple(roles)
 

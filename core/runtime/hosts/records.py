@@ -1,7 +1,7 @@
 """The files that a member serves, and a snapshot of them that can be read page by page while the member runs.
 
-A request names a part, never a path. `FILES` lists the names in each part; neither side accepts any other name, so no
-key, setting or secret can be read, and no member can make the client write elsewhere.
+A request names a group of files (`Part`), never a path. Both sides accept only the names that `FILES` lists for that
+group. So a client cannot read keys, settings or secrets, and a member cannot make the client write elsewhere.
 """
 
 from __future__ import annotations
@@ -87,8 +87,10 @@ FILES: Final[dict[Part, tuple[tuple[str, Callable[[Path, Path], object] | None],
     Part.RECORDING: (("recording.duckdb", _copy_recording), ("recording.duckdb.wal", _copied_above)),
     Part.PRICES: (("market.csv", shutil.copyfile),),
 }
-"""Each part's patterns, with the function that copies a matching file; None for files that never change. A file
-precedes the archives that it refers to, so that a snapshot has them all."""
+"""Each part's file name patterns, with the function that copies a match; None for files that never change.
+
+A file is listed before the archives that it refers to, so that a snapshot includes all of those archives.
+"""
 
 
 def is_in_part(name: str, part: Part, member: str) -> bool:

@@ -18,8 +18,6 @@ HOST_CHARACTERS_MAX: Final = 253
 
 
 class JoinRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A host's request to become a member."""
-
     role: str
     public_key: bytes
     address: str

@@ -57,7 +57,7 @@ def own_version() -> str:
 
 
 class NoteBoard:
-    """The latest note of each recorder (`core.recorder.notify.peers`). The node never parses the notes."""
+    """The latest message that each recorder left for the other recorders (`core.recorder.notify.peers`), unparsed."""
 
     def __init__(self) -> None:
         self._notes: dict[int, bytes] = {}

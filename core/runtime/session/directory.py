@@ -101,7 +101,7 @@ class Session:
 
     @property
     def founders_file(self) -> Path:
-        """The file that stands in for `roster_file` until a swarm on several hosts is founded."""
+        """The draft roster of a multi-host swarm. `tradetui invite --found` makes it the `roster_file`."""
         return self.directory / "founders.toml"
 
     @property
@@ -221,7 +221,7 @@ class Session:
         return path
 
     def strategies(self) -> tuple[StrategySource, ...]:
-        """Return the user's strategies. A file refers to the copy that was made when the session was created."""
+        """Return the user's strategies. Each file's path points to the copy made when the session was created."""
         return tuple(
             source if source.file is None else replace(source, file=self._strategy_copy(source.file))
             for source in strategy_sources(self.settings().strategy)
@@ -236,7 +236,7 @@ class Session:
         self._strategy_copy(file).write_bytes(code)
 
     def settings(self, *, to_run: bool = False) -> Settings:
-        """Return the settings that this release knows. Raises ConfigError; with `to_run`, also for unknown ones."""
+        """Return the session's settings. Raises ConfigError for invalid settings and, if `to_run`, for unknown ones."""
         from core.runtime.settings import read_settings
 
         return read_settings(self.settings_file, to_run=to_run)
@@ -338,7 +338,7 @@ class Session:
             return None
 
     def running(self) -> SupervisorStatus | None:
-        """Return the swarm's state if its supervisor is alive, or the program's while it is being profiled."""
+        """Return the status if the session's supervisor, or its profiled program, is running; otherwise None."""
         state = self.read_swarm()
         if self.is_program:
             return state if state is not None and state.ready and is_in_use(self.directory) else None

@@ -34,10 +34,10 @@ def active_sessions() -> list[Session]:
 
 
 def default_sessions() -> list[Session]:
-    """Return `active_sessions`, the first of which is a command's default. Raises SessionError if that is ambiguous.
+    """Return `active_sessions`; the first is the default for commands. Raises SessionError if the choice is ambiguous.
 
-    It is ambiguous if one of several sessions is joined: a joined swarm cannot be ranked by age, and `kill`, `stop` or
-    `revoke` must not hit the wrong swarm.
+    It is ambiguous if there are several sessions and any of them comes from `tradetui init` or `join`. Such a session
+    cannot be ranked by age, and `kill`, `stop` or `revoke` must not hit the wrong swarm.
     """
     found = active_sessions()
     if len(found) > 1 and any(session.is_joined for session in found):

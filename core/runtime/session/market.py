@@ -56,7 +56,7 @@ def market_data(session: Session, settings: Settings, *, with_steps: bool = Fals
 def starting_holdings(
     settings: Settings, symbols: Sequence[str], lot_sizes: Sequence[float | Decimal]
 ) -> list[tuple[int, int, float]]:
-    """Return instrument, whole lots and price of each starting holding, for the swarm's books and its own venue."""
+    """Return (instrument index, whole lots, price) for each holding in the setting `starting_holdings`."""
     held = []
     for name, amount, price in parse_holdings(settings.starting_holdings):
         symbol = resolve_symbol(name, symbols) if settings.rules >= RULES_OF_SYMBOL_SPELLING else name

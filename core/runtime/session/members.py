@@ -20,7 +20,6 @@ LOOPBACK = "127.0.0.1"
 
 
 def is_gateway(member: int) -> bool:
-    """Return whether a roster id is a gateway's."""
     return GATEWAY_ID <= member < OPERATOR_ID
 
 

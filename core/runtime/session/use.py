@@ -47,7 +47,7 @@ def exclusive(directory: Path) -> Iterator[bool]:
 
 
 def is_in_use(directory: Path) -> bool:
-    """Return whether a process is within `in_use`."""
+    """Return whether any process holds the lock that `in_use` takes on the session."""
     try:
         with exclusive(directory) as free:
             return not free

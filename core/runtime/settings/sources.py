@@ -54,7 +54,6 @@ def read_text(path: Path) -> str:
 
 
 def read_toml(path: Path) -> dict[str, Any]:
-    """Read and parse a TOML file. Raises ConfigError."""
     return _parsed(path, read_text(path))
 
 
