@@ -14,7 +14,8 @@ from net.transport.loopback import loopback
 
 
 class Cluster:
-    """Workers that run the same module, each with a node number, a key and a UDP port. `async with` kills them."""
+    """Worker processes of one module, each with a node number, a key and a UDP port. Leaving `async with` kills
+    them."""
 
     def __init__(self, folder: Path, nodes: int, module: str, others: tuple[RosterEntry, ...] = ()) -> None:
         """Write keys for `nodes` nodes to `folder`, and a roster that lists them and `others`."""
@@ -45,7 +46,6 @@ class Cluster:
         await self.workers[node].ready()
 
     async def ask(self, node: int, **command: Any) -> dict[str, Any]:
-        """Send a command to `node` and return the response. Raises ClusterError."""
         return await self.workers[node].ask(**command)
 
     async def statuses(self) -> dict[int, dict[str, Any]]:

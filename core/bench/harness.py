@@ -1,4 +1,4 @@
-"""What all benchmarks share: measuring the compared sides in turns, and printing and writing the results.
+"""What all benchmarks share: measuring the compared variants in turn, and printing and writing the results.
 
 A benchmark is an asynchronous generator. It takes a `Run` and its command's arguments by name, and yields the rows of
 each case as soon as it has them. `core.commands.bench` declares the commands.
@@ -28,7 +28,7 @@ from core.runtime.session import machine
 Key = TypeVar("Key")
 Result = TypeVar("Result")
 Side = Callable[[], Awaitable[Result]]
-"""One of the things that a benchmark compares. Each call takes one measurement."""
+"""A variant that a benchmark compares, as a function that takes one measurement."""
 Rows = AsyncIterator[Sequence[Row]]
 
 
@@ -52,7 +52,7 @@ async def alternate(sides: Mapping[Key, Side[Result]], rounds: int, *, warm_up: 
 def timed(
     call: Callable[[], object], repeats: int = 1, per: float = 1, clock: Callable[[], float] = time.thread_time
 ) -> Side[float]:
-    """Return a side that makes `repeats` calls without garbage collection, and gives the µs per call ÷ `per`.
+    """Return a function that times `repeats` calls without garbage collection, and returns the µs per call ÷ `per`.
 
     The default clock counts only this thread's CPU time, which other processes do not affect.
     """
@@ -96,7 +96,6 @@ class Run:
     """The start time and a random suffix. `tradetui bench table` tells runs apart by this text."""
 
     def say(self, text: str) -> None:
-        """Print a line of progress or a remark."""
         remarks(self.console).print(text, style="dim", highlight=False)
 
     def report(self, rows: Sequence[Row], json_file: Path | None) -> None:
@@ -111,7 +110,7 @@ class Run:
             json_file.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
     def execute(self, benchmark: Rows, json_file: Path | None) -> list[Row]:
-        """Run `benchmark`, report its rows and return them. After a failure, the rows so far are still reported."""
+        """Run `benchmark`, and print and return its rows. After a failure, the rows so far are still printed."""
         rows: list[Row] = []
         try:
             uvloop.run(collect(benchmark, rows))

@@ -27,7 +27,7 @@ _CHUNK = 50_000
 
 
 def _log_returns() -> NDArray[np.float64]:
-    """Return the log returns of every instrument of the bundled market, float64 (20, steps - 1)."""
+    """Return the log returns of the bundled market, with a row per instrument and a column per step."""
     data = load_market(SOURCE)
     return np.diff(np.log(data.closes(0, data.layout.steps_total)), axis=1)
 

@@ -67,19 +67,19 @@ def row_of_pairs(
 
 
 Samples = Sequence[Mapping[str, Any]]
-"""One side's measurements: for each round, its figures by key."""
+"""The measurements of one compared variant: for each round, its figures by key."""
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One of several figures that a side measures in each round."""
+    """A quantity that is measured in each round, such as a rate or a latency."""
 
     key: str
     unit: str
     higher_is_better: bool = False
 
     def row(self, name: str, ours: Samples, against: str = "", theirs: Samples = ()) -> Row:
-        """Return the `row_of_pairs` of this figure."""
+        """Return the row that compares this figure in `ours` and `theirs`, round by round."""
         mine, other = ([float(sample[self.key]) for sample in side] for side in (ours, theirs))
         return row_of_pairs(name, self.unit, mine, against, other, higher_is_better=self.higher_is_better)
 
@@ -117,7 +117,6 @@ def agree(what: str, found: NDArray[Any], expected: NDArray[Any], tolerance: flo
 
 
 def table_of(title: str, rows: Sequence[Row]) -> Table:
-    """Format the rows as a table for the terminal."""
     table = Table(title=title, show_edge=False)
     # Names differ at the end, so wrap them in a narrow terminal instead of truncating them.
     table.add_column("", overflow="fold", min_width=18)

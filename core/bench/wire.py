@@ -38,14 +38,14 @@ from net.wire.layouts import decode_records, encode_records
 SIZES: Final = (1, 16, 256, 4_096)
 READ_COLUMNS: Final = ("instrument", "side", "limit_price")
 SLICE_US: Final = 4_000
-"""Approximate run time of each side in each round."""
+"""Approximate run time of each codec in each round."""
 MAPS: Final = "MessagePack maps"
 
 Call = Callable[[], object]
 
 
 def proposals(count: int) -> NDArray[np.void]:
-    """Return `count` proposals with values of realistic magnitude, PROPOSAL_DTYPE[count]."""
+    """Return a record array of `count` proposals with values of realistic magnitude."""
     rng = np.random.default_rng(20_120_614)
     rows = np.zeros(count, PROPOSAL_DTYPE)
     rows["step"] = 1_234
@@ -177,7 +177,7 @@ async def _compare(name: str, ours: dict[str, Call], maps: dict[str, Call], roun
 
 
 async def _sliced(call: Call) -> Side[float]:
-    """Return a side that repeats `call` for about `SLICE_US`, so that the clock's resolution does not matter."""
+    """Return a function that times `call` repeated for about `SLICE_US`, so that clock resolution does not matter."""
     call()
     count = 1
     while (us := await timed(call, count)()) * count < SLICE_US / 4:

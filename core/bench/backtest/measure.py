@@ -28,7 +28,7 @@ PEER: Final = "backtesting.py"
 
 
 async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float]) -> Rows:
-    """Yield the comparison, unless `rounds` is 0, and then the long backtests."""
+    """Yield the comparison with backtesting.py, unless `rounds` is 0, and then one backtest per length in `years`."""
     if rounds and rounds < ROUNDS_MIN:
         raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN}, or 0 to skip the comparison")
     run.title = "backtest speed: a moving-average strategy on generated minute bars"
@@ -79,8 +79,10 @@ def _quantity(equity: float, close: float) -> int:
 
 
 def _check_agreement(ours: BacktestOutcome, theirs: Sequence[PeerResult]) -> None:
-    """Raise DisagreementError unless both trade at the same bars. Sizes may differ: our instruments share an
-    account."""
+    """Raise DisagreementError unless both backtests trade at the same bars.
+
+    Order sizes may differ, because our instruments share one account.
+    """
     for at, result in enumerate(theirs):
         if ours.orders["step"][ours.orders["instrument"] == at].tolist() != [step for step, _ in result.orders]:
             raise DisagreementError(f"the backtest and {PEER} trade {ours.data.spec.symbols[at]} at different bars")

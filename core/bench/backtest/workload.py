@@ -19,7 +19,7 @@ SIZE: Final = 0.04
 
 
 class RebalancedCross(Strategy):
-    """The moving-average cross with every default: sizes follow volatility, and are adjusted at every bar."""
+    """A moving-average cross with default sizing: positions follow volatility and are adjusted at every bar."""
 
     def signals(self, market: Market) -> Any:
         fast = market.closes[:, -FAST:].mean(axis=1)
@@ -28,7 +28,7 @@ class RebalancedCross(Strategy):
 
 
 class Cross(RebalancedCross):
-    """The cross as backtesting.py trades it: one order at each change of sign."""
+    """A moving-average cross as backtesting.py trades it: one order at each change of sign."""
 
     def signals(self, market: Market) -> Any:
         return Targets(super().signals(market), sizes=SIZE, rebalance=False)

@@ -65,7 +65,7 @@ class Case:
 
 
 def _with_variants(cases: list[Case], fast_path: bool, qh3: bool) -> Iterator[Case]:
-    """Yield each case, the sequential baseline of a pipelined one, and the fast-path and qh3 copies if asked for."""
+    """Yield each case and its variants: a sequential baseline if pipelined, and fast-path and qh3 copies on request."""
     baselines = [replace(case, in_flight=1, sequential=True) for case in cases if case == _pipelined(case.mode)]
     for case in (*cases, *baselines):
         may_be_fast = fast_path and case.mode == "BFT" and fast_path_possible(case.nodes) and not case.sequential
@@ -93,7 +93,8 @@ async def bench_consensus(
     qh3: bool = False,
     failovers: int = 0,
 ) -> Rows:
-    """Measure every combination of the values, in turns with the installed peers that a case is comparable with."""
+    """Measure every combination of the arguments, alternating with other installed consensus systems where
+    comparable."""
     modes, durable = [mode.upper() for mode in modes], [each == "strict" for each in durability]
     combinations = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batch, durable)]
     cases = list(dict.fromkeys(_with_variants(combinations, fast_path, qh3)))
@@ -147,7 +148,7 @@ def _comparable(case: Case, peer: PeerSystem | None = None) -> bool:
 
 
 def _rows_against_our_own(case: Case, found: Mapping[object, Samples]) -> Iterator[Row]:
-    """Compare `case` with the same case on aioquic, without the fast path, sequential, or Byzantine."""
+    """Yield rows that compare `case` with our own variants: aioquic, no fast path, sequential, or Byzantine mode."""
     ours = found[case]
     if case.quic == "qh3":
         name = case.label.replace(",", "").replace(" ", ".")

@@ -42,7 +42,6 @@ class PeerSystem:
 
 
 def installed_peers() -> list[PeerSystem]:
-    """Return the other consensus systems that are installed on this machine."""
     peers = []
     if importlib.util.find_spec("pysyncobj") is not None:
         peers.append(PeerSystem("PySyncObj, in memory", False, partial(_measure_pysyncobj, False)))

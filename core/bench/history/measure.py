@@ -1,7 +1,7 @@
-"""Measures sessions with different numbers of past orders: disk space, `verify`, and the gateway's start.
+"""Measures sessions with different numbers of past orders: disk space, `verify`, and the gateway's start-up.
 
-The gateway is a real process in a real swarm. Its start lasts from its predecessor's death until it has been appointed
-and has reconciled with the venue. Its processor time is shown too, because other work on the machine hardly affects it.
+The gateway is a real process in a real swarm. Start-up is timed from killing the previous gateway until the nodes have
+appointed the new one and it has reconciled with the venue. CPU time is shown too, because other load hardly affects it.
 """
 
 from __future__ import annotations

@@ -31,19 +31,19 @@ from kernels.instruction_sets import available
 from kernels.simd import INSTRUCTIONS
 
 PEAK_CYCLES_A_CELL: Final = 0.125
-"""CPU cycles per cell of the fastest prototype with 512-bit registers: one cell in each of 32 lanes in four cycles."""
+"""CPU cycles per DTW cell of the fastest AVX-512 prototype, which computes 32 cells in four cycles."""
 CASES: Final = {"m32.band10": (32, 0.1), "m64.band10": (64, 0.1), "m128.band10": (128, 0.1), "m64.full": (64, 1.0)}
-"""Steps of a window, and the warping band as a share of them."""
+"""For each case, the window's length in steps and the warping band as a fraction of that length."""
 LIBRARIES: Final = (1_000, 10_000, 100_000, 163_712)
 """Library sizes. The largest, plus the 8 queries, is every window of 128 steps in the bundled data."""
 SPIN_STEPS: Final = 100_000
 SPIN_CYCLES: Final = 6 * SPIN_STEPS
-"""CPU cycles of Marsaglia's `_xorshift`. A step is three shifts and three XORs, serial and one cycle each."""
+"""CPU cycles that `SPIN_STEPS` steps of `_xorshift` take: each is three shifts and three XORs of one cycle each."""
 
 
 @cache
 def _batch(steps: int, band: int) -> Callable[[int], NDArray[np.float32]]:
-    """Return the batch kernel as a function from a window's index to its distances [1, 1000]."""
+    """Return a function from a query window's index to its DTW distances from 1,000 patterns, by the batch kernel."""
     patterns, windows = library_and_queries(steps, 1_000, QUERIES)
     blocks = pack_patterns(patterns)
     return lambda i: library_distances_batch(windows[i : i + 1], blocks, 1_000, band)
@@ -60,7 +60,7 @@ async def _forced_us(worker: Worker, steps: int, band: int) -> float:
 
 
 async def batch_rows(rounds: int, with_python: bool) -> Rows:
-    """Yield µs per window against 1,000 patterns, compared with exhaustive peers and our other instruction sets."""
+    """Yield µs per window against 1,000 patterns, compared with other libraries and our other instruction sets."""
     async with AsyncExitStack() as stack:
         forced = [
             await stack.enter_async_context(

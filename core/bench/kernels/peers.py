@@ -23,14 +23,13 @@ from core.bench.worker import Worker, running_worker
 
 Rows = NDArray[np.float32]
 Library = Callable[[int], NDArray[Any]]
-"""Maps a window's index to its distances [n] from all patterns of the library."""
+"""Maps a query window's index to its distance from each pattern of the library."""
 
 BEST_OF: Final = ("dtaidistance", "wildboar")
-"""Peers of which the faster is shown in the headline rows; tslearn is slower than both."""
+"""The libraries of which the faster is shown in the headline rows; tslearn is slower than both."""
 
 
 def installed(name: str) -> bool:
-    """Return whether the package `name` is installed."""
     try:
         metadata.version(name)
     except metadata.PackageNotFoundError:
@@ -39,7 +38,6 @@ def installed(name: str) -> bool:
 
 
 def versions() -> dict[str, str]:
-    """Return the version of each installed peer."""
     return {name: metadata.version(name) for name in (*EXHAUSTIVE, "stumpy") if installed(name)}
 
 
@@ -78,7 +76,7 @@ def _tslearn(windows: Rows, patterns: Rows, band: int) -> Library:
 
 
 EXHAUSTIVE: Final = {"dtaidistance": _dtaidistance, "wildboar": _wildboar, "tslearn": _tslearn}
-"""Each peer's fastest comparison, without pruning, of one of the windows [q, m] with all patterns [n, m]."""
+"""For each library, its fastest way to compare one window with all patterns, without pruning."""
 
 
 def wildboar_nearest(windows: Rows, patterns: Rows, band: int, k: int) -> Library:

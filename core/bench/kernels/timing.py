@@ -22,7 +22,7 @@ def band_steps(steps: int, share: float = 0.1) -> int:
 
 
 def per_query(match: Callable[[int], object], repeats: int = 1) -> Side[float]:
-    """Return a side that calls `match` with the index of each window, and gives the µs per window."""
+    """Return a function that times `match` on the index of each query window, and returns the µs per window."""
 
     def every_query() -> None:
         for i in range(QUERIES):
@@ -32,7 +32,7 @@ def per_query(match: Callable[[int], object], repeats: int = 1) -> Side[float]:
 
 
 async def against_fastest(name: str, rounds: int, sides: Mapping[str, Side[float]], unit: str = "us") -> Row:
-    """Measure `sides`, and compare `OURS` with the fastest other side, if there is one."""
+    """Measure the variants in `sides`, and return a row that compares ours with the fastest other variant, if any."""
     found = await alternate(sides, rounds)
     ours = found.pop(OURS)
     best = min(found, key=lambda side: median(found[side]), default="")

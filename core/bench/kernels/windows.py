@@ -17,13 +17,13 @@ _BLOCK: Final = 500
 
 @lru_cache(maxsize=1)
 def panel_closes() -> NDArray[np.float64]:
-    """Return the closes of the bundled stock data, float64 [20, 8313]."""
+    """Return the closes of the bundled stock data, with shape (20 instruments, 8,313 days)."""
     data = load_market("us-stocks")
     return data.closes(0, data.layout.steps_total)
 
 
 def panel_windows(steps: int) -> NDArray[np.float32]:
-    """Return every z-normalised window of the bundled stock data, float32 [n, steps]; n is 163,720 at 128 steps."""
+    """Return every z-normalised window of the bundled stock data, one per row; there are 163,720 at 128 steps."""
     closes = panel_closes()
     windows = sliding_window_view(closes, steps, axis=1)
     return np.concatenate([z_normalise(of_one) for of_one in windows])

@@ -1,9 +1,9 @@
 """Times trading clients at a local exchange with one-second bars.
 
 Every client waits for the closed bars of all symbols, then holds the symbol that rose most in that bar. The exchange
-notes when it begins to handle each order; a bar's latency is the time from its close to the first of them. This
-includes the exchange's own time to publish the bars. Each block starts a new exchange and one client, because a client
-that only waited for its turn would still read every bar at the same instant as the one that is measured.
+notes when it begins to handle each order; a bar's latency is the time from its close to the first order. This includes
+the exchange's own time to publish the bars. Each block of measurements starts a new exchange and a single client,
+because an idle client would still read every bar at the same instant as the measured client.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ OpenVenue = Callable[[Path, bool], Venue]
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """What a client needs to know about the exchange of one block."""
+    """What a client needs to know about the exchange that was started for one block of measurements."""
 
     address: str
     symbols: Sequence[str]

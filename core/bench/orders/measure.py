@@ -43,7 +43,7 @@ BOOK_MESSAGES: Final = 50_000
 BLOCKED: Final = Figure("blocked_ms", f"ms a cycle of {INSTRUMENTS} orders")
 """Mean time that a cycle waits for its orders."""
 THROUGHPUT: Final = Figure("orders_per_s", "orders/s", higher_is_better=True)
-"""Measured until the round's last order was confirmed."""
+"""Orders per second, timed until the round's last order was confirmed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,10 @@ OUTCOMES = {
 
 
 def random_messages(count: int, seed: int, ladder_ticks: int = LADDER_TICKS, owners: int = 40) -> NDArray[np.int64]:
-    """Return int64[count, 7] messages priced around a random walk. Cancels and reductions target recent orders."""
+    """Return `count` order messages priced around a random walk. Cancels and reductions target recent orders.
+
+    Each row is (kind, order id, owner, side, price, quantity, time in force).
+    """
     source = np.random.default_rng(seed)
     messages = np.zeros((count, 7), np.int64)
     at = np.arange(count)

@@ -31,7 +31,6 @@ class _StillPrices:
 
 
 def keys_file(directory: Path) -> Path:
-    """Return the file to which the venue writes its API credentials."""
     return directory / "keys.json"
 
 

@@ -29,7 +29,7 @@ async def switched(
     measure: Callable[[Feature | None], Awaitable[dict[str, float]]],
     replicates: int,
 ) -> tuple[Samples, Samples]:
-    """Return the mean figures of each replicate with the feature, and without it.
+    """Return the mean figures of each replicate (four blocks: off, on, on, off) with the feature, and without it.
 
     The feature is on inside the context `feature()`. `measure` measures one block; it gets that context's value, or
     None. A steady drift in the machine's speed affects both means of a replicate equally.

@@ -129,7 +129,7 @@ def native_rows(samples: NativeSamples, cycles: Sequence[CycleRecord], waits: fl
 
 
 def explained_native(numba: Row, waits: float) -> list[str]:
-    """Explain why the spans and perf differ in the numba row, and why the other groups have no matching span."""
+    """Explain why span timers and perf give different times for numba code, and why other code has no matching span."""
     assert numba.theirs is not None
     return [
         f"numba: {numba.ours:.2f} ms by the spans of its kernels, {numba.theirs:.2f} by perf. Only the spans include"

@@ -34,9 +34,9 @@ from net.storage.files import sync_file
 PATTERNS = (1_000, 10_000, 100_000, 1_000_000)
 """Library sizes at which the kernel is timed alone: from about 100,000, a cycle would exceed the heartbeat timeout."""
 MEASURED_ELSEWHERE = ("b", "c")
-"""Toggles whose own condition is that of the task `toggles from all on`."""
+"""Keys of the toggles that need no task of their own, because the task `toggles from all on` covers them."""
 SHORT_LIMIT_S = 18.5 * 60
-"""The short form stops measuring after this time."""
+"""Time limit of `bench all --short`."""
 SHORT_TASK_LIMIT_S = 360.0
 
 

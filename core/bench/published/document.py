@@ -20,7 +20,7 @@ END = "<!-- /bench -->"
 HEADLINE = "all.cycles_per_s.3ms"
 """Name of the row that compares all optimisations on with all off."""
 BATCHING = "toggle.b.others_on"
-"""Name of the batching row. Factors multiply, so batching dominates if its ratio exceeds the headline's square root."""
+"""Name of the batching row. Batching gives most of the total speed-up if its ratio exceeds the total's square root."""
 FILE_BYTES_MAX = 4 * MIB
 _SAME_MACHINE = ("processor", "cores", "python")
 

@@ -188,7 +188,7 @@ def is_loss(row: Row) -> bool:
 
 
 class MixedRunsError(Exception):
-    """One table would hold rows of different runs."""
+    """A table would mix rows from different benchmark runs."""
 
 
 def sections_of(rows: Sequence[Row], added: Mapping[str, str]) -> list[str]:

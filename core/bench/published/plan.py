@@ -47,7 +47,7 @@ class Task:
 QUICK = Plan(block_cycles=3, warm_up_cycles=2, replicates_min=6, replicates_max=12)
 FULL = Plan(replicates_max=80)
 SLOW = Plan(block_cycles=1, warm_up_cycles=1, replicates_min=6, replicates_max=12)
-"""Short plan for tasks in which a baseline cycle may take a second."""
+"""An experiment plan with few cycles, for tasks in which a cycle with all toggles off may take a second."""
 ALONE = Plan(block_cycles=2, warm_up_cycles=1, replicates_min=6, replicates_max=12)
 """Short plan for the nine comparisons with all other toggles off, whose cycles take a third of a second."""
 SLOW_FULL = Plan(block_cycles=4, replicates_max=20)

@@ -17,7 +17,7 @@ from core.runtime.settings import ConfigError
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """The swarm on which a toggle is measured: `toggles` are compared with the same set with that toggle off."""
+    """The swarm on which one toggle is measured. `toggles` has that toggle on; the comparison turns it off."""
 
     text: str
     settings: dict[str, Any] = field(default_factory=dict)
@@ -37,15 +37,14 @@ IN_A_SWARM: Final = {
     "c": Condition("venue latency 3 ms", {"venue_latency_ms": 3.0}),
     "d": Condition("40,000 patterns", patterns=40_000, toggles=replace(OPTIMISED, dtw_kernel=DtwKernel.TOPK)),
 }
-"""Conditions by toggle key. `x` and `z` are measured on bare links instead, because a steady cycle has few rounds in
-flight and no reconnects."""
+"""Conditions by toggle key. Multiplexing (`x`) and 0-RTT (`z`) are measured on bare links instead, because a steady
+cycle has few rounds in flight and no reconnects."""
 KEYS: Final = (*IN_A_SWARM, "x", "z")
 SLOW_LINK: Final = "delay=20ms"
 ROUNDS_FULL: Final = 11
 
 
 def task_of(key: str, short: bool) -> Task:
-    """Return the benchmark task of a toggle in `IN_A_SWARM`."""
     condition, name = IN_A_SWARM[key], FIELD_OF_KEY[key]
     without = replace(condition.toggles, **{name: getattr(BASELINE, name)})
     title = f"{key}: cycle, {condition.text}"

@@ -37,8 +37,6 @@ class Carrier(Protocol):
 
 
 class EndpointCarrier:
-    """A carrier that uses the product's QUIC `Endpoint`."""
-
     def __init__(
         self,
         identity: Identity,

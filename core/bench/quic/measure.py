@@ -1,4 +1,5 @@
-"""The cases of `tradetui bench quic`. Each side runs in processes of its own, and is measured in short slices."""
+"""The cases of `tradetui bench quic`. Each variant has its own processes, and is measured in short, alternating
+runs."""
 
 from __future__ import annotations
 
@@ -103,7 +104,7 @@ async def links_over_qh3(run: Run, rounds: int) -> list[Row]:
 
 
 async def _with_cpu(cluster: Cluster, **command: Any) -> dict[str, Any]:
-    """Run a slice of rounds, and add `cpu_us`, the CPU time per round of all processes together."""
+    """Run `SLICE_ROUNDS` rounds, and add `cpu_us` to the figures: the CPU time per round of all processes together."""
     before, figures, after = await cluster.statuses(), await _slice(cluster, **command)(), await cluster.statuses()
     used_s = sum(after[node]["cpu_s"] - before[node]["cpu_s"] for node in after)
     return figures | {"cpu_us": used_s / SLICE_ROUNDS * 1e6}

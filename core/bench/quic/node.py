@@ -155,7 +155,6 @@ class QuicBenchNode:
         }
 
     async def _closed_loop(self, count: int, in_flight: int = 1, peers: int | None = None) -> TimedRounds:
-        """Run `count` rounds, `in_flight` at a time."""
         loop = asyncio.get_running_loop()
         rounds = self._rounds = TimedRounds(self._carrier, self._peers[:peers])
         done: asyncio.Future[None] = loop.create_future()

@@ -33,8 +33,7 @@ SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
 
 
 def check_same_python(other: Installation) -> None:
-    """Raise SessionError unless `other` uses the same Python version, because a different one would skew the
-    results."""
+    """Raise SessionError unless `other` uses the same Python version, since a difference would skew the results."""
     printed = subprocess.run([other.python or sys.executable, "-V"], capture_output=True, encoding="utf-8", check=False)
     theirs = printed.stdout.strip().removeprefix("Python ")
     if theirs != platform.python_version():

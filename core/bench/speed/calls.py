@@ -60,11 +60,10 @@ class Cost:
 
     @property
     def cpu_ms(self) -> float:
-        """CPU time per cycle."""
         return self.cpu_s * 1e3 / self.cycles
 
     def per_cycle(self, *, python: bool) -> dict[tuple[str, str], float]:
-        """Return the net calls per cycle of each Python function, or of each C function."""
+        """Return the calls per cycle of each Python function (or each C function), minus those of an idle swarm."""
         net = {key: count - self.rests * self.resting[key] for key, count in self.calls.items()}
         return {key: count / self.cycles for key, count in net.items() if bool(key[0]) == python}
 

@@ -24,7 +24,6 @@ class Installation:
     python: str | None = None
 
     def command(self, module: str, *arguments: str) -> list[str]:
-        """Return the command line that runs `module`."""
         if self.python is None:
             return module_command(module, *arguments)
         return [self.python, "-P", "-m", module, *arguments]

@@ -1,4 +1,4 @@
-"""Connects a subject of `tradetui bench` to the function that measures it."""
+"""Connects a subcommand of `tradetui bench` to its benchmark function."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ Computed = Callable[[argparse.Namespace], object]
 
 @dataclass(frozen=True, slots=True)
 class Benchmark:
-    """The handler of a subject: calls a benchmark (see `core.bench.harness`), and reports its rows."""
+    """The handler of a `tradetui bench` subcommand: calls a benchmark (`core.bench.harness`) and reports its rows."""
 
     function: str
     """The benchmark's path in `core.bench`. It is imported only when it runs, which keeps parsing fast."""
     computed: dict[str, Computed] = field(default_factory=dict)
-    """Parameters that are computed from the command's arguments. Every other one gets the argument of its name."""
+    """Functions that compute some of the benchmark's parameters. Other parameters get the argument of the same name."""
 
     def bind(self, arguments: argparse.Namespace) -> tuple[Callable[..., Any], dict[str, object]]:
-        """Return the benchmark, and the values of its parameters other than the first."""
+        """Return the benchmark function, and its keyword arguments: all parameters except the first, the `Run`."""
         function = pkgutil.resolve_name(f"core.bench.{self.function}")
         values = vars(arguments) | {name: compute(arguments) for name, compute in self.computed.items()}
         return function, {name: values[name] for name in list(inspect.signature(function).parameters)[1:]}
@@ -41,6 +41,6 @@ class Benchmark:
 
 
 def measured_by(subject: argparse.ArgumentParser, function: str, **computed: Computed) -> None:
-    """Add `--json` to `subject`, and make it run the `Benchmark` of `function`."""
+    """Add `--json` to the subcommand `subject`, and make the subcommand run the benchmark named `function`."""
     add_json_flag(subject)
     subject.set_defaults(run=Benchmark(function, computed))

@@ -1,4 +1,4 @@
-"""The subjects of `tradetui bench` that measure one part of tradetui, without a trading swarm."""
+"""The subcommands of `tradetui bench` that measure one part of tradetui, without a trading swarm."""
 
 from __future__ import annotations
 
@@ -154,7 +154,6 @@ def _add_storage(subjects: Commands) -> None:
 
 
 def add_transport_benches(subjects: Commands) -> None:
-    """Add `tradetui bench wire` and `quic`."""
     wire = subjects.add_parser(
         "wire", help="measure encoding and decoding time by message kind and batch size, compared with MessagePack maps"
     )

@@ -15,7 +15,6 @@ from core.runtime.output_file import output_file
 
 
 def add_bench_all(subjects: Commands) -> None:
-    """Add `tradetui bench all`, `table` and `toggles`."""
     every = subjects.add_parser(
         "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
     )

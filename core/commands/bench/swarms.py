@@ -1,4 +1,4 @@
-"""The subjects of `tradetui bench` that measure a trading swarm."""
+"""The subcommands of `tradetui bench` that measure a trading swarm."""
 
 from __future__ import annotations
 
