@@ -49,6 +49,7 @@ class Topic(StrEnum):
     AWAY = "away"
     """The kind ends with the unreachable nodes."""
     NOT_TRADING = "not trading"
+    DENIED_CYCLES = "denied cycles"
 
     @classmethod
     def of(cls, kind: str) -> Topic | None:
@@ -188,7 +189,7 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
             found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
     denied = next((node.denied_cycles for node in snapshot.nodes if node.node == snapshot.leader), "")
     if denied and snapshot.trading != TradingState.HALTED:
-        found.append(Alert(Severity.ERROR, plain(denied), "denied cycles"))
+        found.append(Alert(Severity.ERROR, plain(denied), Topic.DENIED_CYCLES.value))
     return found
 
 

@@ -25,6 +25,8 @@ NEVER_REACHED: Final = "never reached the venue"
 """Prefix of the reason for an order that expired without arriving at the venue."""
 FORGOTTEN: Final = "the venue took it and does not know it any more"
 NEVER_COMMITTED: Final = "prepared, and never committed in this place"
+AS_ORDERED: Final = ("trading is halted", "trading is reducing")
+"""Prefixes of the reasons for orders that the kill switch denied."""
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 
@@ -54,6 +56,7 @@ class Cause(Enum):
 
     LATE_VETO = auto()
     """The nodes vetoed the order after its decision had been committed without waiting for their opinions."""
+    KILL_SWITCH = auto()
     NEVER_REACHED = auto()
     FORGOTTEN = auto()
     """The venue acknowledged the order, but a later lookup did not find it."""
@@ -65,6 +68,8 @@ def cause_of(reason: str) -> Cause | None:
     """Return the `Cause` in an order's journalled reason, or None if the reason needs no special handling."""
     if reason in LATE_VETOES:
         return Cause.LATE_VETO
+    if reason.startswith(AS_ORDERED):
+        return Cause.KILL_SWITCH
     if reason.startswith(NEVER_REACHED):
         return Cause.NEVER_REACHED
     return {FORGOTTEN: Cause.FORGOTTEN, NEVER_COMMITTED: Cause.NEVER_COMMITTED}.get(reason)

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from core.client.alerts import Alert, SenderProblem
+from core.model.orders.ends import AS_ORDERED as AS_ORDERED
 from core.model.records import OrderRow, Severity, SwarmSnapshot
 from core.recorder.notify.files import ForgivingSession, current_settings, load_queue, queue_file, save_queue
 from core.recorder.notify.ledger import (
@@ -32,7 +33,6 @@ from core.recorder.notify.ledger import (
     alert_id,
 )
 from core.recorder.notify.peers import RecorderPeers
-from core.recorder.notify.watch import AS_ORDERED as AS_ORDERED
 from core.recorder.notify.watch import AT_ONCE as AT_ONCE
 from core.recorder.notify.watch import ORDERS_KNOWN as ORDERS_KNOWN
 from core.recorder.notify.watch import REFUSED as REFUSED

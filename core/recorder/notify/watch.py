@@ -42,8 +42,6 @@ STANDS_LOOKS: Final = 3
 """Seconds that a condition must last before it raises an alert. A killed node is back within a second or two."""
 AT_ONCE: Final = frozenset({FAILED, HALTED})
 REFUSED: Final = frozenset({OrderState.REJECTED, OrderState.DENIED})
-AS_ORDERED: Final = ("trading is halted", "trading is reducing")
-"""Refusal reasons that have their own alert, and so are not reported again for each order."""
 ORDERS_KNOWN: Final = 8_192
 """Number of refused orders remembered: twice as many as a gateway resends after a reconnect."""
 IDLE_LOOKS: Final = 30
@@ -117,7 +115,7 @@ class AlertWatch:
         refused = {
             order.client_order_id: order
             for order in changed
-            if order.state in REFUSED and not order.reason.startswith(AS_ORDERED)
+            if order.state in REFUSED and cause_of(order.reason) is not Cause.KILL_SWITCH  # which has its own alert
         }
         if self._refused is None:  # These were refused before the recorder started.
             self._refused = dict.fromkeys(refused)
@@ -203,7 +201,7 @@ class AlertWatch:
         # With long steps, a recorder that has just started must not wait for the next cycle.
         is_moving = self._has_advanced or step_s >= IDLE_LOOKS
         has_no_signals = leader is not None and why_no_signals(leader)
-        self.is_trading = is_moving and not (cause or is_paused or has_no_signals or "denied cycles" in found)
+        self.is_trading = is_moving and not (cause or is_paused or has_no_signals or Topic.DENIED_CYCLES in found)
         stalled = Alert(Severity.ERROR, f"no order can leave: {cause}", Topic.NOT_TRADING.value)
         return [*raised, stalled] if cause else raised
 
