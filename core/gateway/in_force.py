@@ -34,6 +34,7 @@ from net.consensus.membership import Membership, MembershipError, byzantine_faul
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from net.consensus.replica.warrant import Warrants, as_entry
 from net.messages import Committed, Mode
+from net.storage.compressed import DamagedFileError
 from net.storage.files import read_checked, replace_file, with_checksum
 from net.storage.records import RecordError, WarrantRecord, decode_record
 
@@ -194,7 +195,7 @@ class LimitsGate:
             try:
                 change = decode_limits(read_checked(file))
             except ValueError as error:
-                raise ValueError(
+                raise DamagedFileError(
                     f"{file} is damaged ({error}); remove it and set the limits again with `tradetui limits`"
                 ) from error
             self.limits, self._signed_ns = change.limits, change.signed_ns

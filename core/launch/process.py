@@ -33,6 +33,7 @@ from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
 from net.identity import IdentityError
+from net.storage.files import DamageError
 
 Ready = Callable[[], None]
 
@@ -182,11 +183,8 @@ async def _stop_without_permit(name: str, session: Session, stopping: asyncio.Ev
 
 
 def is_damage(error: BaseException) -> bool:
-    """Return whether `error` reports a damaged file."""
-    from core.gateway.storage.rows import JournalDamagedError
-    from net.storage.log import LogDamaged
-
-    return isinstance(error, LogDamaged | JournalDamagedError) or " is damaged" in str(error)
+    """Return whether `error` or its cause reports damaged stored data."""
+    return isinstance(error, DamageError) or (error.__cause__ is not None and is_damage(error.__cause__))
 
 
 def needs_repair(error: BaseException) -> bool:
@@ -234,9 +232,8 @@ def run_supervised(name: str, directory: Path, recording_mb_max: int | None = No
         run_process(name, Session(directory), owned=True, recording_mb_max=recording_mb_max)
     except Exception as error:
         print(f"{ENDED_BY.decode()}{in_words(error)}", flush=True)
-        if is_damage(error) or (
-            isinstance(error, SessionError) and Session(directory).is_joined
-        ):  # such as a revoked key
+        is_refused = isinstance(error, SessionError) and Session(directory).is_joined  # for example, a revoked key
+        if is_refused or is_damage(error):
             traceback.print_exc()
             sys.exit(EXIT_NEEDS_REPAIR)
         raise

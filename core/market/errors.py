@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from net.bounded import shorten
+from net.storage.files import DamageError
 
 ROW_REMEDY: Final = "Correct or remove the invalid row"
 
@@ -35,6 +36,10 @@ class MarketDataError(Exception):
         if self.column is not None:
             place.append(f"column {shorten(self.column)}")
         return f"{', '.join(place)}: {shorten(self.problem, 800)}. {shorten(self.remedy, 600)}."
+
+
+class DamagedMarketDataError(MarketDataError, DamageError):
+    """Market data that tradetui itself stored or installed has changed since."""
 
 
 def cannot_read(file: str | Path, reason: object, remedy: str = "Check that the file is intact") -> MarketDataError:

@@ -14,7 +14,7 @@ from typing import Final
 import duckdb
 
 from core.market.choices import NOTHING_WANTED, Choices, Wanted, parse_choices
-from core.market.errors import MarketDataError
+from core.market.errors import DamagedMarketDataError, MarketDataError
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
@@ -218,13 +218,13 @@ def verify_checksum(path: Path) -> None:
     sums = path.parent / "SHA256SUMS"
     remedy = "The installation is damaged; install tradetui again"
     if not path.is_file() or not sums.is_file():
-        raise MarketDataError(path, "the bundled data file or its SHA256SUMS is missing", remedy)
+        raise DamagedMarketDataError(path, "the bundled data file or its SHA256SUMS is missing", remedy)
     expected = {name: digest for digest, name in (line.split() for line in sums.read_text("utf-8").splitlines())}
     if path.name not in expected:
-        raise MarketDataError(path, f"{sums.name} has no checksum for this file", remedy)
+        raise DamagedMarketDataError(path, f"{sums.name} has no checksum for this file", remedy)
     found = hashlib.sha256(path.read_bytes()).hexdigest()
     if found != expected[path.name]:
-        raise MarketDataError(path, f"the file's SHA-256 is {found}, not {expected[path.name]}", remedy)
+        raise DamagedMarketDataError(path, f"the file's SHA-256 is {found}, not {expected[path.name]}", remedy)
 
 
 def _load_file(connection: duckdb.DuckDBPyConnection, path: Path, recording: Recording) -> MarketData:

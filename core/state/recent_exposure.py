@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from core.state.limits import LIMITS_OF_RELEASE_0_1, Limits, limit_values
 from core.state.portfolio import Portfolio
 from net.frozen import dataclass
+from net.storage.compressed import DamagedFileError
 
 KEPT_INDICES: Final = 96
 """Number of recent log entries for which the exposure is kept."""
@@ -83,11 +84,11 @@ class RecentExposure:
         for index, data in rows:
             values = np.frombuffer(data, "<i8").astype(np.int64)
             if len(values) < 4 * instruments + LIMITS_OF_RELEASE_0_1:
-                raise ValueError(f"the snapshot is damaged: the stored exposure for log index {index} is truncated")
+                raise DamagedFileError(f"the stored exposure for log index {index} is truncated")
             held, bought, sold, marks = values[: 4 * instruments].reshape(4, instruments)
             limits = Limits(*values[4 * instruments :].tolist())
             if not (changes[-1][0] if changes else -1) < index <= newest:
-                raise ValueError(f"the snapshot is damaged: the stored exposure for log index {index} is out of order")
+                raise DamagedFileError(f"the stored exposure for log index {index} is out of order")
             changes.append((index, Exposure(held.copy(), bought.copy(), sold.copy(), marks.copy(), limits)))
         if not changes:
             raise ValueError("no exposure")

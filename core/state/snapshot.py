@@ -50,6 +50,7 @@ from net.consensus.certificate import FIRST_RULES, CertificateError, Verifier, v
 from net.consensus.membership import Membership, all_voters, decode_membership, encode_membership
 from net.identity import Roster
 from net.messages import Certificate, Committed, CommittedEntries, Entry, EntryKind, Mode, Phase
+from net.storage.compressed import DamagedFileError
 from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 
@@ -158,7 +159,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         decisions = [_decision(fields, entries) for fields in values["open"]]
         counters = [values[name] for name in ("index", "last_report", "decisions_committed", "decisions_denied")]
         if not all(type(count) is int and count >= 0 for count in counters) or len(values["chain"]) != 32:
-            raise ValueError("the snapshot is damaged: its counters or hash chain are out of range")
+            raise DamagedFileError("the snapshot is damaged: its counters or hash chain are out of range")
     except UnknownRulesError:
         raise
     except (ValueError, KeyError, TypeError, IndexError, AttributeError, msgpack.UnpackException) as error:

@@ -25,7 +25,7 @@ from typing import BinaryIO, Final
 
 from core.venue.events import VenueEvent, pack_events, unpack_events
 from net.storage.compressed import SUFFIX, DamagedFileError, read_compressed, write_compressed
-from net.storage.files import sync_file, sync_folder
+from net.storage.files import DamageError, sync_file, sync_folder
 
 MAGIC: Final = b"TTVENUE1"
 CONTINUED_MAGIC: Final = b"TTVENUE2"
@@ -41,6 +41,10 @@ _CHUNK: Final = 1 << 20
 
 class JournalError(RuntimeError):
     """The file is not a venue journal, is damaged before its tail, or cannot be written."""
+
+
+class DamagedJournalError(JournalError, DamageError):
+    """The venue's journal no longer holds what was written to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +222,7 @@ def _open_segment(file: Path) -> BinaryIO:
     except FileNotFoundError:
         raise JournalError(f"{file.with_suffix(SUFFIX)} is missing; it holds earlier events of the venue") from None
     except DamagedFileError as error:
-        raise JournalError(str(error)) from None
+        raise DamagedJournalError(str(error)) from None
 
 
 def _read_header(file: BinaryIO, path: Path) -> Position:
@@ -248,7 +252,7 @@ def _requests(file: BinaryIO, path: Path, start: Position, at: int) -> Iterator[
                 at += len(frame)
                 yield frame, events
         if not before < at <= start.end:
-            raise JournalError(
+            raise DamagedJournalError(
                 f"{name} is damaged: this segment of the venue's journal does not end where the next segment begins"
             )
     file.seek(at - start.end, os.SEEK_CUR)
@@ -265,7 +269,7 @@ def _frames(file: BinaryIO, size: int, path: Path) -> Iterator[tuple[bytes, list
         body = file.read(length) if end <= size else b""
         if length == 0 or len(body) < length or zlib.crc32(body) != checksum:
             if length and end < size:
-                raise JournalError(f"{path} is damaged at byte {at}, {size - end} bytes before its end")
+                raise DamagedJournalError(f"{path} is damaged at byte {at}, {size - end} bytes before its end")
             return
         try:
             events = unpack_events(body)

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from net.storage.files import replace_file, sync_folder
+from net.storage.files import DamageError, replace_file, sync_folder
 
 SUFFIX: Final = ".zst"
 CONTENT_BYTES_MAX: Final = 1 << 28
@@ -16,8 +16,8 @@ CONTENT_BYTES_MAX: Final = 1 << 28
 _zstd: Final = importlib.import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 
 
-class DamagedFileError(ValueError):
-    """A compressed file is truncated or fails its checksum."""
+class DamagedFileError(ValueError, DamageError):
+    """A file is truncated, fails its checksum or holds impossible values."""
 
 
 def write_compressed(path: Path, content: bytes) -> None:

@@ -17,6 +17,10 @@ _CHECKED: Final = b"\xc1crc"
 """The prefix of a file that has a checksum. No MessagePack value starts with its first byte."""
 
 
+class DamageError(Exception):
+    """Base of the errors about damaged stored data. A process that ends with one is not restarted."""
+
+
 def sync_file(descriptor: int, *, data_only: bool = False) -> None:
     """Return once everything written to `descriptor` would survive a power cut.
 

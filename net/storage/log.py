@@ -17,7 +17,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import BinaryIO, Final, Literal, Self
 
-from net.storage.files import sync_file, sync_folder
+from net.storage.files import DamageError, sync_file, sync_folder
 
 # The file format, and how a torn tail is distinguished from damage.
 # Layout: the 8-byte magic, then records of a 16-byte header and the body, then zeros to the end of the preallocated
@@ -46,7 +46,7 @@ class LogError(OSError):
     """The log cannot be used; the message names the file and what to do."""
 
 
-class LogDamaged(LogError):
+class LogDamaged(LogError, DamageError):
     """A record of the log fails its checksum, and no crash explains it."""
 
     def __init__(self, path: Path, offset: int, reason: str) -> None:

@@ -19,6 +19,7 @@ from core.gateway.connector import Settlement
 from core.gateway.release import GatewayJournalError
 from core.model.orders import ExecutionReport, Order, OrderRequest, TimeInForce
 from core.model.records import OrderState
+from net.storage.files import DamageError
 
 JOURNAL_NAME: Final = "orders.sqlite"
 FORMAT: Final = 3
@@ -93,7 +94,7 @@ _NOT_DAMAGE: Final = frozenset(
 )
 
 
-class JournalDamagedError(GatewayJournalError):
+class JournalDamagedError(GatewayJournalError, DamageError):
     """The journal or its archive no longer holds what was written to it."""
 
 

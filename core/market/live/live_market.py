@@ -11,7 +11,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.errors import MarketDataError
+from core.market.errors import DamagedMarketDataError
 from core.market.events import MarketData
 from core.market.intervals import length_ms
 from core.market.layout import HISTORY, Layout
@@ -115,7 +115,7 @@ class LiveMarket:
         try:
             return cls(traded=traded, **parse_json(read_bytes(path, _MARKET_BYTES_MAX)))
         except (ValueError, TypeError):
-            raise MarketDataError(path, *_DAMAGED) from None
+            raise DamagedMarketDataError(path, *_DAMAGED) from None
 
     @property
     def spec(self) -> MarketSpec:
@@ -152,7 +152,7 @@ class LiveMarket:
         except (ValueError, OverflowError):
             mapped = None
         if mapped is None or not mapped.ndim or mapped.nbytes > _HISTORY_BYTES_MAX:
-            raise MarketDataError(folder / _HISTORY, *_DAMAGED)
+            raise DamagedMarketDataError(folder / _HISTORY, *_DAMAGED)
         history = np.array(mapped)
         rows = history if since is None else np.concatenate([history, since])
         ends_ms = self.start_ms + np.arange(1 - len(history), len(rows) - len(history) + 1) * self.step_ms

@@ -25,7 +25,7 @@ from core.runtime.session.use import is_in_use
 from core.runtime.strategy_source import StrategySource, strategy_sources
 from net.bounded import MIB, LimitError, parse_json, read_text
 from net.identity import IdentityError, Roster
-from net.storage.files import replace_file, try_lock_file
+from net.storage.files import DamageError, replace_file, try_lock_file
 from net.storage.rotation import append_line, read_lines, rotation_note
 from net.transport.loopback import is_loopback
 from net.transport.roster.chain import RosterChain
@@ -43,6 +43,10 @@ JSON_BYTES_MAX = 8 * MIB
 
 
 Stored = TypeVar("Stored")
+
+
+class DamagedSessionError(SessionError, DamageError):
+    """A JSON file of the session cannot be parsed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,7 +404,7 @@ def _read_json(path: Path, shape: type[Stored]) -> Stored | None:
     except LimitError as error:
         raise SessionError(f"{error}; remove the file, or start a new session") from None
     except (ValueError, msgspec.ValidationError):
-        raise SessionError(f"{path} is damaged; remove the file, or start a new session") from None
+        raise DamagedSessionError(f"{path} is damaged; remove the file, or start a new session") from None
 
 
 def _line(severity: Severity, source: str, text: str) -> bytes:

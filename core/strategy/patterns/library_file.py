@@ -15,6 +15,7 @@ from numpy.lib import format as npy
 from numpy.typing import NDArray
 
 from net.bounded import KIB, MIB, LimitError, size_text
+from net.storage.files import DamageError
 
 UNPACKED_BYTES_MAX: Final = 512 * MIB
 """Maximum total size of the arrays; enough for a million patterns of 128 steps."""
@@ -30,7 +31,7 @@ _UNREADABLE: Final = (
 )  # fmt: skip
 
 
-class _RefusalError(ValueError):
+class _RefusalError(ValueError, DamageError):
     """The file's arrays do not form a usable library."""
 
 
