@@ -10,7 +10,7 @@ from typing import Final
 from core.model.node_status import Accusation
 
 KEPT_PER_CULPRIT: Final = 16
-"""Pieces of evidence written to disk per culprit. Further ones are only counted, unless they are the first proof."""
+"""Pieces of evidence written to disk per culprit. Later ones are only counted, except the first that has a proof."""
 
 
 class Accusations:
@@ -47,7 +47,6 @@ class Accusations:
         return news
 
     def all(self) -> tuple[Accusation, ...]:
-        """Return one accusation per culprit, sorted by node id."""
         return tuple(self._found[culprit] for culprit in sorted(self._found))
 
     def _count(self, culprit: int, reason: str, proof: bytes) -> Accusation:

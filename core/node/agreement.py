@@ -37,7 +37,7 @@ class LeadershipLostError(ConnectionError):
 
 
 class RefusedError(RuntimeError):
-    """The voters of the current epoch rejected a payload that this node proposed. The payload must be rebuilt."""
+    """The voters of the current epoch rejected a payload that this node proposed. Proposing it again will fail too."""
 
 
 class PendingCommits:
@@ -45,7 +45,8 @@ class PendingCommits:
 
     def __init__(self) -> None:
         self._futures: dict[bytes, list[asyncio.Future[Decided]]] = {}
-        """Waiters by payload. There can be several, because a gateway repeats a halt until it is committed."""
+        """Waiting futures by payload. A payload can have several, because a gateway repeats a halt until it is
+        committed."""
         self._waiting = 0
 
     async def agree(self, payloads: list[bytes], propose: Callable[[list[bytes]], None]) -> list[Decided]:
@@ -106,8 +107,6 @@ class Traffic:
 
 
 class Agreement:
-    """Submits the leader's payloads to consensus and waits for their commit."""
-
     def __init__(self, node: int, replica: Replica, endpoint: Endpoint) -> None:
         self._node = node
         self._replica = replica
@@ -151,7 +150,7 @@ class Agreement:
                 prepare(epoch, last - back if one_each else last, payload)
 
     def set_pipelined(self, is_on: bool) -> None:
-        """Set whether each commit will be followed immediately by the next proposal."""
+        """Tell the replica whether another proposal will immediately follow each commit."""
         self.shell.set_pipelined(is_on)
 
     async def commit(self, payload: bytes) -> Applied:
@@ -160,7 +159,6 @@ class Agreement:
         return applied
 
     def leads(self) -> bool:
-        """Return whether this node is the leader of the current epoch."""
         return self._replica.leader == self._node
 
     def place(self) -> tuple[int, int]:
@@ -181,7 +179,8 @@ def recover_replica(
     roster: Roster,
     faults: FaultyWire,
 ) -> Replica:
-    """Rebuild this node's replica from its log. It validates entries against `state`, unless a fault disables that."""
+    """Rebuild this node's replica from its log. The replica validates entries against `state`, except under
+    `Fault.OVERLIMIT`."""
     keys = state.membership.voter_keys
     timeout_s = settings.election_timeout_ms / 1e3
 
@@ -193,8 +192,8 @@ def recover_replica(
         # (`net.consensus.simplex.fast_path`, F5).
         limits = not settings.fast_path
         verdict = judge_entry(state, kind, payload, members, leads=leads, limits=limits, index=index)
-        # A replica may vote before it has applied the entries that the leader judged on, and it does not wait for them.
-        # The limits are checked again when the entry is applied, and violations are denied then.
+        # A replica may vote before it has applied the entries that the leader's limit check was based on. That is safe,
+        # because the limits are checked again when the entry is applied.
         return verdict is not ContentVerdict.REFUSE
 
     replica = Replica.recover(

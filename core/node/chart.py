@@ -55,7 +55,7 @@ class ChartHistory:
         return PriceChart(symbol, numbers, self._data.times_ns(rows), closes, self._equity_at(numbers))
 
     def _closes(self, last: int, steps: int) -> NDArray[np.float64]:
-        """Return the closes up to row `last`, [n, rows]. A live market may hold fewer than `steps` rows."""
+        """Return up to `steps` closes that end at row `last`, [instruments, rows]. A live market may hold fewer."""
         for length in (steps, min(steps, self._data.layout.history_rows)):
             try:
                 return self._data.closes(max(0, last + 1 - length), last + 1)

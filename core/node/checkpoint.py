@@ -24,20 +24,19 @@ from net.storage.files import replace_file
 
 
 class NodeCheckpoint:
-    """Takes and restores checkpoints of one node's state."""
-
     def __init__(self, state: SwarmState, file: Path, *, durable: bool) -> None:
         """Store the proofs in `file`. If `durable`, sync it to disk before `take` returns."""
         self._state = state
         self._file = file
         self._durable = durable
         self.history = OrderHistoryWriter(file.with_name(HISTORY_FOLDER))
-        """Must be given every applied entry: it keeps the orders that a checkpoint drops from the log."""
+        """The permanent copy of the orders that a checkpoint drops from the log. Pass it every applied entry."""
         self.entries_unproven = 0
-        """Number of entries with open decisions whose proof has been missing since the last restore."""
+        """Number of log entries with open orders whose commit certificate was lost in the last restore."""
 
     def take(self, index: int) -> bytes:
-        """Serialise the state after entry `index`. Raises RuntimeError if that is not the last applied, or OSError."""
+        """Serialise the state after entry `index`. Raises OSError, or RuntimeError unless that entry was applied
+        last."""
         if self._state.applied_index != index:
             raise RuntimeError(
                 f"checkpoint of entry {index} requested, but the state is at entry {self._state.applied_index}"
@@ -63,7 +62,7 @@ class NodeCheckpoint:
         self.entries_unproven = adopt_proofs(self._state, proofs)
 
     def answer(self, message: Application) -> Application | None:
-        """Return the response to a peer's request for proofs. If the message brings proofs, adopt the missing ones."""
+        """Handle a peer's message about proofs: return the response to a request, or adopt the proofs in a response."""
         if message.kind == Control.PROOFS_WANTED:
             return Application(Channel.CONTROL, Control.PROOFS, 0, 0, 0, b"", proofs_of(self._state))
         if message.kind == Control.PROOFS and self.entries_unproven:

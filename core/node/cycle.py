@@ -44,7 +44,7 @@ ANSWER_INTERVAL_S = 0.01
 
 
 class Cycle:
-    """Runs cycles one by one; owned by a node while it leads."""
+    """Runs the leader's trading cycles, one at a time."""
 
     def __init__(
         self,
@@ -64,11 +64,13 @@ class Cycle:
         `prices` defaults to the trader's recording."""
         self._prices = prices or RecordedPrices(state, trader, has_strategy=bool(settings.strategy))
         self._single_round = single_round
-        # Peers run a user's strategy on a recording only when asked, and a single round cannot renew its deadline.
+        # On a recording, peers run a user's strategy only on request. A slow strategy could outlast the orders'
+        # deadline, which a single round cannot renew.
         self._may_take_one_round = single_round is not None and (
             not settings.strategy or 2 * settings.strategy_time_max_ms <= 1e3 * settings.order_lifetime_s
         )
-        """Whether single rounds are allowed. On a live market this requires a quorum to confirm each step's bars."""
+        """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
+        quorum must first confirm each step's bars."""
         self._after_index = 0
         """Index of a just-committed entry that peers must apply before they judge, or 0."""
         self._node = node
@@ -81,7 +83,7 @@ class Cycle:
         self._tracer = tracer
         self._overlimit = overlimit
         self._cuts: dict[int, int] = {}
-        """The current step's cuts to record in the log, as one bit mask per instrument."""
+        """The rules that reduced the current step's orders, as a bit mask per instrument. They go into the log."""
         self._last_end_ns = 0
         self._processor = ProcessorClock()
         self._answered_s = 0.0
@@ -100,7 +102,6 @@ class Cycle:
         self._trader.learn()
 
     def begins_lap(self, step: int) -> bool:
-        """Return whether `step` is the first step of a pass through the recording."""
         return self._trader.begins_lap(step)
 
     async def run(self, step: int, toggles: Toggles) -> CycleRecord:
@@ -151,7 +152,8 @@ class Cycle:
         return self._finish(step, toggles, started_ns, before, (epoch, term), decided, accepted)
 
     async def _wait_for_books(self, settle: Callable[[int], Awaitable[None]], step: int) -> None:
-        """Wait for the previous step's fills; the stages so far needed none and ran while the venue worked."""
+        """Wait until the previous step's fills are in the log. Earlier stages need no fills, so they overlap the
+        wait."""
         if self._state.open_decisions:
             with self._tracer.span("order_execution") as execution, self._tracer.span("order_confirmation") as wait:
                 execution.count = wait.count = 0  # the calls were counted in the cycle that sent the orders
@@ -168,7 +170,7 @@ class Cycle:
         return self._orders.take_reports(self._state.last_report)
 
     async def _answer_others(self) -> None:
-        """Yield to the event loop if it is overdue, so that the long stages of a large market delay no heartbeat."""
+        """Yield to the event loop every `ANSWER_INTERVAL_S`, so that long stages delay no heartbeat."""
         if time.perf_counter() - self._answered_s < ANSWER_INTERVAL_S:
             return
         for _ in range(2):  # the first iteration of the event loop reads messages, and the second handles them
@@ -187,7 +189,8 @@ class Cycle:
         critical = self._critical(proposals, toggles)
         lines = [[batch] for batch in await self._batches(proposals.compress(~critical))]
         if critical.any():
-            # Critical batches run in sequence: whether one needs a witness depends on the exposure added before it.
+            # Critical batches run in sequence: whether a batch needs a Byzantine vote depends on the exposure added
+            # before it.
             lines.append(await self._batches(proposals.compress(critical)))
         rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
         if len(rounds) == 1:
@@ -207,11 +210,11 @@ class Cycle:
         return decided
 
     def _critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
-        """Return a mask, bool[k], of the proposals that need the Byzantine vote in auto mode, in separate batches.
+        """Return which proposals go into separate batches with a Byzantine vote in auto mode, one flag per proposal.
 
-        If any proposal is critical, the mask includes all orders that may add exposure. In an ordinary batch those
-        orders could come just under the soft limit. A price move before it is applied would then make that batch
-        critical, and all of it would be denied for lack of a witness.
+        If any proposal is critical, all orders that may add exposure are flagged too. An ordinary batch of those orders
+        could come just under the soft limit. A price move could then make the batch critical before it is applied, and
+        all its orders would be denied for lack of a Byzantine certificate.
         """
         if toggles.consensus is not Consensus.AUTO:
             return np.zeros(proposals.size, np.bool_)
@@ -237,7 +240,7 @@ class Cycle:
     async def _decide(
         self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
     ) -> list[Decided]:
-        """Gather opinions on these proposals, commit them as one batch, and return the result."""
+        """Gather opinions on these proposals and commit them as one batch. If `reports`, add the gateway's reports."""
         prices, overlimit = self._prices, self._overlimit()
         if overlimit:
             proposals = prices.held(beyond_limits(proposals, self._state.limits))
@@ -294,7 +297,7 @@ class Cycle:
         return deadlines_of(self._settings, len(self._state.spec.instruments))
 
     def _new_deadline(self) -> int:
-        """Return the deadline for decisions proposed now; 0 while no gateway generation has been appointed."""
+        """Return the deadline for decisions proposed now, or 0 if the log has not appointed a gateway yet."""
         return self._deadlines.at(self._prices.now_ms()) if self._state.generations.current.number else 0
 
     def _finish(

@@ -22,9 +22,9 @@ DENIED_KEPT: Final = 100
 DENIED_OF_A_STEP: Final = 20
 """Denied decisions kept per step. In a large market, thousands may be denied at once for the same reason."""
 LATE_OPINIONS_KEPT: Final = 256
-"""Number of single-round batches whose opinions are kept, to explain vetoes that the gateway reports later."""
+"""Number of `LateOpinions` that are kept, to explain vetoes that the gateway reports after the commit."""
 ENTRIES_SEARCHED: Final = 64
-"""Number of log entries after a single-round entry that are searched for its opinions."""
+"""Number of log entries that are searched for the opinions on a batch that was committed without them."""
 
 Opinions = Sequence[tuple[int, np.void]]
 """Pairs of a peer and its row of OPINION_DTYPE."""
@@ -40,7 +40,7 @@ class DeniedDecisions:
         self._kept: deque[tuple[int, np.void, list[tuple[int, np.void]], int]] = deque(maxlen=DENIED_KEPT)
         self._late: deque[LateOpinions] = deque(maxlen=LATE_OPINIONS_KEPT)
         self._unexplained: deque[tuple[Place, np.void, list[tuple[int, np.void]]]] = deque(maxlen=DENIED_KEPT)
-        """Kept decisions whose opinions are not logged yet, each with the list that will receive them."""
+        """Denied decisions whose opinions are not in the log yet: location, proposal, and the list to add them to."""
 
     def applied(self, batch: DecisionBatch, vetoes: Iterable[int], place: Place = (0, 0)) -> None:
         """Keep the denied rows of a batch; `vetoes` has a code for each row."""
@@ -72,7 +72,6 @@ class DeniedDecisions:
             self._unexplained.append((place, row, opinions))
 
     def latest(self) -> list[DeniedDecision]:
-        """Return the kept decisions, newest first."""
         return [self._told(*each) for each in reversed(self._kept)]
 
     def _told(self, proposer: int, row: np.void, opinions: Opinions, veto: int) -> DeniedDecision:
@@ -109,7 +108,7 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
 
 
 def _late_opinions(history: History, index: int, part: int) -> tuple[SignedOpinions, ...]:
-    """Return the first opinions that the log recorded on a single-round batch; none if they are still to come."""
+    """Return the opinions that a later entry recorded on payload `part` of entry `index`; empty if none has yet."""
     for committed in history.between(index + 1, index + ENTRIES_SEARCHED):
         for payload in payloads_of(committed.entry):
             late = decode(payload) if payload.startswith(bytes([PayloadKind.LATE_OPINIONS])) else None

@@ -32,13 +32,13 @@ from net.wire.kinds import CodecKind
 
 WAITING_MAX = 10_000
 BATCHES_KEPT = 8
-"""Maximum number of report batches queued for the next log entry. Dropped reports are requested again."""
+"""Maximum number of execution report batches queued for the next log entry. Dropped reports are requested again."""
 _JOURNALED, _PLACED, _CLOSED = range(3)
 """The stages of an order, in order. Each implies the earlier ones."""
 
 
 class GatewayAwayError(ConnectionError):
-    """The gateway or its venue was lost with orders in flight. They are reconciled when it returns."""
+    """The gateway or its venue was lost with orders in flight. The leader reconciles the orders after the outage."""
 
 
 class GatewayTroubleError(GatewayAwayError):
@@ -73,7 +73,8 @@ class _Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """The leader's fencing token. The gateway rejects an epoch or term lower than one that it has already seen."""
+    """The leader's fencing token. The gateway rejects a leader whose epoch or term is older than the newest it has
+    seen."""
 
     epoch: int
     term: int
@@ -112,7 +113,7 @@ class OrderFlow:
         """Set when the response to `request_reports` arrives, or the gateway is lost."""
 
     def turn_to(self, gateway_id: int, generation: int) -> None:
-        """Switch to a newly appointed gateway generation, and fail all waits for the previous one."""
+        """Switch to a newly appointed gateway process, and fail all waits for the previous process."""
         self._gateway, self._generation = gateway_id, generation
         self._reports.clear()
         self.gateway_lost(f"gateway generation {generation} was appointed")
@@ -137,7 +138,8 @@ class OrderFlow:
     async def execute(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
         """Send the orders of these decisions. Raises GatewayAwayError if the gateway or venue is lost meanwhile."""
         self.given.update(each.client_order_id for each in decisions)
-        decisions = [each for each in decisions if each.generation == self._generation]  # others must not be sent
+        # only the gateway process that a decision names may send it
+        decisions = [each for each in decisions if each.generation == self._generation]
         if not decisions:
             return
         if self._single_round is not None:
@@ -155,8 +157,8 @@ class OrderFlow:
             with tracer.span("order_placement") as span:
                 span.count = 0  # the calls were counted in the cycle that sent the orders
                 await self.journalled()
-        # Without a generation (log versions 1 and 2) the gateway may be of an earlier release, in which only the
-        # journal prevents duplicate orders.
+        # Before log version 3 the gateway may be of an earlier release, in which only the journal prevents duplicate
+        # orders. The leader then has to wait for the journal.
         last_report = self._last_report if toggles.async_confirmation and self._generation else None
         with tracer.span("order_validation") as span:
             span.count = len(names)
@@ -189,7 +191,8 @@ class OrderFlow:
 
     @property
     def awaits_journal(self) -> bool:
-        """Whether the gateway has yet to confirm that it journalled the latest orders. Its response brings reports."""
+        """Whether the gateway has yet to confirm that it journalled the latest orders. The confirmation brings
+        reports."""
         return self._unjournalled is not None and not self._unjournalled.done()
 
     async def journalled(self) -> None:
@@ -199,9 +202,9 @@ class OrderFlow:
             await unjournalled
 
     def start_over(self, last_report: Callable[[], int]) -> None:
-        """Stop waiting for the latest orders, because the leader is about to hand over all open ones again.
+        """Stop waiting for the latest orders, because the leader is about to resend all open orders.
 
-        `last_report` returns the number of the last report in the log.
+        `last_report()` returns the sequence number of the last execution report in the log.
         """
         self._unjournalled, self._last_report = None, last_report
 
@@ -221,7 +224,8 @@ class OrderFlow:
         return self._wire.send(self._gateway, ReportsSince(since).message())
 
     def take_reports(self, since: int) -> ReportBatch | None:
-        """Remove and return the signed batch that reaches furthest past report `since` without a gap, or None."""
+        """Remove and return the queued batch of reports that continues furthest from sequence number `since`, or
+        None."""
         batch = self._continuing(since)
         end = since if batch is None else batch.reports["sequence"][-1]
         later = [each for each in self._reports if batch is not None and each.reports["sequence"][-1] > end]
@@ -243,7 +247,6 @@ class OrderFlow:
         return since if batch is None else int(batch.reports["sequence"][-1])
 
     def deliver(self, message: Application) -> None:
-        """Handle a message from the gateway about orders."""
         if message.kind == OrderKind.REPORTS:
             if message.step != self._generation:
                 return
@@ -256,7 +259,7 @@ class OrderFlow:
         elif message.kind == OrderKind.PLACED:
             placed = Placed.decode(message.body)
             self._advance(placed.ids, _PLACED)
-            # Doubt can last long, and must not hold up other instruments.
+            # An order with an unknown outcome can stay so for long, and must not hold up other instruments.
             self._advance(placed.in_doubt, _CLOSED, is_confirmed=False)
         elif message.kind == OrderKind.CLOSED:
             closed = Closed.decode(message.body)

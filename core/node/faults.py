@@ -137,7 +137,7 @@ def first_fault(node: int, settings: Settings, session: Session) -> Fault:
 
 
 def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:
-    """Return the opposite opinions with full confidence, OPINION_DTYPE[k]: a lie that no peer can prove."""
+    """Return the opposite of `opinions` (OPINION_DTYPE rows) with full confidence. No peer can prove this lie."""
     changed = opinions.copy()
     changed["side"] = -opinions["side"]
     changed["confidence"] = 1.0

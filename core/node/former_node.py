@@ -24,7 +24,7 @@ from net.transport.endpoint import Endpoint
 
 
 class Agreement(Protocol):
-    """`core.cycle.Agreement`: what a cycle needs from its node."""
+    """What a `Cycle` of release 0.1 needs from its node; importable as `core.cycle.Agreement`."""
 
     async def agree(
         self, payloads: list[bytes], prepare: Callable[[int, int, bytes], None] | None
@@ -38,7 +38,7 @@ class Agreement(Protocol):
 
 
 class Cycle(NodeCycle):
-    """`core.cycle.Cycle`: takes execution reports from an agreement that offers them."""
+    """The `core.cycle.Cycle` of release 0.1. It takes execution reports from its `Agreement`, if that offers them."""
 
     def _take_reports(self) -> ReportBatch | None:
         take: Callable[[], ReportBatch | None] = getattr(self._agreement, "take_reports", super()._take_reports)
@@ -79,7 +79,8 @@ class _Parts:
 
 
 class Leader(NodeLeader):
-    """`core.leader.Leader`: the current leader behind the constructor of release 0.1, which takes one `swarm`."""
+    """The `core.leader.Leader` of release 0.1, whose constructor takes one `swarm` in place of the node's
+    components."""
 
     def __init__(
         self,
@@ -94,7 +95,6 @@ class Leader(NodeLeader):
         super().__init__(settings, state, cycle, orders, parts, parts, parts.event, on_cycle)
 
     def deliver(self, message: Application) -> None:
-        """Handle a message from the gateway."""
         self._orders.deliver(message)
 
     def take_reports(self) -> ReportBatch | None:

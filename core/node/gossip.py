@@ -43,7 +43,7 @@ class Topic(IntEnum):
     HOLDINGS = 1
     """Hash of positions and cash, and gross exposure in quanta, at the last multiple of `HASH_EVERY_ENTRIES`."""
     MEMORY = 2
-    """Number and digest of the lessons in the node's memory of trades."""
+    """Number and digest of the closed trades in the node's trade memory."""
     STRATEGY = 3
     """SHA-256 of the user's strategy; not published if the built-in agents trade."""
     GATEWAY_LINK = 4
@@ -77,7 +77,7 @@ class NodeGossip:
         strategy: bytes = b"",
         on_other_strategy: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """`memory()` returns the number of lessons and their 16-byte digest.
+        """`memory()` returns the number of trades in the trade memory, and their 16-byte digest.
 
         `on_disagreement(peer, index)` is called once for each peer whose state differs. `on_other_strategy(peer)` is
         called once for each peer whose strategy hash differs from `strategy`, the SHA-256 of this node's strategy.
@@ -119,16 +119,14 @@ class NodeGossip:
         self._hashes.clear()
 
     def digest(self) -> GossipDigest:
-        """Return a digest of the gossip that this node holds, from which a peer can tell what it lacks."""
+        """Return a digest of the gossip that this node holds, from which a peer can tell what this node lacks."""
         return self._gossip.digest()
 
     def deliver(self, sender: int, message: GossipMessage) -> None:
-        """Handle a gossip message from an authenticated node."""
         for send in self._gossip.step(sender, message, time.monotonic()):
             self._wire.send(send.to, send.message)
 
     async def run(self) -> None:
-        """Publish and exchange gossip until cancelled."""
         while True:
             self._publish()
             self._compare()
@@ -190,7 +188,6 @@ class NodeGossip:
         return {self._node: NEWEST_RULES} | {origin: said.rules for origin, said in self._liveness().items()}
 
     def news(self) -> tuple[PeerNews, ...]:
-        """Return a summary of each peer's latest gossip."""
         now = time.monotonic()
         rows = []
         for origin, said in sorted(self._liveness().items()):

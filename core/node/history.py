@@ -101,7 +101,6 @@ class OrderHistoryWriter:
         self._writing: threading.Thread | None = None
 
     def applied(self, state: SwarmState, applied: Applied) -> None:
-        """Record the orders of the entry that `state` has just applied."""
         found = entry_orders(state, applied, self._generation)
         if found is not None:
             self._generation = found.generation
@@ -122,7 +121,7 @@ class OrderHistoryWriter:
             self._writing.start()
 
     def restored(self, state: SwarmState) -> None:
-        """Continue after a snapshot, which skips entries that this node has not applied."""
+        """Continue after a snapshot was restored, and record the entries that it skipped as a gap."""
         self._end_file()
         self._skip_to(state.applied_index)
         self._generation = state.generations.current.number

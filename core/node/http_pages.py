@@ -41,8 +41,6 @@ def load_or_create_token(path: Path) -> str:
 
 
 class ControlPages:
-    """Serves a node's read-only HTTP routes."""
-
     def __init__(
         self,
         token: str,
@@ -58,7 +56,6 @@ class ControlPages:
         """Returns the number of plain HTTP requests that got no response."""
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
-        """Return the requested page, or an error response."""
         if not hmac.compare_digest(request.authorization.encode("latin-1", "replace"), self._wanted):
             text = b"send Authorization: Bearer and the token of keys/http.token\n"
             return HttpAnswer(401, "text/plain", text, (("www-authenticate", 'Bearer realm="tradetui"'),))

@@ -53,14 +53,14 @@ class Judge:
         self.opinions.deliver(sender, request, None if asked is None else self.prices.bars_at_hand(asked, request.step))
 
     def _answer_or_report(self, sender: int, request: Application) -> None:
-        """Judge a request while a log entry is applied. A bad request must not fail that entry."""
+        """Judge a request, and log any error: this may run while a log entry is applied, which must not fail."""
         try:
             self._answer(sender, request)
         except Exception as error:
             self.event(Severity.ERROR, f"cannot judge the proposals of node {sender}: {error!r}")
 
     async def _catch_up_first(self, sender: int, request: Application, index: int) -> None:
-        """Judge a request after applying log entry `index`. On a timeout send nothing; the leader retries."""
+        """Judge a request once log entry `index` is applied. After a timeout, send nothing; the leader retries."""
         if await self.progress.reached(index, ASK_AGAIN_S):
             await self._think_first(sender, request, always=not self.trader.needs_books)
 

@@ -37,7 +37,7 @@ TROUBLE_AGAIN_S = 1.0
 SWITCH_TIMEOUT_S = 10.0
 PROOFS_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
-"""Longest wait for open orders before the recording restarts. An order could rest at the venue indefinitely."""
+"""Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class ToggleAnswer:
 
     text: str
     stale: bool = False
-    """Whether the epoch that the change was signed for has ended. It must then be signed again to take effect."""
+    """Whether the change was signed for an epoch that has ended. The operator must then sign the change again."""
 
 
 class _Rest(NamedTuple):
@@ -96,13 +96,14 @@ class Leader:
         self._next_start = 0.0
         self.cycles_max = settings.cycles
         """Number of cycles after which trading stops; 0 means no limit. A client that has lost some cycle records
-        raises it with `Control.CYCLES`."""
+        raises the number with `Control.CYCLES`."""
         self.venue = VenueState.UNKNOWN
         self.activity = "following"
         self._trouble = ""
         """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
         self._settlement: Settlement | None = None
-        """Set only for a user's strategy on a recording, whose trades must not depend on timing."""
+        """Waits for each step's fills before the next step. Set only for a user's strategy on a recording, whose trades
+        must not depend on timing."""
         if settings.strategy and not self._prices.is_live:
             patience_s = settings.gateway_drain_s
             self._settlement = Settlement(state, orders, self._book_reports, self._reconcile, event, patience_s)
@@ -126,7 +127,6 @@ class Leader:
 
     @property
     def leads(self) -> bool:
-        """Whether this leader has been started and not stopped since."""
         return self._task is not None
 
     def start(self) -> None:
@@ -135,7 +135,6 @@ class Leader:
             self._task = essential(self._lead())
 
     def stop(self) -> None:
-        """Stop leading, because another node has taken over."""
         self.stand_down()
         if self._task is not None:
             self._task.cancel()
@@ -223,7 +222,7 @@ class Leader:
         given, names = self._orders.given, self._state.open_decisions.keys()
         is_late = not given.issuperset(names)
         self._orders.given = set(names)
-        return is_late and self._settlement is None  # a settlement sends them with the rest of their step
+        return is_late and self._settlement is None  # `Settlement` sends them with the rest of their step
 
     def _must_end_lap(self, step: int) -> bool:
         if self._prices.is_live or self._settlement is not None:
@@ -231,10 +230,10 @@ class Leader:
         return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
     async def _end_lap(self) -> None:
-        """Book the fills that closed the last lap's positions, before the recording restarts.
+        """Book the fills that closed all positions at the end of the recording, before the recording restarts.
 
-        Valued at the next lap's prices, those positions would show a false gain or loss, and the limits would act on
-        it.
+        At the recording's first prices, unbooked positions would show a false gain or loss, which the limits would act
+        on.
         """
         self._cycle.forget_last()
         deadline = time.monotonic() + LAP_END_TIMEOUT_S
@@ -291,7 +290,6 @@ class Leader:
         return 0 < self.cycles_max <= self._state.cycles_done
 
     def _rest(self) -> _Rest | None:
-        """Return why no cycle may run, or None if one may."""
         if self._is_done():
             return _Rest(done(self.cycles_max))
         if self._state.trading is TradingState.HALTED:
@@ -305,7 +303,7 @@ class Leader:
         return None
 
     async def _apply_changes(self) -> bool:
-        """Commit queued toggle changes and perform any ordered consensus switch. Return whether there was either."""
+        """Commit queued toggle changes and perform any requested consensus switch. Return whether there was work."""
         if not self._asked and self._state.switch_order is None:
             return False
         await self._follow_order()
@@ -319,7 +317,8 @@ class Leader:
         return True
 
     async def _carry_out(self, change: ToggleChange) -> ToggleAnswer:
-        """Commit `change` unless another leader already has, and switch the consensus mode if it requires that."""
+        """Commit `change` unless another leader already has, and switch the consensus mode if the change requires
+        it."""
         state, before = self._state, self._state.toggles
         if state.toggles_signed_ns != change.signed_ns:
             try:
@@ -342,7 +341,7 @@ class Leader:
         return ToggleAnswer(text, stale=True)
 
     def stand_down(self) -> None:
-        """Fail the queued toggle changes, so that clients resend them to the new leader. Each is applied only once."""
+        """Fail the queued toggle changes, so that clients resend them to the new leader. No change applies twice."""
         while self._asked:
             _tell(self._asked.popleft()[1], None)
 
@@ -379,7 +378,7 @@ class Leader:
         self.activity = f"{Duty.RECONCILING} orders"
         self._orders.start_over(lambda: self._state.last_report)
         if self._single_round is not None:
-            await self._single_round.start_over()  # first, so that the log has the opinions when it books a veto
+            await self._single_round.start_over()  # first, so that the opinions precede any veto in the log
         await self._commit_reports()
         await self._wait_for_proofs()
         self._orders.given = set(self._state.open_decisions)

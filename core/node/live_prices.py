@@ -41,7 +41,8 @@ from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
 LATE_MS_MAX: Final = 2_000
-"""Longest wait for a node's own bars after a step closes, or half a step if shorter. Then a leader asks its peers."""
+"""Longest wait for a node's own bars after a step closes; at most half a step. A leader then requests its peers'
+bars."""
 WRONG_BY: Final = 0.01
 """Relative error that `Fault.WRONG_PRICES` adds to each price."""
 LATE_STEPS: Final = 2
@@ -51,13 +52,14 @@ BARS_ASKED_MAX: Final = 10_000
 ASK_AGAIN_S: Final = 10.0
 """Minimum interval between refetches of disputed bars, so that a lying leader cannot get its peers rate-limited."""
 STEPS_AHEAD_MAX: Final = 2
-"""How far a request may be ahead of the current step, by this node's estimate of the exchange's time."""
+"""How many steps an opinion request may be ahead of the current step, by this node's estimate of the exchange's
+time."""
 NOTABLE_LATE_MS: Final = 5_000
-"""An instrument raises an alert if, within `RECENT_STEPS`, it is late for this long in total and for two steps."""
+"""Total time that an instrument must be late within `RECENT_STEPS` to raise an alert; at least two steps."""
 RECENT_STEPS: Final = 30
 OUTAGE_MS: Final = 15_000
 OUTAGE_STEPS_MIN: Final = 3
-"""A step without bars is decided only within `OUTAGE_MS` of the last decided step, or this many steps if longer."""
+"""Minimum of `OUTAGE_MS`, in steps. A step without bars is decided only that soon after the last decided step."""
 _OLD_RULES: Final = (
     "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
 )
@@ -66,7 +68,7 @@ _Result = TypeVar("_Result")
 
 
 class StepMissedError(RuntimeError):
-    """No quorum responded about a step in time. Nothing more is proposed for it."""
+    """No quorum responded to a step's opinion request in time. Nothing more is proposed for that step."""
 
 
 class LivePrices(Prices):
@@ -104,7 +106,8 @@ class LivePrices(Prices):
         self._asked_about = -1
         self._started_at = feed.newest_closed()
         self._leading: tuple[int, list[Cause]] = (-1, [])
-        """The step that this node last began as leader, and the causes that it proposes for it."""
+        """The step that this node last began as leader, and for each instrument the reason why it is not traded
+        then."""
         self._overruled: tuple[int, dict[int, Cause]] = (-1, {})
         self._prepared = (-1, b"")
         """The step that the trader was last prepared for, and which of that step's bars were known then."""
@@ -126,7 +129,7 @@ class LivePrices(Prices):
         return self._state.live_bars
 
     def _pass_on(self, take: Callable[[Bar], None], bar: Bar) -> None:
-        """Pass `bar` to `take`, applying the injected fault if there is one."""
+        """Pass `bar` to `take`, but altered, late or never if a price fault is injected."""
         fault = self._fault()
         if fault is Fault.WRONG_PRICES:
             first, high, low, close = (round(price * (1 + WRONG_BY)) + 1 for price in bar[:4])
@@ -156,7 +159,7 @@ class LivePrices(Prices):
     # This node's view of each instrument
 
     def listed_cause(self, instrument: int) -> Cause:
-        """Return why the exchange's listing blocks trading, or the log's cause if there is no newer listing."""
+        """Return why the exchange's listing blocks an instrument, or the reason in the log if that is more recent."""
         listings, logged = self._feed.listings, self._agreed.causes[instrument]
         if listings is not None and listings.knows(instrument):
             return Cause.of_status(listings.obstacles[instrument])
@@ -168,7 +171,7 @@ class LivePrices(Prices):
         return self.listed_cause(instrument) or (Cause.NONE if self._feed.is_ready(step, instrument) else Cause.NO_BAR)
 
     def _causes(self, step: int) -> list[Cause]:
-        """Return why each instrument is not traded at `step`. The causes are frozen when this node begins its cycle."""
+        """Return why each instrument is not traded at `step`. The result is fixed once this node leads that step."""
         if self._leading[0] == step:
             return self._leading[1]
         return [self._own_cause(step, instrument) for instrument in self._instruments]
@@ -183,7 +186,7 @@ class LivePrices(Prices):
         return await self._feed.until(step, closing_ms)
 
     def _patience_ms(self, step: int) -> int:
-        """Return the time until which a node waits for a step's first bar before it considers other sources."""
+        """Return the Unix time until which this node waits for a step's first bar before it turns to its peers."""
         return self._market.closing_ms(step) + min(self._market.step_ms // 2, LATE_MS_MAX)
 
     def _is_outage(self, step: int) -> bool:
@@ -197,7 +200,7 @@ class LivePrices(Prices):
     def prepare(self, step: int) -> None:
         """Let the trader read up to `step`, including any bars that have arrived since the last call.
 
-        This makes the trader start its step again, so never call it during a cycle.
+        The trader then restarts its step, so never call this during a cycle.
         """
         row = self._bars.first + step
         seen = step, self._bars.known(row, row + 1).tobytes()
@@ -264,7 +267,7 @@ class LivePrices(Prices):
         return await self.bar_check.is_confirmed(step)
 
     async def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> _Result:
-        """Await the decisions of `step` with a timeout, because peers never respond about bars that they lack."""
+        """Await the decisions of `step` with a timeout, because a peer that lacks the step's bars never responds."""
         self._first_answered = None
         try:
             async with asyncio.timeout(self.left_s(step) + grace_s):
@@ -321,7 +324,8 @@ class LivePrices(Prices):
         return self._rows(min(first, step), step)
 
     def _rows(self, first: int, last: int) -> NDArray[np.void]:
-        """Return the known bars of steps first..last, and an absent one for each instrument not traded at `last`."""
+        """Return the known bars of steps `first` to `last`, with a placeholder for each instrument not traded at
+        `last`."""
         row, count = self._bars.first, len(self._instruments)
         self._feed.carry(last)
         table = self._bars.table(row + first, row + last + 1)
@@ -335,7 +339,7 @@ class LivePrices(Prices):
         return rows.compress(self._bars.known(row + first, row + last + 1).ravel() | is_absent(rows))
 
     def overruled(self, rows: NDArray[np.void]) -> bool:
-        """Use the bars and causes that f + 1 peers returned for a cycle; return whether any price differed."""
+        """Adopt the bars and instrument states that f + 1 peers returned, and return whether any price differed."""
         step, differing = int(rows["step"].max()), self._steps_differing
         imposed = self._overruled[1] if self._overruled[0] == step else {}
         for _, _, _, _, _, volume, instrument in rows[rows["step"] == step].tolist():
@@ -412,7 +416,8 @@ class LivePrices(Prices):
         return own
 
     def _same_places(self, asked: NDArray[np.void], step: int) -> NDArray[np.void]:
-        """Return this node's version of each bar in `asked`. Bars of earlier steps that it lacks are copied."""
+        """Return this node's version of each bar in `asked`. If it lacks a bar of an earlier step, copy that from
+        `asked`."""
         row, first = self._bars.first, int(asked["step"].min())
         self._feed.carry(step)
         places = asked["step"] - first, asked["instrument"]
@@ -426,7 +431,7 @@ class LivePrices(Prices):
         return own
 
     def _judged_cause(self, step: int, instrument: int, proposed: int) -> Cause:
-        """Return this node's cause for not trading an instrument, given the cause that the leader proposes."""
+        """Return this node's reason for not trading an instrument, given the `Cause` that the leader has `proposed`."""
         own, punctuality = self._own_cause(step, instrument), self._feed.punctuality
         if own == proposed:
             return own
@@ -443,7 +448,7 @@ class LivePrices(Prices):
         return own
 
     def deliver(self, sender: int, message: Application) -> None:
-        """Handle a leader's request for bars that it lacks, a peer's response to that, or a digest of a peer's bars."""
+        """Handle a leader's request for missing bars, a peer's response to it, or a digest of a peer's bars."""
         if message.kind == OpinionKind.BARS and message.step == self._asked_about:
             if len(message.body) % BAR_DTYPE.itemsize == 0:
                 self._told[sender] = set(np.frombuffer(message.body, BAR_DTYPE).tolist())
@@ -466,7 +471,7 @@ class LivePrices(Prices):
         """Adopt the bars of the decisions just applied. If `leads`, report instruments that halt or resume."""
         self.adopt(self._agreed.rows(1))
         listings, causes, marks = self._feed.listings, self._agreed.causes, self._state.marks
-        if any(causes):  # A holding without any bar is marked at its cost, so use the tracks, which hold only closes.
+        if any(causes):  # `marks` values a holding without any bar at its cost; the tracks hold only real closes.
             marks = np.array(self._state.tracks.before(self._agreed.newest_step + 1).closes, np.int64)
         self._bars.last_closes = np.where(marks > 0, marks, self._bars.last_closes)
         for at, (before, cause) in enumerate(zip(self._reported, causes, strict=True)):

@@ -74,7 +74,8 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 LEARN_INTERVAL_S = 1.0
 ALONE_INTERVALS = 30
-"""Intervals with under half of its peers connected, after which a node dials all nodes to find their replacements."""
+"""A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
+because those peers may have been replaced."""
 
 
 class Node(FormerNodeMethods):
@@ -89,7 +90,7 @@ class Node(FormerNodeMethods):
         self._background: set[asyncio.Task[object]] = set()
         self._session = session
         self._certify = partial(with_word, node=node, sign=identity.sign)
-        """Adds this node's signature for the gateway to a Raft certificate, which has no signer."""
+        """Signs an entry's Raft certificate, which otherwise has no signer, so that the gateway accepts it."""
         self._deliver: Callable[[int, ConsensusMessage], None] | None = None
         folder = session.folder(f"node-{node}")
         chain = session.roster_chain()
@@ -354,7 +355,7 @@ class Node(FormerNodeMethods):
                 self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
     def _on_cycle(self, record: CycleRecord) -> None:
-        """Publish a cycle, unless the profiler slowed it."""
+        """Add a cycle to the trace, and send its record to the monitors unless the profiler slowed the cycle."""
         if self._state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
             record = replace(record, market_ns=self._market_ns(record.step))
         start_ns, end_ns, intervals = self._tracer.last_intervals
@@ -423,7 +424,6 @@ class Node(FormerNodeMethods):
                 self._spawn(self._prices.follow_books(Pause(self._session.pause_file)))
 
     async def close(self) -> None:
-        """Stop leading, close the links and the log."""
         self._observer.stop_leading()
         for task in list(self._background):
             task.cancel()

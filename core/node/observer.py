@@ -41,7 +41,7 @@ from net.transport.endpoint import Endpoint
 
 @dataclass(frozen=True, slots=True)
 class _Trading(LogFollower):
-    """Passes the log on to the components that trade, and to those that show the trading."""
+    """Passes applied entries and snapshots on to the trader, the prices, the gossip and the data for monitors."""
 
     trader: Trader
     gossip: NodeGossip
@@ -144,7 +144,7 @@ class _LogApplier:
 
 
 class ConsensusObserver:
-    """Receives the replica's events (`net.consensus.replica.shell.Observer`) and passes each to those it concerns.
+    """Receives the replica's events (`net.consensus.replica.shell.Observer`) and passes them to the node's components.
 
     To let another component follow the log, add a `LogFollower` to `followers`.
     """
@@ -170,7 +170,7 @@ class ConsensusObserver:
         results: NodeResults | None = None,
         gateways: GatewayLinks | None = None,
     ) -> None:
-        """`certify` is the same as in `OrderFlow`."""
+        """`certify` adds this node's signature to an entry whose certificate has no signer, as in Raft."""
         self._node = node
         self._state = state
         self._replica = replica
@@ -193,7 +193,7 @@ class ConsensusObserver:
         self.denied = DeniedDecisions(state.spec)
         self._updates = GatewayUpdates(node, state, replica, endpoint, certify, gateways)
         trading = _Trading(trader, gossip, chart, prices or Prices(state), leader, self.denials, self.denied)
-        # The chart values positions at the closes that `results` has just taken.
+        # The order matters: the chart in `trading` reads the closes that `results` has just recorded.
         self.followers: list[LogFollower] = [*filter(None, (gateways, results)), trading, self._updates]
         self._log = _LogApplier(state, checkpoint, self.followers, pending, leader, event)
 
@@ -222,7 +222,7 @@ class ConsensusObserver:
     def leader_changed(self, leader: int | None, term: int) -> None:
         if leader == self._node:
             mode = self._replica.mode
-            # A restarted Byzantine leader has given up its view, and another node may have been leading for long.
+            # A Byzantine leader that restarts has given up its view, so do not report it as the leader.
             if mode is not Mode.BFT or not self._replica.log.byzantine.state.nullified:
                 self._event(Severity.INFO, f"this node is the leader in term {term} (consensus mode {mode_name(mode)})")
             self.tell_operators_words()
@@ -261,7 +261,6 @@ class ConsensusObserver:
                 self._sought.add(entry.id)
 
     def peers(self) -> tuple[int, ...]:
-        """Return the other nodes of the current epoch."""
         return tuple(node for node in self._replica.membership.nodes if node != self._node)
 
     def evidence(self, culprit: int, reason: str, proof: bytes) -> None:

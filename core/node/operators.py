@@ -42,7 +42,7 @@ from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
 AHEAD_MAX_S: Final = 60.0
-"""A claim timestamped further ahead than this is refused: it would block claims with earlier timestamps."""
+"""A claim to control whose timestamp is further in the future is refused, because it would block later claims."""
 
 FREE_TO_READ: Final = frozenset(
     {
@@ -70,7 +70,6 @@ class ControlClaims:
         self.holder: InControl | None = None
 
     def follow(self, roster: Roster) -> None:
-        """Update the list of operators from a new roster."""
         self._names = {entry.id: entry.name for entry in roster.of_role("operator")}
 
     def claim(self, sender: int, claim: Claim) -> str:
@@ -124,9 +123,9 @@ class LoopProfiler:
         self._event = event
         self._profiling = False
         self._last_slowed = 0
-        """The cycle that was running when the last profile ended."""
+        """The number of the cycle that was running when the last profile ended."""
         self._excluded = range(0)
-        """Consecutive cycles that were excluded and not yet reported."""
+        """Consecutive cycles that were left out of the statistics and are not yet mentioned in the event log."""
 
     async def sample(self, seconds: float) -> dict[str, Any]:
         """Profile the loop; return the packed `samples` and the count of `decisions`. Raises ValueError if busy."""
@@ -167,7 +166,7 @@ class LoopProfiler:
 def process_use() -> ProcessUse:
     try:
         memory_bytes = resident_bytes()
-    except OSError:  # a sandbox may hide it
+    except OSError:  # a sandbox may hide the memory use
         memory_bytes = 0
     return ProcessUse(memory_bytes / 1e6, time.process_time())
 
@@ -178,7 +177,6 @@ def limits_text(state: SwarmState) -> str:
 
 
 def parameters_text(state: SwarmState) -> str:
-    """Format the parameters of the user's strategy that operators have set."""
     return ", ".join(f"{name} {value:.10g}" for name, value in sorted(state.parameters.items()))
 
 
@@ -311,7 +309,6 @@ class OperatorCommands:
         return {"text": f"committed: trading is {self.state.trading}"}
 
     async def _commit_limits(self, data: bytes) -> dict[str, object]:
-        """Commit new limits that an operator signed."""
         change = decode_limits(data)
         if not self.state.may_change(change):
             raise ValueError("the change of the limits is not signed by an operator")
@@ -322,7 +319,6 @@ class OperatorCommands:
         return {"text": f"committed: {limits_text(self.state)}"}
 
     async def _commit_parameters(self, data: bytes) -> dict[str, object]:
-        """Commit new parameters for the user's strategy that an operator signed."""
         change = decode_parameters(data)
         if not self.state.may_change(change):
             raise ValueError("the change of parameters is not signed by an operator")

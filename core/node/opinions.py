@@ -51,7 +51,7 @@ class OpinionKind(IntEnum):
     REQUEST_AFTER = 8
     """A request whose body starts with the index of a log entry that the peer must apply first; see `unwrapped`."""
     RECALL = 9
-    """A request for the opinions that the peer gave on these proposals before. If it has none, it vetoes them."""
+    """A request for the peer's earlier opinions on these proposals. A peer that has kept none vetoes the proposals."""
     BARS_DIGEST = 10
     """A digest of a follower's bars, sent to the leader when a live step ends; see `core.node.optimistic.bar_check`."""
 
@@ -79,8 +79,6 @@ def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.v
 
 
 class Request:
-    """An open request for opinions."""
-
     __slots__ = ("accepts", "after_index", "answers", "awaited", "done", "message", "other_bars", "rows", "timer")
 
     def __init__(self, rows: int, message: Application, after_index: int) -> None:
@@ -92,7 +90,7 @@ class Request:
         """The bars returned by each peer that disagreed with those in the request."""
         self.accepts: Callable[[SignedOpinions], bool] | None = None
         self.awaited = 0
-        """Number of responses to wait for until the request is first repeated, even if fewer make a quorum."""
+        """Number of responses to wait for, even if fewer make a quorum. It drops to 0 when the request is repeated."""
         self.timer: asyncio.TimerHandle | None = None
         self.done: asyncio.Future[tuple[SignedOpinions, ...]] = asyncio.get_running_loop().create_future()
 
@@ -135,9 +133,9 @@ class Opinions:
         """If not 0, peers judge this node's requests only after they have applied this log entry."""
 
     def set_voters(self, peers: Sequence[int], quorum: int) -> None:
-        """Set the voters to ask and the quorum, for open requests too.
+        """Set the voters to ask and the quorum, also for open requests.
 
-        The quorum includes this node. `peers` may include it too, but it sends no request to itself.
+        The quorum includes this node. If `peers` includes this node, it is skipped.
         """
         self._peers = tuple(peer for peer in peers if peer != self._node)
         self._quorum = quorum
@@ -288,7 +286,8 @@ class Opinions:
         return answer
 
     def _recalled(self, message: Application) -> tuple[bytes, bytes]:
-        """Return this node's earlier response to these proposals. If none is kept, veto them, as it may have before."""
+        """Return this node's earlier response to these proposals, or a veto if it is forgotten and may have been
+        one."""
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         deadline_ms = _split(message)[1]
         key = _key(message.records, bars, deadline_ms)

@@ -18,13 +18,13 @@ from core.strategy.trader import Trader
 from net.messages import Application
 
 STEPS_AHEAD_MAX = 256
-"""How far past the last decided step a proposal is judged. Judging advances the node's feed, which cannot go back."""
+"""Most steps past the last decided one for which proposals are judged. Judging advances the feed irreversibly."""
 
 _Result = TypeVar("_Result")
 
 
 class Prices:
-    """A market's prices. These defaults suit prices that every node holds from the start; see also `LivePrices`."""
+    """A node's source of prices. The default methods suit a recording; `LivePrices` overrides them for an exchange."""
 
     is_live = False
     """Whether steps follow the exchange's clock, so that the leader waits for each step and decisions age."""
@@ -50,11 +50,12 @@ class Prices:
         return proposals
 
     def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
-        """Return `cuts`, which is keyed by instrument, without the instruments that are not traded at `step`."""
+        """Drop the instruments that are not traded at `step` from `cuts`, a mask per instrument of what cut its
+        order."""
         return cuts
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
-        """Return the bars to log with the proposals, BAR_DTYPE[k], or None to log no bars."""
+        """Return the bars to log with the proposals, one BAR_DTYPE row for each, or None to log no bars."""
         return None
 
     async def is_confirmed(self, step: int) -> bool:
@@ -62,7 +63,7 @@ class Prices:
         return True
 
     def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> Awaitable[_Result]:
-        """Await the decisions of `step`. Raises StepMissedError `grace_s` after the next live step has ended."""
+        """Await the decisions of `step`. A live market raises StepMissedError `grace_s` after the next step ends."""
         return deciding
 
     def ask(
@@ -79,7 +80,7 @@ class Prices:
         return opinions.ask(step, proposals, bars, deadline_ms, after_index)
 
     def overruled(self, rows: NDArray[np.void]) -> bool:
-        """Use the bars that f + 1 peers returned, and return whether a price differed. A recording cannot change."""
+        """Adopt the bars that f + 1 peers returned, and return whether a price differed. A recording raises instead."""
         text = "the other nodes agree on different prices than this node's recording: give every node the same file"
         raise RuntimeError(text) from None
 
@@ -88,7 +89,7 @@ class Prices:
         return step > int(self._state.decided_step.max()) + STEPS_AHEAD_MAX
 
     def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
-        """Return this node's versions of the bars in an opinion request, or None if it cannot without waiting."""
+        """Return this node's versions of the bars in an opinion request, or None if they are not available at once."""
         return None
 
     async def own_bars(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
@@ -99,10 +100,10 @@ class Prices:
         """Handle another node's message about bars."""
 
     def decided(self, leads: bool = False) -> None:
-        """Follow the decisions that the state has just applied."""
+        """Update the prices from the decisions that the state has just applied."""
 
     def restored(self) -> None:
-        """Follow a state that came from a log or a snapshot."""
+        """Update the prices from a state that was restored from a log or a snapshot."""
 
 
 class RecordedPrices(Prices):

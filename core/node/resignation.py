@@ -42,7 +42,7 @@ _OF_THE_LEADER: Final = frozenset(
         *(Veto.PRICE_BAND, Veto.POSITION_LIMIT, Veto.EXPOSURE_LIMIT, Veto.NOTIONAL_LIMIT),
     }
 )
-"""Vetoes that suggest a faulty leader, unless it raised them itself. The other vetoes would hit any leader."""
+"""Vetoes that suggest a faulty leader, unless the leader raised them itself. Any leader would get the other vetoes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class _Streak:
 
 
 class ResignationPolicy(LogFollower):
-    """Decides when this node resigns. It runs on every node, so that a new leader knows which nodes have had a turn."""
+    """Decides when this node resigns as leader. It runs on every node, so a new leader knows who was vetoed before."""
 
     def __init__(self, node: int) -> None:
         self._node = node
@@ -87,7 +87,7 @@ class ResignationPolicy(LogFollower):
         """This node's own vetoed cycles since it became leader."""
         self._accepted_step = -1
         self._tried: set[int] = set()
-        """Leaders that were vetoed in this round."""
+        """The leaders whose orders were vetoed in the current round of resignations."""
         self._round_s = FIRST_ROUND_S
         self._round_ends_s = 0.0
         self._has_turn = True
@@ -166,7 +166,7 @@ class ResignationPolicy(LogFollower):
         return None
 
     def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
-        """Choose a successor. A handover can fail, so each attempt picks the next candidate."""
+        """Choose a successor. A transfer of leadership can fail, so each attempt picks the next candidate."""
         successor = candidates[self._attempts % len(candidates)]
         self._attempts += 1
         self._again_s = now_s + PATIENCE_S

@@ -41,9 +41,9 @@ from net.storage.files import replace_file
 STEPS_WAITING_MAX: Final = 256
 """Maximum number of steps that wait for an open order. Older steps are valued without it, and marked inexact."""
 SETTLED_MAX: Final = 64
-"""Number of settled steps that are added to the drawdown at once. A batch costs about as much as one step."""
+"""Number of finished steps that are added to the drawdown at once, which costs about as much as adding one."""
 CHECKPOINTS_KEPT: Final = 3
-"""Checkpoints whose results are kept. A node restarts from its last certified one, which may not be its newest."""
+"""Number of checkpoints whose results are kept. A node restarts from its last certified checkpoint, not its newest."""
 
 
 class _Step(msgspec.Struct):
@@ -59,11 +59,12 @@ class _Step(msgspec.Struct):
 
 
 class _Curve(msgspec.Struct):
-    """The equity curve: the drawdown of its settled part, and the steps after that. Money is in quanta."""
+    """The equity curve: the drawdown over the steps whose orders have all ended, and the later steps. Money in
+    quanta."""
 
     cash: int
     positions: list[int]
-    """Positions in lots. Like `cash`, they exclude the orders of `steps`."""
+    """Positions in lots. Like `cash`, they exclude the fills of the orders in `steps`."""
     steps: list[_Step] = []
     """The unsettled steps, oldest first. The latest step always stays in this list."""
     drawdown: Drawdown = Drawdown()
@@ -81,8 +82,6 @@ class _Curve(msgspec.Struct):
 
 
 class _Saved(msgspec.Struct):
-    """The results at one checkpoint."""
-
     index: int
     chain: bytes
     """`SwarmState.chain` after entry `index`."""
@@ -105,7 +104,7 @@ class NodeResults(LogFollower):
 
     @property
     def closes(self) -> NDArray[np.int64] | None:
-        """Closes of the last decided step, int64[n] ticks; None before the first decision."""
+        """Each instrument's close at the last decided step, in ticks; None before the first decision."""
         return np.array(self._curve.steps[-1].closes, np.int64) if self._curve.steps else None
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
@@ -176,7 +175,8 @@ class NodeResults(LogFollower):
                 curve.drawdown, curve.settled = curve.drawdown.after(curve.settled), []
 
     def _buy_and_hold(self, step: _Step) -> float | None:
-        """Return the benchmark's return at a step. Each lap of a recording invests the starting equity again."""
+        """Return the buy-and-hold return up to a step. Each pass through a recording invests the starting equity
+        again."""
         if self._data.spec.is_live:
             first = self._curve.first_closes
             # An instrument whose first price came after this step was not bought yet.
@@ -198,7 +198,7 @@ class NodeResults(LogFollower):
         return ProfitHistory(sampler.stride, packed, benchmark, *times_ns, step.number // data.layout.steps_per_lap)
 
     def _unsettled(self) -> list[float]:
-        """Return the end of the equity curve, with the fills that are known so far."""
+        """Return the equity at the steps that may have open orders, from the fills that are known so far."""
         curve = self._curve
         cash, positions, equity = curve.cash, list(curve.positions), list[float]()
         for step in curve.steps:

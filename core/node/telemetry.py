@@ -83,7 +83,6 @@ class NodeTelemetry:
         await self._schedule.close()
 
     def deliver(self, operator: int, message: Application) -> None:
-        """Handle a monitor's message on `Channel.TELEMETRY`."""
         if message.kind == Telemetry.SUBSCRIBE:
             wanted = unpack(message.body)
             since = int(wanted["from_cycle"]), int(wanted["events_after_ns"])
@@ -115,7 +114,6 @@ class NodeTelemetry:
         self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
 
     def events(self) -> tuple[EventRow, ...]:
-        """Return the buffered events, oldest first."""
         return tuple(event for _, event in self._events)
 
     def _push_cycles(self, operator: int) -> bool:
@@ -176,7 +174,6 @@ class NodeReporter:
     backfill: HistoryBackfill | None = None
 
     def report(self, events: tuple[EventRow, ...]) -> NodeReport:
-        """Return the node's current status, with `events` attached."""
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
         marks = self._marks()

@@ -25,7 +25,8 @@ _UNKNOWN: Final = -1
 class _Step:
     number: int
     bars: NDArray[np.int64]
-    """int64[n, 5]; `_UNKNOWN` for an instrument without a decision at this step."""
+    """Open, high, low, close and volume of each instrument, int64[n, 5]; `_UNKNOWN` if it was not decided at this
+    step."""
 
 
 class AgreedBars:

@@ -25,11 +25,9 @@ class Deadlines:
     """How far the clocks of two nodes may differ."""
 
     def at(self, now_ms: int) -> int:
-        """Return the deadline for decisions that are proposed now."""
         return now_ms + self.lifetime_ms
 
     def is_acceptable(self, deadline_ms: int, now_ms: int) -> bool:
-        """Return whether a peer accepts this deadline."""
         return deadline_ms > now_ms and not self.is_too_far(deadline_ms, now_ms)
 
     def is_too_far(self, deadline_ms: int, now_ms: int) -> bool:
@@ -37,7 +35,6 @@ class Deadlines:
         return deadline_ms > now_ms + self.lifetime_ms + self.skew_ms
 
     def is_half_over(self, deadline_ms: int, now_ms: int) -> bool:
-        """Return whether less than half of the lifetime is left."""
         return 2 * (deadline_ms - now_ms) < self.lifetime_ms
 
 

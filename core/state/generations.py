@@ -26,25 +26,26 @@ CountedFills = dict[int, tuple[int, int]]
 
 @dataclass(frozen=True, slots=True)
 class Generation:
-    """One appointed start of a gateway."""
+    """One run of a gateway process, appointed by a log entry as the only sender of orders."""
 
     number: int = 0
     gateway: int = GATEWAY_ID
     """Roster id of the gateway."""
     nonce: bytes = b""
-    """Random bytes, kept only in the appointed process's memory, that distinguish it from others with the same key."""
+    """Random bytes that distinguish the appointed process from others with the same key. The process never saves
+    them."""
     index: int = 0
     """Log index of the appointment."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidacy:
-    """A gateway's signed offer to become the next generation. In the log it is the appointment."""
+    """A gateway's signed offer to become the active gateway. Committing the offer to the log appoints the gateway."""
 
     gateway: int
     nonce: bytes
     succeeds: int
-    """Number of the generation to replace. The offer is void once that one is replaced, so it cannot be replayed."""
+    """Number of the generation to replace. After that generation the offer is void, so it cannot be replayed."""
     signature: bytes
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
@@ -87,12 +88,13 @@ class Generations:
     in_doubt: dict[str, int] = field(default_factory=dict)
     """Instrument by client order id of the open orders whose fate is unknown. These instruments are not traded."""
     counted: dict[str, CountedFills] = field(default_factory=dict)
-    """The fills that the log has booked for each open order, so that a successor reports only the others."""
+    """The fills that the log has booked for each open order, so that the next gateway does not report them again."""
 
     def appoint(self, candidacy: Candidacy, index: int, open_orders: Iterable[tuple[str, int]]) -> str:
         """Apply the appointment in entry `index`; return why it changes nothing, or an empty string.
 
-        `open_orders` are pairs of client order id and instrument. All of them are in doubt from now on.
+        `open_orders` are pairs of client order id and instrument. The new gateway cannot know whether these orders were
+        sent, so they are added to `in_doubt`.
         """
         if not candidacy.is_signed(self.keys):
             return f"the appointment is not signed by gateway {candidacy.gateway}"
@@ -104,7 +106,7 @@ class Generations:
         return ""
 
     def count(self, name: str, trade_id: int, lots: int, price_ticks: int) -> None:
-        """Record a fill of an order that stays open. A successor repeats a counted trade with 0 lots."""
+        """Record a fill of an order that stays open. The first record wins: a later gateway repeats it with 0 lots."""
         self.counted.setdefault(name, {}).setdefault(trade_id, (lots, price_ticks))
 
     def close(self, name: str) -> None:
@@ -120,7 +122,7 @@ class Generations:
 
     @classmethod
     def from_row(cls, row: Any) -> Generations:
-        """Undo `to_row`. Raises ValueError or TypeError for another row."""
+        """Undo `to_row`. Raises ValueError or TypeError for invalid values."""
         keys, current, previous, in_doubt, counted = row
         fills = {name: {trade_id: (lots, price) for trade_id, (lots, price) in each} for name, each in counted}
         return cls(dict(keys), Generation(*current), Generation(*previous), dict(in_doubt), fills)

@@ -24,7 +24,8 @@ from net.consensus.membership import encode_membership
 
 @dataclass(frozen=True, slots=True)
 class InheritedOrder:
-    """An open decision of an earlier generation. It may be at the venue, on its way there, or never sent."""
+    """An open order that was decided for an earlier gateway. It may be at the venue, on its way there, or never
+    sent."""
 
     request: OrderRequest
     counted: CountedFills
@@ -32,7 +33,7 @@ class InheritedOrder:
 
 @dataclass(frozen=True, slots=True)
 class Handover:
-    """Everything that a generation must know before it sends an order."""
+    """The state that a newly appointed gateway must know before it sends an order."""
 
     generation: Generation
     predecessor: Generation
@@ -73,7 +74,7 @@ class Handover:
 
 
 def encode_handover(state: SwarmState, epoch: int) -> bytes:
-    """Encode the current generation's handover. `state` must be just after its appointment, an entry of `epoch`."""
+    """Encode the `Handover` for the gateway whose appointment, an entry of `epoch`, `state` has just applied."""
     generations, portfolio = state.generations, state.portfolio
     inherited = [each for each in state.open_decisions.values() if each.generation < generations.current.number]
     filled = state.orders_closed.get(OrderState.FILLED, 0)
@@ -111,7 +112,7 @@ def decode_handover(data: bytes) -> Handover:
 
 
 def handover_bytes(data: bytes) -> bytes:
-    """Return what a voter signs for an encoded handover."""
+    """Return the digest that a voter signs for an encoded `Handover`."""
     return hashlib.sha256(b"tradetui handover" + data).digest()
 
 

@@ -1,4 +1,5 @@
-"""Judging, checking and counting the opinions that follow an entry of single-round execution."""
+"""Verifies and counts the opinions on a batch that was committed before its opinions arrived (single-round
+execution)."""
 
 from __future__ import annotations
 
@@ -15,8 +16,9 @@ from net.consensus.certificate import Verifier
 
 
 def portfolio_before(state: SwarmState, step: int, proposals: NDArray[np.void]) -> Portfolio:
-    """Return the portfolio to judge `proposals` on. A slow node may have applied their entry already, and must not
-    count their orders twice.
+    """Return the portfolio without the reservations of `proposals`.
+
+    A slow node may have applied their entry before it judges them, and must not count their orders twice.
     """
     instruments = set(proposals["instrument"].tolist())
     own = [name for name, each in state.open_decisions.items() if each.step == step and each.instrument in instruments]
@@ -38,7 +40,7 @@ def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier)
 def late_vetoes(batch: DecisionBatch, payload: bytes, electorates: Sequence[Verifier]) -> list[int]:
     """Return a `Veto` code for each row of `batch`, from the encoded `LateOpinions` in `payload`.
 
-    Raises ValueError unless they are the genuine opinions of a quorum of one of the `electorates`.
+    Raises ValueError unless a quorum of one of the voter sets in `electorates` signed the opinions.
     """
     late = decode(payload) if payload else None
     if not isinstance(late, LateOpinions):

@@ -28,7 +28,7 @@ _EXPOSURE_MAX: Final = 1 << 62
 
 
 class Holdings(Protocol):
-    """Lots held and in flight, each int64[n]: a `core.state.portfolio.Portfolio`, or a copy from an earlier index."""
+    """Lots held and in flight for each instrument: a `core.state.portfolio.Portfolio`, or an earlier copy of one."""
 
     @property
     def instruments(self) -> int: ...
@@ -50,11 +50,12 @@ class MarkedHoldings(Protocol):
     def instruments(self) -> int: ...
 
     def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
-        """Return the marks in ticks, the lots held, being bought and being sold, and the sum of `worst_exposure`."""
+        """Return four lists by instrument (mark in ticks, lots held, being bought, being sold) and the gross
+        exposure."""
 
 
 class MarkedArrays:
-    """Implements `MarkedHoldings` for a portfolio and its marks, int64[n] ticks."""
+    """Implements `MarkedHoldings` for a portfolio and each instrument's mark price in ticks."""
 
     __slots__ = ("instruments", "marks", "portfolio")
 
@@ -150,7 +151,7 @@ def limits_for_equity(
 
 
 def worst_exposure(portfolio: Holdings, marks: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return each absolute position's value at `marks`, int64[n] quanta, in the worst case for orders in flight."""
+    """Return each position's absolute value at `marks` in quanta, if the orders in flight fill in the worst way."""
     held = portfolio.positions
     lots: NDArray[np.int64] = np.maximum(held + portfolio.reserved_buy, portfolio.reserved_sell - held)
     return _value(lots, marks)
@@ -169,7 +170,7 @@ def total(values: NDArray[np.int64]) -> int:
 
 
 def price_band(marks: NDArray[np.int64], limits: Limits) -> NDArray[np.int64]:
-    """Return how far a limit price may be from each mark, int64[n] ticks; at least two, enough to cross a spread."""
+    """Return how many ticks a limit price may be from each mark; at least two, enough to cross a spread."""
     # Divide before multiplying, so that a huge mark cannot overflow.
     bps = limits.price_band_bps
     band: NDArray[np.int64] = np.maximum(marks // 10_000 * bps + marks % 10_000 * bps // 10_000, 2)
@@ -282,7 +283,7 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
 def marked(
     marks: NDArray[np.int64], proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
 ) -> NDArray[np.int64]:
-    """Return a copy of `marks`, updated with the closes of `bars`, or without bars with the proposals' limit prices."""
+    """Return a copy of `marks` that is updated with the closes of `bars` or, if None, the proposals' limit prices."""
     marked = marks.copy()
     if bars is not None:
         if min(bars["volume"].tolist(), default=0) < 0:

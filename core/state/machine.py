@@ -74,7 +74,7 @@ OPEN_DECISIONS_MAX: Final = ORDERS_IN_FLIGHT_MAX
 ORDER_TERMS: Final = ("step", "instrument", "side", "quantity", "limit_price")
 """Columns of a proposal, in the order of the fields of `OpenDecision`."""
 JUDGED_INDICES_MAX: Final = 64
-"""How many entries a proposal may lie after the state that it was judged on. A later one is denied."""
+"""Most log entries between a batch and the state that its limit check used. A batch that comes later is denied."""
 _DUPLICATE: Final = Veto.DUPLICATE.value
 _CHANGES_EXPOSURE: Final = (DecisionBatch, ReportBatch, LimitsChange)
 
@@ -127,11 +127,11 @@ class SwarmState:
     applied_index: int = 0
     open_decisions: OrderedDict[str, OpenDecision] = field(default_factory=OrderedDict)
     memberships_before: tuple[tuple[int, Membership], ...] = ()
-    """Earlier memberships, each with its last epoch, oldest first. They are kept while their decisions may be open."""
+    """Earlier memberships, each with its last epoch, oldest first. Each is kept while orders from then may be open."""
     decided_step: NDArray[np.int64] = field(init=False)
-    """int64[n]: last step decided for each instrument, -1 for none."""
+    """The last decided step of each instrument; -1 for none."""
     marks: NDArray[np.int64] = field(init=False)
-    """int64[n]: each instrument's mark price in ticks, taken from its last decision."""
+    """Each instrument's mark price in ticks, taken from its last decision."""
     live_bars: AgreedBars | None = field(init=False)
     """The agreed bars of a live market; None for a recorded market."""
     cycles_decided: int = 0
@@ -147,11 +147,11 @@ class SwarmState:
     assessed: deque[tuple[tuple[object, ...], tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
-    """Cached results of `_assess` with their inputs, cleared after each payload. A leader needs each several times."""
+    """Inputs and results of `_assess`, which a leader calls repeatedly. The cache is cleared after each payload."""
     tracks: PositionTracks = field(init=False)
     """The target, stop and price extremes of each position, from the decisions that carry closing prices."""
     generations: Generations = field(init=False)
-    """The gateways, the one that is appointed, and the orders in doubt."""
+    """The gateways' keys, the appointed gateway, and the open orders whose outcome is unknown."""
     venue_rules: VenueRules = field(init=False, compare=False)
     """The venue's current tick sizes, lot sizes and minimums, which proposals satisfy."""
 
@@ -169,7 +169,8 @@ class SwarmState:
 
     @property
     def signed_ns(self) -> int:
-        """The newest timestamp of any applied signed change. A new change must have a later one to be sure to apply."""
+        """The newest timestamp of any applied signed change. A change with a later timestamp is never ignored as
+        old."""
         dates = self.trading_pressed_ns, self.limits_signed_ns, self.toggles_signed_ns, self.parameters_signed_ns
         return max(dates)
 
@@ -219,8 +220,7 @@ class SwarmState:
         return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
 
     def apply(self, committed: Committed, denied: bool = False) -> Applied:
-        """Apply the next log entry. If it is `denied`, its decisions count as decided and denied, and it has no other
-        effect.
+        """Apply the next log entry. If the entry is `denied`, its only effect is that its decisions count as denied.
 
         In auto mode, a payload that is critical in the current state and lacks its Byzantine certificate is denied too.
         Raises ValueError if entries come out of order (a bug of the caller, never bad data), and UnknownRulesError for
@@ -326,7 +326,7 @@ class SwarmState:
         return Applied(change)
 
     def _apply_parameters(self, change: ParametersChange) -> Applied:
-        if self.rules < RULES_OF_OWN_UNITS:  # release 0.1 cannot read it
+        if self.rules < RULES_OF_OWN_UNITS:  # release 0.1 cannot read this payload
             return Applied(problem=f"rules {self.rules} do not support strategy parameters")
         if not self.may_change(change):
             return Applied(change, problem="unauthorised change of parameters")
@@ -360,7 +360,6 @@ class SwarmState:
 
     @property
     def operator_keys(self) -> dict[int, bytes]:
-        """The operators' public keys by roster id."""
         return {signer: key for signer, key in self.trading_keys.items() if key != self.gateway_key}
 
     @property
@@ -414,8 +413,7 @@ class SwarmState:
         return next((members for until, members in self.memberships_before if epoch <= until), self.membership)
 
     def judge_limits(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> tuple[int, bytes]:
-        """Check proposals against the limits, and return the `judged_index` and `limit_vetoes` of their
-        `DecisionBatch`."""
+        """Check proposals against the limits. Return `judged_index` and `limit_vetoes` for their `DecisionBatch`."""
         vetoes = self._assess(proposals, bars)[0].tobytes()
         return self.applied_index, vetoes if any(vetoes) else b""
 
@@ -470,7 +468,8 @@ class SwarmState:
     def _assess(
         self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
     ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-        """Return `core.state.limits.assess` of proposals at their own marks. Do not modify the cached result."""
+        """Return `core.state.limits.assess` at the prices that the proposals would set. Do not modify the cached
+        result."""
         portfolio = self.portfolio
         arrays = proposals, self.marks, portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
         inputs = *map(np.ndarray.tobytes, arrays), None if bars is None else bars.tobytes(), self.limits
@@ -482,7 +481,7 @@ class SwarmState:
         return found
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
-        """Return which proposals need Byzantine consensus in auto mode, bool[k]. For `bars`, see `DecisionBatch`."""
+        """Return whether each proposal needs Byzantine consensus in auto mode. For `bars`, see `DecisionBatch`."""
         return self._assess(proposals, bars)[1].copy()
 
     @property
@@ -528,7 +527,7 @@ class SwarmState:
         return Applied(batch, accepted, denied, tuple(vetoes))
 
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
-        """Return the `Veto` of each row in entry `index`: the first reason that applies."""
+        """Return the first `Veto` that applies to each row of `batch`, which is in log entry `index`."""
         rows = batch.proposals
         reasons: list[Sequence[int]] = [self._assess(rows, batch.bars)[0].tobytes(), batch.limit_vetoes]
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:

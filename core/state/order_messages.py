@@ -23,7 +23,7 @@ class Wire(Protocol):
 
 
 class OrderBody(msgspec.Struct, omit_defaults=True):
-    """The base of all bodies. A field that has its default value is not sent."""
+    """The base class of the message bodies. A field that has its default value is not sent."""
 
     kind: ClassVar[OrderKind]
 
@@ -32,7 +32,7 @@ class OrderBody(msgspec.Struct, omit_defaults=True):
 
     @classmethod
     def decode(cls, body: bytes) -> Self:
-        """Raises ValueError if `body` is malformed. An integer may also be sent as a float or a string."""
+        """Decode `body`, accepting a float or a string for an integer. Raises ValueError if `body` is malformed."""
         return msgspec.msgpack.decode(body, type=cls, strict=False)
 
     @classmethod
@@ -46,7 +46,7 @@ class OrderBody(msgspec.Struct, omit_defaults=True):
 
 
 class Prepare(OrderBody):
-    """Build the orders of an uncommitted payload, but do not send them. `epoch` and `index` are its expected place."""
+    """Asks the gateway to build, but not send, the orders of a payload that should commit at `epoch` and `index`."""
 
     kind = OrderKind.PREPARE
     epoch: int
@@ -55,12 +55,12 @@ class Prepare(OrderBody):
 
 
 class Execute(OrderBody):
-    """Send the orders at `positions` of payload number `part` of a committed entry."""
+    """Asks the gateway to send the orders in rows `positions` of payload number `part` of a committed entry."""
 
     kind = OrderKind.EXECUTE
     epoch: int
     term: int
-    """With `epoch`, the sender's fencing token."""
+    """The sender's term. The gateway rejects a leader whose epoch and term are outdated."""
     in_flight: int
     part: int
     positions: list[int]
@@ -70,7 +70,7 @@ class Execute(OrderBody):
     opinions: bytes = b""
     """The encoded `LateOpinions`, if the entry was decided in a single round."""
     since: int = -1
-    """Unless negative, the response includes the reports after this number."""
+    """Unless negative, the response includes the execution reports after this sequence number."""
 
 
 class ReportsSince(OrderBody):
@@ -102,13 +102,13 @@ class OperatorChange(OrderBody):
 
 
 class Appointed(OrderBody):
-    """The appointed generation. Only the appointed gateway gets the signed `handover` (`core.state.handover`)."""
+    """Announces the active gateway's appointment. Only that gateway gets `handover`, the signed state to start from."""
 
     kind = OrderKind.GENERATION
     number: int
     nonce: bytes
     wanted: bool
-    """Whether the receiver should offer to succeed this generation."""
+    """Whether the receiving gateway should offer to become the next active gateway."""
     handover: bytes = b""
     signature: bytes = b""
 
@@ -122,7 +122,7 @@ class Journaled(OrderBody):
 
 
 class Placed(OrderBody):
-    """The venue acknowledged these orders, except for those `in_doubt`, which the leader must not wait for."""
+    """The venue acknowledged the orders `ids`. The outcome of those `in_doubt` is unknown; the leader must not wait."""
 
     kind = OrderKind.PLACED
     ids: list[str]
@@ -142,11 +142,11 @@ class Refused(OrderBody):
     ids: list[str]
     reason: str
     trouble: bool = False
-    """Whether the gateway failed, not the orders, so that they may be requested again."""
+    """Whether the fault lies with the gateway rather than the orders, so that the leader may resend them."""
 
 
 class VenueStatus(OrderBody, omit_defaults=False):
-    """The state of a generation's connection to the venue."""
+    """The state of a gateway's connection to the venue, and the number of that gateway's appointment."""
 
     kind = OrderKind.VENUE
     state: VenueState

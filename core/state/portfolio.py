@@ -27,7 +27,7 @@ OPEN_LOTS_MAX: Final = 256
 """Open lots kept per instrument; beyond it the two oldest are merged into one."""
 
 TRADE_IDS_MAX: Final = 512
-"""Trade ids remembered per instrument. When there are more, the lower half is replaced by a floor."""
+"""Trade ids remembered per instrument. Beyond this, the lower half is dropped, and all ids that low count as seen."""
 
 ORDERS_IN_FLIGHT_MAX: Final = 10_000
 
@@ -39,12 +39,10 @@ _FEW_INSTRUMENTS: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class Fill:
-    """One execution that the venue reported."""
-
     client_order_id: str
     trade_id: int
-    """The venue's trade id, which must increase within an instrument; a connector numbers trades by time if the venue's
-    ids are not numbers. An id at or below the floor of the remembered ids counts as a duplicate."""
+    """The venue's trade id, which must increase within an instrument. If the venue's ids are not numbers, the connector
+    numbers the trades by time. An id lower than all remembered ids may count as a duplicate (`TRADE_IDS_MAX`)."""
     instrument: int
     side: int
     """core.model.proposals.Side: +1 bought, -1 sold."""
@@ -290,7 +288,6 @@ class Portfolio:
         return self._open_value[instrument] / abs(held) if held else 0.0
 
     def average_prices(self) -> list[float]:
-        """Return the `average_price` of every instrument."""
         each = zip(self._open_value, self.positions.tolist(), strict=True)
         return [value / abs(held) if held else 0.0 for value, held in each]
 
@@ -301,7 +298,6 @@ class Portfolio:
         return held * mark - side * self._open_value[instrument] - self._open_fees[instrument]
 
     def unrealised_profits(self, marks: list[int]) -> list[int]:
-        """Return `unrealised` for every instrument."""
         each = zip(self.positions.tolist(), marks, self._open_value, self._open_fees, strict=True)
         return [held * mark - (value if held > 0 else -value) - fees for held, mark, value, fees in each]
 
@@ -404,7 +400,6 @@ class TradingResults:
     """Number of closed trades with a profit after fees."""
 
     def marked(self, equity: int) -> None:
-        """Update the high and the drawdown with the current equity."""
         self.equity_high = max(self.equity_high, equity)
         if self.equity_high - equity > self.drawdown:
             self.drawdown, self.drawdown_from = self.equity_high - equity, self.equity_high
@@ -427,7 +422,7 @@ class TradingResults:
 
     @classmethod
     def from_row(cls, row: Any) -> TradingResults:
-        """Undo `to_row`. Raises ValueError or TypeError for another row."""
+        """Undo `to_row`. Raises ValueError or TypeError for invalid values."""
         high, drawdown, fallen_from, turnover, closed, won = map(int, row)
         found = cls(high, drawdown, fallen_from, turnover, closed, won)
         if min(found.drawdown, found.turnover, found.closed_trades) < 0 or found.winning_trades > found.closed_trades:

@@ -23,7 +23,7 @@ class Tracks(NamedTuple):
     """Sign of the last target; after a stop, the side of the position that was stopped."""
     targets: list[int]
     stops: list[int]
-    """The `Reason` of the stop that keeps the instrument flat, or 0."""
+    """The `Reason` of the triggered exit, such as a stop loss, that keeps each instrument flat; otherwise 0."""
     sides: list[int]
     """Sign of the position that was held when the decision was made."""
     entry_steps: list[int]
@@ -34,7 +34,6 @@ class Tracks(NamedTuple):
 
     @classmethod
     def undecided(cls, instruments: int) -> Tracks:
-        """Return the tracks before the first decision."""
         return cls([-1] * instruments, *[[0] * instruments] * (len(cls._fields) - 1))
 
     def at_close(
@@ -83,7 +82,6 @@ class Tracks(NamedTuple):
         return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
 
     def of(self, instruments: Sequence[int]) -> Tracks:
-        """Return the tracks of some instruments."""
         return Tracks._make([values[at] for at in instruments] for values in self)
 
     def replaced(self, instruments: Sequence[int], part: Tracks) -> Tracks:
@@ -101,7 +99,8 @@ class PositionTracks:
     def __init__(self, instruments: int) -> None:
         self._latest = Tracks.undecided(instruments)
         self._previous = self._latest
-        """The tracks one decision earlier: a leader that takes over a half-decided step must see how it began."""
+        """The tracks before the latest decisions. A leader that takes over a half-decided step needs its starting
+        state."""
         self._is_used = False
         self._newest_step = -1
 
@@ -118,7 +117,8 @@ class PositionTracks:
         return self._latest.replaced(decided, self._previous.of(decided))
 
     def decided(self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int]) -> None:
-        """Record decisions, also denied ones. `closes` has one price per row, `positions` one per instrument."""
+        """Record decisions, including denied ones. `closes` has a price per row, and `positions` lots per
+        instrument."""
         self._is_used = True
         rows = list(rows)
         if not rows:
@@ -144,7 +144,7 @@ class PositionTracks:
         reasons: Sequence[int],
         positions: Sequence[int],
     ) -> None:
-        """Do what `decided` does for a new step with one row per instrument, given as columns."""
+        """Record a new step's decisions like `decided`, from lists that have one value per instrument."""
         self._is_used, self._newest_step, self._previous = True, step, self._latest
         self._latest = self._latest.after([step] * len(closes), closes, targets, order_sides, reasons, positions)
 

@@ -23,7 +23,7 @@ KEPT_INDICES: Final = 96
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """A copy of the inputs of the limit check: lots held and in flight, marks in ticks (int64[n] each), and limits."""
+    """A copy of the inputs of the limit check: each instrument's lots held and in flight, its mark, and the limits."""
 
     positions: NDArray[np.int64]
     reserved_buy: NDArray[np.int64]
@@ -42,7 +42,6 @@ class Exposure:
 
 
 def exposure_of(portfolio: Portfolio, marks: NDArray[np.int64], limits: Limits) -> Exposure:
-    """Return a copy of the current exposure."""
     return Exposure(
         portfolio.positions.copy(), portfolio.reserved_buy.copy(), portfolio.reserved_sell.copy(), marks.copy(), limits
     )

@@ -1,4 +1,4 @@
-"""Books a gateway's execution reports in the replicated state: fills, ended orders, transfers and doubts."""
+"""Books a gateway's execution reports in the replicated state: fills, ended orders, transfers and unknown outcomes."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Books(Protocol):
 
 
 def apply_reports(books: Books, batch: ReportBatch) -> Applied:
-    """Book the reports that follow `books.last_report`, if they come from the active gateway generation."""
+    """Book the reports after number `books.last_report`, if they come from the currently appointed gateway."""
     current = books.generations.current
     if (batch.generation, batch.gateway) != (current.number, current.gateway):
         return Applied(batch, problem=f"ignored reports of gateway generation {batch.generation}, which is not active")

@@ -51,9 +51,10 @@ class ToggleChange:
 
     toggles: Toggles
     switch: SwitchOrder | None
-    """Order to switch to the mode in `toggles`; None if that mode was already running at signing."""
+    """The signed request to switch to the consensus mode in `toggles`; None if that mode was already running."""
     signed_ns: int
-    """Unix time of signing, raised if necessary above that of every change the signer knows. The newest wins."""
+    """Unix time of signing, made later than every change that the signer knows. The change with the latest time
+    wins."""
     signer: int
     """Roster id of an operator."""
     signature: bytes
@@ -66,7 +67,7 @@ class ToggleChange:
 def sign_toggles(
     toggles: Toggles, epoch: Epoch, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
 ) -> ToggleChange:
-    """Return a signed change. It includes a switch order if `toggles` select another mode than the current `epoch` has.
+    """Return a signed change, with a request to switch the consensus mode if `toggles` and `epoch` differ in it.
 
     Raises `SwitchError` if the epoch cannot switch to that mode.
     """
@@ -140,7 +141,6 @@ def decode_limits(data: bytes) -> LimitsChange:
 
 
 PARAMETERS_MAX: Final = 100
-"""Maximum number of parameters in one change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,12 +194,13 @@ class TradingState(StrEnum):
 
     @property
     def confirmation(self) -> str:
-        """The start of a gateway's response in this state. Monitors of every release look for it."""
+        """The text with which a gateway's response confirms this state. Monitors of every release match it."""
         return f"the gateway is {self}"
 
     @classmethod
     def reported_by(cls, response: str) -> TradingState | None:
-        """Return the state that ends a gateway's or leader's response. No release sends it in a field of its own."""
+        """Parse the trading state from the end of a gateway's or leader's response, which has no field for the
+        state."""
         return next((state for state in cls if response.endswith(f" is {state}")), None)
 
 

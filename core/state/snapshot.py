@@ -184,12 +184,12 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
 
 
 def is_proven(committed: Committed) -> bool:
-    """Return whether this node can prove the entry to the gateway. Only a Byzantine certificate needs signatures."""
+    """Return whether the entry's certificate can convince the gateway. Only a Byzantine one needs signatures."""
     return committed.certificate.mode is not Mode.BFT or bool(committed.certificate.signers)
 
 
 def proofs_of(state: SwarmState) -> bytes:
-    """Encode the signed Byzantine entries of all open decisions, for `adopt_proofs` on this node or a peer."""
+    """Encode the entries of all open decisions with their signed certificates, as input for `adopt_proofs`."""
     found = {
         d.committed.entry.index: d.committed for d in state.open_decisions.values() if d.committed.certificate.signers
     }
@@ -245,7 +245,7 @@ def _committed_fields(committed: Committed) -> tuple[Any, ...]:
         committed.epoch,
         (entry.index, entry.term, int(entry.kind), entry.payload),
         _statement(committed.certificate, Phase.FINALIZE, entry.term),
-        # A witness is part of the entry's own bytes, the same on every node.
+        # The Byzantine certificate of a critical entry is part of the entry's own bytes, the same on every node.
         None
         if witness is None
         else (_statement(witness, witness.phase, witness.term), witness.signers, witness.signatures),
@@ -317,7 +317,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
 
 
 def starting_limits(settings: Settings, spec: MarketSpec, equity: int) -> Limits:
-    """Return the limits that the settings name; the others are fractions of `equity`, in quanta."""
+    """Return the initial limits. Those that the settings omit are fractions of `equity`, which is in quanta."""
     amounts = {
         # No amount in the log can exceed LIMIT_MAX, so the cap changes nothing.
         name: max(1, round(min(amount / spec.quantum, LIMIT_MAX)))

@@ -51,7 +51,7 @@ def decisions_are_valid(
         return False
     if len(instruments) != rows.size or not bars_are_valid(batch, spec, rules):
         return False
-    if batch.cuts and rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read them
+    if batch.cuts and rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read the cuts
         return False
     if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
         return True  # single-round execution, which is never put to a Byzantine vote

@@ -26,20 +26,20 @@ from core.state.portfolio import Portfolio
 from net.identity import SIGNATURE_BYTES, verify_signature
 
 NOTES_KEPT: Final = 64
-"""Number of notes kept in addition to one per instrument; a venue may change the rules of all instruments at once."""
+"""Number of `RuleNote`s kept beyond one per instrument; a venue may change the rules of all instruments at once."""
 ROUNDED_TICKS_MIN: Final = 100
-"""Below this price, rounding a live market's finer prices to the session's tick moves them by more than 0.5 %, and the
-instrument stops."""
+"""Lowest price, in ticks, at which a live instrument trades if the venue's tick is finer than the session's. Below it,
+rounding to the session's tick could move a price by more than 0.5 %."""
 
 
 @dataclass(frozen=True, slots=True)
 class RulesUpdate:
-    """The rules of every instrument, signed by a gateway generation."""
+    """The order rules of every instrument, signed by the gateway that read them from the venue."""
 
     gateway: int
     generation: int
     sequence: int
-    """Counts up within the generation, so that an old update cannot be replayed."""
+    """A counter within one gateway appointment, so that an old update cannot be replayed."""
     time_ms: int
     """Unix time at which the gateway read the rules."""
     instruments: tuple[InstrumentRules, ...]
@@ -76,13 +76,13 @@ class NoteKind(IntEnum):
     DUST = 2
     """The strategy wants to close a position for which the venue accepts no order."""
     REMAINDER = 3
-    """The position became dust through a change of the rules, which a RULES note has already reported."""
+    """A change of the rules made the position too small to sell. A RULES note has already reported that change."""
 
 
 class TickStop(IntEnum):
     """Why the tick size of a live market keeps an instrument from trading.
 
-    Both reasons depend on the price. A stop ends only at twice the price at which it began, so that a price near the
+    Both reasons apply below a threshold price. Trading resumes only at twice that price, so that a price near the
     threshold does not raise many alerts.
     """
 
@@ -117,7 +117,7 @@ class RuleNote:
     stop_before: TickStop
     stop_after: TickStop
     lots: int = 0
-    """The position, in a note about dust."""
+    """The position in lots, if the note is about a position that is too small to sell."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,18 +139,19 @@ class VenueRules:
         """Generation and sequence number of the last update."""
         self.instruments: tuple[InstrumentRules, ...] = ()
         self.grids: list[OrderGrid] = []
-        """Each instrument's order grid. The list is replaced, never modified, so another thread can plan with it."""
+        """Each instrument's valid prices and quantities. The list is replaced, not modified, so other threads may read
+        it."""
         self.notes: deque[RuleNote] = deque(maxlen=NOTES_KEPT + len(spec.instruments))
         self._stops: dict[int, TickStop] = {}
         self._other_ticks: dict[int, tuple[bool, int]] = {}
-        """For each live instrument whose tick is no longer the session's: whether its prices are rounded, and the
-        step of its limit prices in the session's ticks."""
+        """For each live instrument whose tick size at the venue differs from the session's: whether its prices are
+        rounded, and the increment of its limit prices in the session's ticks."""
         self._changed: set[int] = set()
         self._dusty: set[int] = set()
-        """Instruments whose dust has been noted."""
+        """Instruments whose position was already reported as too small to sell."""
 
     def is_news(self, update: RulesUpdate, current: Generation) -> bool:
-        """Return whether the update comes from the `current` generation and is later than the last one."""
+        """Return whether the update comes from the appointed gateway and is newer than the last applied update."""
         is_current = (update.generation, update.gateway) == (current.number, current.gateway)
         return is_current and (update.generation, update.sequence) > self._place
 
@@ -191,7 +192,7 @@ class VenueRules:
     def decided(
         self, rows: NDArray[np.void], portfolio: Portfolio, marks: NDArray[np.int64], band_bps: int, time_ms: int
     ) -> None:
-        """Look for dust, and for ticks that no longer suit the price, after the proposals `rows` were applied."""
+        """After the proposals `rows` were applied, note positions too small to sell, and unsuitable tick sizes."""
         if self._other_ticks and (found := self._find_stops(marks, band_bps)) != self._stops:
             stops, self._stops = self._stops, found
             self._build_grids()

@@ -23,7 +23,7 @@ class ContentVerdict(Enum):
     REFUSE = "refuse"
     """No honest leader would propose this payload."""
     WAIT = "wait"
-    """This replica has not yet reached the state that the payload was judged on."""
+    """This replica has not yet applied the state against which the proposer checked the limits."""
 
 
 def judge_entry(
@@ -74,12 +74,13 @@ def judge_content(
     `judged_index`. So an order beyond the limits is refused unless its proposer marks it as denied.
 
     Honest replicas never refuse an honest leader, because all check against the same state. A replica that has not
-    reached that state waits. One that is far past it accepts the payload, which then commits as a denial
+    reached that state waits. A replica that is far past it accepts the payload, which then commits as a denial
     (`SwarmState.apply`).
 
     `index` is the entry's own index, if known; `judged_index` must be lower. `leads` is set for a leader that checks
-    another node's payload before proposing it: it looks further back than any voter that lags it by a window. `members`
-    are the nodes whose opinions count; the default, the state's own membership, may be outdated.
+    another node's payload before proposing it. The leader then checks older states too, because a lagging voter would
+    still check them. `members` are the nodes whose opinions count; the default, the state's own membership, may be
+    outdated.
     """
     try:
         value = decode(payload)
@@ -108,8 +109,9 @@ def judge_content(
 def still_matters(state: SwarmState, payload: bytes) -> bool:
     """Return whether `payload` can still change `state`. A superseded payload commits as a denial, if at all.
 
-    Voters accept decisions that were judged too long ago, while a leader may refuse them (`judge_content`). If replicas
-    waited for those, a Byzantine node could use them to depose every honest leader.
+    Replicas must not expect the leader to commit a superseded payload. Voters accept decisions with a very old
+    `judged_index`, but a leader may refuse them (`judge_content`), so a Byzantine node could use such decisions to
+    depose every honest leader.
     """
     try:
         value = decode(payload)

@@ -68,7 +68,6 @@ def _price_signal(inputs: AgentInputs, agent: Reason) -> NDArray[np.float64]:
 
 
 def news_signal(sentiment: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the decayed sentiment, clipped to [-1, 1]."""
     signal: NDArray[np.float64] = np.minimum(np.maximum(sentiment, -1.0), 1.0)
     return signal
 
@@ -83,7 +82,7 @@ def channel_place(inputs: AgentInputs) -> NDArray[np.float64]:
 
 
 def price_votes(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Return the votes, float64[n, 6], of the four agents that need only prices. Followers judge proposals with these.
+    """Return the votes, float64[instruments, 6 agents], from prices alone. Followers judge proposals with these.
 
     The pattern and news columns are 0, as is the row of an instrument whose price never moves.
     """
@@ -95,7 +94,7 @@ def price_votes(inputs: AgentInputs) -> NDArray[np.float64]:
 def all_votes(
     inputs: AgentInputs, forecast: PatternForecast | Forecast | None, sentiment: NDArray[np.float64] | None
 ) -> NDArray[np.float64]:
-    """Return the votes of all agents, float64[n, 6], in the order of `AGENTS`. An agent whose input is None votes 0."""
+    """Return the votes, float64[instruments, agents], in the order of `AGENTS`. An agent without input votes 0."""
     votes = price_votes(inputs)
     if forecast is not None:
         votes[:, 0] = pattern_signal(forecast) * inputs.moves
@@ -128,7 +127,6 @@ class BuiltInAgents(Strategy):
     agents = tuple(agent.name.lower() for agent in AGENTS)
 
     def signals(self, market: Market) -> NDArray[np.float64]:
-        """Return the votes, float64[n, agents]."""
         return all_votes(market.inputs, market.patterns, market.news)
 
 

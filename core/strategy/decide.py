@@ -37,10 +37,10 @@ class DecisionConfig:
     order_fraction_min: float = 0.02
     """Smallest order, a fraction of the instrument's full size."""
     limit_offset_bps: float = 20.0
-    """Distance of the limit price from the close: enough to cross the spread while still limiting slippage. It is
-    capped by the price band of the limits."""
+    """Distance of the limit price from the close: enough to cross the spread while still limiting slippage.
+    `Limits.price_band_bps` caps it."""
     closing_offset_bps: float = 60.0
-    """Replaces `limit_offset_bps` for the orders that close all positions at the end of a lap."""
+    """Replaces `limit_offset_bps` for the orders that close all positions at the end of a recording."""
     limit_offset_ticks_min: int = 2
     """Minimum distance of the limit price from the close; at low prices a few basis points are less than a tick."""
     reasons: tuple[Reason, ...] = AGENTS
@@ -49,7 +49,6 @@ class DecisionConfig:
     """Whether a signal of exactly 0 closes the whole position, ignoring the no-trade band."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError if a weight is negative, all weights are zero, or another field is out of range."""
         if min(self.base_weights) < 0 or sum(self.base_weights) <= 0:
             raise ValueError(
                 f"invalid agent weights base_weights = {self.base_weights}: none may be negative, and at least one "
@@ -70,15 +69,16 @@ class Combined:
     """The agents' combined signal for n instruments."""
 
     signal: NDArray[np.float64]
-    """[n] in [-1, 1], the weighted vote."""
+    """Each instrument's weighted vote, in [-1, 1]."""
     reason: NDArray[np.uint8]
-    """[n], the `Reason` of the agent that contributes most in the signal's direction; NONE if no agent does."""
+    """For each instrument, the `Reason` of the agent that contributes most in the signal's direction, or NONE."""
 
 
 def combine(
     votes: NDArray[np.float64], multipliers: NDArray[np.float64], config: DecisionConfig | None = None
 ) -> Combined:
-    """Return the weighted mean of `votes`. The memory's `multipliers` scale the weights; both are float64[n, k]."""
+    """Return the weighted mean of `votes`. The memory's `multipliers` scale the weights; both are [instruments,
+    agents]."""
     chosen = config or DecisionConfig()
     votes, multipliers = np.asarray(votes, np.float64), np.asarray(multipliers, np.float64)
     base, reasons = np.array(chosen.base_weights, np.float64), np.frombuffer(bytes(chosen.reasons), np.uint8)
@@ -93,8 +93,8 @@ def combine(
 _USUAL_GROSS: Final = DecisionConfig().gross_max
 
 OWN_DECISION: Final = DecisionConfig(base_weights=(1.0,), full_signal=1.0, reasons=(Reason.OWN,), zero_is_flat=True)
-"""The configuration for user strategies. A full position takes a signal of 1; built-in agents seldom agree that
-much."""
+"""The configuration for user strategies. A full position needs a signal of 1, unlike with the built-in agents, whose
+combined vote seldom gets that high."""
 
 
 def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | None = None) -> NDArray[np.float64]:
@@ -105,7 +105,8 @@ def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | 
 
 
 def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple[NDArray[np.float64], float, float]:
-    """Return signal times size, float64[n], its absolute sum, and the factor that brings that within `gross_max`."""
+    """Return signal times size for each instrument, its absolute sum, and the factor that fits the sum to
+    `gross_max`."""
     weights = np.minimum(np.maximum(combined.signal / config.full_signal, -1.0), 1.0) * sizing.weight
     gross = float(np.add.reduce(np.abs(weights)))
     return weights, gross, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
@@ -158,11 +159,11 @@ def plan_of_agents(
 ) -> Plan:
     """Plan the orders of the built-in agents; `core.strategy.planner` does that for a user's strategy.
 
-    An order moves the position, with orders in flight counted as filled, to the edge of the band around its target.
-    Within the band the row is a HOLD. The last step of a lap closes all positions.
+    An order moves the position, with orders in flight counted as filled, to the edge of the no-trade band around its
+    target. Within the band the row is a HOLD. The last step of a recording closes all positions.
 
-    `marks` are this step's closes in ticks, int64[n]. Quantities are multiples of each instrument's `order_lots`.
-    `grids` are the venue's order rules, if known. For `limit_prices`, see `Orders.plan`.
+    `marks` are this step's closes in ticks. Quantities are multiples of each instrument's `order_lots`. `grids` are the
+    venue's order rules, if known. For `limit_prices`, see `Orders.plan`.
     """
     chosen = config or DecisionConfig()
     books = books_at(step, marks.tolist(), portfolio, with_history=False)

@@ -30,15 +30,16 @@ class Said:
     """The votes, weights and sizes of k agents for n instruments at one step."""
 
     votes: NDArray[np.float64]
-    """[n, k] in [-1, 1]. A strategy that fails repeats its last votes, so that its share of the positions is kept. If
-    it has not voted since this process started, its votes are inferred from the current positions."""
+    """Each agent's vote on each instrument, [n, k] in [-1, 1]. A strategy that fails repeats its last votes, so that
+    its share of the positions is kept. If it has not voted since this process started, its votes are inferred from the
+    current positions."""
     weights: NDArray[np.float64]
-    """[k], each agent's weight; 0 or more."""
+    """Each agent's weight; 0 or more."""
     sizes: NDArray[np.float64] | None
-    """[n, k], the fraction of equity at a full signal. NaN selects the default size; None if all are NaN."""
+    """The fraction of equity at a full signal, [instruments, agents]. NaN selects the default; None if all are NaN."""
     limit_prices: NDArray[np.float64] | None
-    """[n] in the quote currency, from the first strategy with a nonzero weight that sets one. NaN if no strategy does;
-    None if all are NaN."""
+    """Each instrument's limit price in the quote currency, from the first strategy with a nonzero weight that sets one.
+    NaN if no strategy does; None if all are NaN."""
     is_silent: bool
     """Whether no strategy gave a valid result at this step."""
     options: Options | None = None
@@ -63,27 +64,27 @@ class Ensemble:
         self._built_in = BuiltInAgents()
         """The built-in agents are trusted, so they run without `GuardedStrategy`."""
         self._weights = {f"{prefix}{WEIGHT.name}": WEIGHT.default for _, prefix in each} if len(each) > 1 else {}
-        """Each member's capital weight, keyed by its parameter name in the log; empty for a single strategy."""
+        """Each strategy's capital weight, keyed by its parameter name in the log; empty for a single strategy."""
         self._last: list[tuple[NDArray[np.float64], NDArray[np.float64]] | None] = []
-        """Each member's last signals and sizes; None if it has given none."""
+        """Each strategy's last signals and sizes; None if it has given none."""
         self.forget()
         self._may_hold = True
         """Whether positions may belong to strategies that have given no signals since this process started."""
 
     def forget(self) -> None:
-        """Reset the last signals for a new lap. It starts flat, so a strategy that fails then wants no positions."""
+        """Forget the last signals when the recording restarts. A strategy that then fails holds no positions."""
         self._last = [None] * len(self._members)
         self._options: Options | None = None
         self._may_hold = False
 
     def refuse_options(self, reason: str) -> None:
-        """Make it a failure to return exits or `rebalance=False`. An empty `reason` allows them again."""
+        """Reject results with exits or `rebalance=False`, giving `reason` in the error. An empty `reason` allows
+        them."""
         if len(self._members) == 1:  # several strategies can never use them
             self._members[0].options_refusal = reason
 
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
-        """The status of each user strategy."""
         told = tuple(member.status for member in self._members)
         weights = [OwnParameter(name, value, WEIGHT.low, WEIGHT.high) for name, value in self._weights.items()]
         if not weights:
@@ -121,14 +122,14 @@ class Ensemble:
     def start_now(
         self, history: Callable[[], Market], parameters: Mapping[str, float], classes: Sequence[type[Strategy]] = ()
     ) -> None:
-        """Do what `start` does, in this thread and without time limits. `classes` replace the sources' own."""
+        """Start the strategies in this thread, without time limits. `classes` are their classes, if already loaded."""
         self._weigh(parameters)
         keys = iter(SWITCH_OF_KEY)
         for member, kind in zip_longest(self._members, classes):
             member.start_now(history(), parameters, keys, kind)
 
     def _weigh(self, parameters: Mapping[str, float]) -> None:
-        """Update the capital weights, also of failing strategies, so that an operator can reassign their share."""
+        """Update the capital weights. Failing strategies are included, so that an operator can reassign their share."""
         for name in self._weights:
             self._weights[name] = min(max(parameters.get(name, WEIGHT.default), WEIGHT.low), WEIGHT.high)
 
@@ -139,7 +140,7 @@ class Ensemble:
         return self._together(question)
 
     def ask_now(self, question: Question) -> Said | None:
-        """Run `ask` directly on the event loop. Return None if a strategy needs longer; then await `ask`."""
+        """Call the strategies directly on the event loop. Return None if any needs too long; then await `ask`."""
         if len(self._members) == 1:  # the usual case, and at every bar of a backtest
             answered = self._members[0].is_quick and self._members[0].ask_now(question)
         else:
@@ -189,7 +190,7 @@ class Ensemble:
         )
 
     def _alone(self, answer: Answer) -> Said:
-        """Return what `_together` would for a single strategy that answered, at a fraction of the cost."""
+        """Convert a single strategy's valid result. This is a fast path with the same outcome as `_together`."""
         votes, size, prices, options = answer
         if votes.ndim == 1:
             votes = votes[:, None]
@@ -202,7 +203,7 @@ class Ensemble:
         return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options)
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:
-        """Split the combined `votes` and `sizes` by member, and store them as each member's last result."""
+        """Split the combined `votes` and `sizes` by strategy, and store them as each strategy's last result."""
         ends = np.cumsum([max(1, len(member.agents)) for member in self._members])[:-1]
         self._last = list(zip(np.split(votes, ends, axis=1), np.split(sizes, ends, axis=1), strict=True))
 
@@ -214,8 +215,10 @@ def _held_beside(
     weights: NDArray[np.float64],
     silent: NDArray[np.bool_],
 ) -> NDArray[np.float64]:
-    """Infer the signal, float64[n], with which the `silent` columns, bool[k], account for the part of the current
-    positions that the other columns do not explain."""
+    """Infer each instrument's signal for the agents that have not voted yet, which `silent` marks.
+
+    The inferred signal accounts for the part of the current position that the other agents' votes do not explain.
+    """
     usual = position_sizing(market.inputs).weight[:, None]
     full = weights * np.where(np.isnan(sizes), usual, sizes)
     held = market.positions * market.closes[:, -1] / max(market.equity, LEAST)

@@ -54,8 +54,7 @@ from net.frozen import dataclass
 START_MAX_S: Final = 120.0
 """Time limit for the import, and separately for `Strategy.start`. A node waits for both before it trades."""
 IMPORT_CPU_MAX_S: Final = trial.IMPORT_CPU_MAX_S + 2.0
-"""CPU time limit for the import. It exceeds that of the start-up check, so a strategy that passed is not stopped
-here."""
+"""CPU time limit for the import. It is above the limit in `trial`, so that a strategy that passed there also loads."""
 CPU_POLL_S: Final = 0.25
 _IMPORTER: Final = "importlib._bootstrap"
 COMPILERS: Final = ("numba.core.dispatcher", "numba.np.ufunc", _IMPORTER)
@@ -90,7 +89,7 @@ class Question:
     parameters: Mapping[str, float]
     """Parameter values, keyed by their names in the log (`core.strategy.load.parameters_of`)."""
     leads: bool
-    """Whether this node leads. Only the leader reports faults and printed lines, as all nodes see the same ones."""
+    """Whether this node leads. Only the leader reports faults and printed lines, which are the same on all nodes."""
 
 
 @dataclass(slots=True)
@@ -224,7 +223,7 @@ class GuardedStrategy:
         self._waited = 0
         """Number of steps at which there were fewer bars than `history`."""
         self.history = 0
-        """Number of bars that the class declares, or 0."""
+        """Number of bars that the strategy declares in `Strategy.history`, or 0."""
         self.options_refusal = "they need a session with one strategy" if prefix else ""
         """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
         self.said: Answer | None = None
@@ -297,7 +296,7 @@ class GuardedStrategy:
     def start_now(
         self, history: Market, parameters: Mapping[str, float], keys: Iterator[str], kind: type[Strategy] | None = None
     ) -> None:
-        """Do what `start` does, in this thread and without time limits. `kind` is the class, if it is loaded."""
+        """Load and start the strategy in this thread, without time limits. `kind` is its class, if already loaded."""
         try:
             self._began(self._begin(kind or load_strategy(self._source), history, parameters), keys)
         except (Exception, SystemExit) as error:
@@ -327,7 +326,7 @@ class GuardedStrategy:
                 setattr(strategy, each.name, value)
 
     async def ask(self, question: Question) -> None:
-        """Call the strategy and store its result in `said`. A slow one runs in its thread, not on the event loop."""
+        """Call the strategy and store its result in `said`. A slow strategy runs in its own thread."""
         if self.is_quick and self.ask_now(question):
             return
         assert self.strategy is not None, "a strategy that failed to load is handled by ask_now"
@@ -445,7 +444,7 @@ class GuardedStrategy:
         return answer
 
     async def _wait(self, call: _Call, limit_s: float, cpu_limit_s: float, compiling_s: float) -> str:
-        """Wait for the call. Return the limit that it exceeded, in words, or an empty string."""
+        """Wait for the call. Return a description of the time limit that it exceeded, or an empty string."""
         began_s = now_s = call.loop.time()
         began_cpu_s, compiled_s = self._thread.cpu_s(), 0.0
         while (left_s := began_s + limit_s + compiled_s - now_s) > 0.0:

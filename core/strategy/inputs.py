@@ -25,19 +25,19 @@ class AgentInputs:
     """Closes, returns, indicators and volatilities of n instruments at one step."""
 
     close: NDArray[np.float64]
-    """[n], in the quote currency."""
+    """Each instrument's close, in the quote currency."""
     returns: NDArray[np.float64]
-    """[t - 1, n], simple returns, one row per step, oldest first."""
+    """Simple returns, [steps - 1, instruments], oldest first."""
     indicators: NDArray[np.float64]
-    """[n, columns], as in `kernels.indicator_table`, with NaNs replaced by neutral values."""
+    """A row of `kernels.indicator_table` for each instrument, with NaNs replaced by neutral values."""
     volatility: NDArray[np.float64]
-    """[n], volatility per step over the last 20 steps; never 0, see `moves`."""
+    """Each instrument's volatility per step over the last 20 steps; never 0, see `moves`."""
     long_volatility: NDArray[np.float64]
-    """[n], volatility per step over the whole history; never 0, see `moves`."""
+    """Each instrument's volatility per step over the whole history; never 0, see `moves`."""
 
     @property
     def moves(self) -> NDArray[np.bool_]:
-        """[n], False if the price is constant over the whole history, so its volatility is unknown rather than low."""
+        """Whether each instrument's price has ever changed. If not, its volatility is unknown rather than low."""
         result: NDArray[np.bool_] = self.long_volatility > LEAST
         return result
 
@@ -92,7 +92,7 @@ def follow_indicators(stream: IndicatorStream | None, history: NDArray[np.float6
 def latest_indicators(
     high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Return the fields of `tradetui.Indicators`, read-only float64[columns, n], from prices float64[n, t]."""
+    """Return the fields of `tradetui.Indicators`, read-only [fields, instruments], from prices [instruments, steps]."""
     high, low, closes = (np.asarray(each)[:, -_INDICATOR_BARS:] for each in (high, low, closes))
     table = indicator_table(closes)
     # The table's own ATR is the built-in agents', which ignores highs and lows.
@@ -105,7 +105,7 @@ def latest_indicators(
 def _average_true_range(
     high: NDArray[np.float64], low: NDArray[np.float64], closes: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Return the latest ATR, float64[n], of prices float64[n, t]. Source: Wilder 1978."""
+    """Return each instrument's latest ATR (Wilder 1978), from prices of shape [instruments, steps]."""
     if closes.shape[1] <= _ATR_BARS:
         return np.full(len(closes), math.nan)
     before = closes[:, :-1]

@@ -40,7 +40,7 @@ class JudgementConfig:
     memory_evidence_min: float = 4.0
     """Minimum sum of similarities of past trades on the proposed side for a memory veto."""
     memory_outcome_max: float = -0.75
-    """Memory vetoes if those trades' mean outcome is at or below this: -1 is a large loss, 0 even, 1 a large profit."""
+    """The memory vetoes if similar trades' mean outcome is at most this: -1 is a large loss, +1 a large profit."""
     hold_below: float = 0.05
     """This node's opinion is HOLD if the absolute weighted vote is below this."""
 
@@ -117,7 +117,6 @@ class PreTradeLimits:
     """Maximum difference between the proposer's clock and this node's."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError if a limit is not positive."""
         for name in ("orders_per_s_max", "var_budget_fraction", "daily_loss_fraction_max", "clock_skew_ms_max"):
             if not getattr(self, name) > 0:
                 raise ValueError(f"pre-trade risk: {name} = {getattr(self, name)}; must be a positive number")
@@ -136,11 +135,12 @@ class PreTradeRisk:
         self._accepted_ns: deque[int] = deque(maxlen=limits.orders_per_s_max)
         self._day = -1
         self._market_day: tuple[int, int] | None = None
-        """The market's current lap and day. Until `open_day` is first called, it is None and days follow the clock."""
+        """The current pass through the recording, and the market day. None before `open_day`; days then follow the
+        clock."""
         self._day_equity = 0
 
     def begins_day(self, time_ns: int, lap: int) -> bool:
-        """Return whether the step that ends at market time `time_ns` belongs to a day that is not open yet."""
+        """Return whether the step that ends at market time `time_ns` is the first of a new day."""
         return _day_of(time_ns, lap) != self._market_day
 
     def open_day(self, time_ns: int, lap: int, equity: int) -> None:

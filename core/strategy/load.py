@@ -72,8 +72,7 @@ def described(strategy: type[Strategy], kind: type[Described]) -> dict[str, Desc
 
 
 WEIGHT: Final = Parameter(1.0, 0.0, 1e9, "weight")
-"""The parameter added to each strategy if several trade. A strategy's share of the capital is its weight over the
-sum."""
+"""The parameter that each strategy gets if several trade. The capital is shared in proportion to these weights."""
 AGENTS_MAX: Final = 16
 """Maximum number of signal columns over all strategies; a session's memory stores this many votes per trade."""
 NEEDS: Final = ("patterns", "news", "book")
@@ -137,7 +136,7 @@ def _imports_beside(file: Path) -> Iterator[None]:
     before = sys.dont_write_bytecode
     if modules := {_module_name(path.relative_to(file.parent)): path for path in modules_beside(file)}:
         _make_importable(str(file.parent), modules)
-        # Bytecode would change a session's folder of code, which the user's consent covers byte for byte.
+        # The user approved the session's code folder byte for byte, and bytecode files would change it.
         sys.dont_write_bytecode = True
     try:
         yield
@@ -170,7 +169,7 @@ def check_strategies(settings: Settings, toggle_keys: str = "") -> None:
 
 
 async def check_strategies_async(settings: Settings) -> None:
-    """Do what `check_strategies` does without blocking the event loop."""
+    """Run `check_strategies` without blocking the event loop."""
     with contextlib.closing(_checking(settings)) as steps:
         for _ in steps:
             await asyncio.sleep(POLL_S)
@@ -187,7 +186,8 @@ def _checking(settings: Settings, toggle_keys: str = "") -> Generator[None, None
 
 
 def _copied(sources: Sequence[StrategySource], folder: Path) -> list[StrategySource]:
-    """Copy what a session would, so that the check fails wherever the nodes would. Raises ConfigError."""
+    """Copy the files that a session would copy, so that the check fails wherever the nodes would. Raises
+    ConfigError."""
     try:
         files = [each.file for each in sources if each.file is not None and each.file.stat().st_size <= FILE_BYTES_MAX]
         copy_files({Path(file.name): file for file in files} | files_beside(files), folder)

@@ -28,16 +28,15 @@ _VICTIMS: Final = 256
 @dataclass(frozen=True, slots=True)
 class BankConfig:
     capacity: int = 10_000
-    """Maximum number of lessons, both in the file and in memory."""
+    """Maximum number of stored trades ("lessons"), both in the file and in memory."""
     observed_steps: int = 1_024
-    """Number of recent steps whose situations are kept. A trade that is held longer is not stored."""
+    """Number of recent steps whose market situations are kept. A trade that is held longer is not stored."""
     typical_profit_bps: float = 150.0
     """Scale of a trade's outcome, which is tanh(profit / typical_profit_bps)."""
     minimum_profit_bps: float = 5.0
     """A trade with a smaller profit or loss than this is not stored."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError if a size or scale is too small."""
         if self.capacity < _CAPACITY_MIN or self.observed_steps < 1 or self.typical_profit_bps <= 0:
             raise ValueError(
                 f"invalid {self}: capacity must be at least {_CAPACITY_MIN}, and observed_steps and "
@@ -79,7 +78,7 @@ class ReasoningBank:
         self._digest = 0
         self._victims: list[int] = []
         self._unsaved: dict[int, Row] = {}
-        """Lessons added by `absorb` that are not in the file yet, keyed by slot."""
+        """Trades that `absorb` added and that are not in the file yet, keyed by their row in the arrays."""
         steps = self.config.observed_steps
         self._observed_step = np.full(steps, -1, np.int64)
         self._observed = np.zeros((steps, instruments, dimensions), np.float32)
@@ -97,12 +96,12 @@ class ReasoningBank:
 
     @property
     def problem(self) -> str:
-        """The last checkpoint error of the file; empty if there is none."""
+        """The error of the file's last SQLite checkpoint; empty if there is none."""
         return self._file.problem
 
     @property
     def is_saved(self) -> bool:
-        """Whether the file has every lesson."""
+        """Whether every stored trade is also in the file."""
         return not self._unsaved
 
     def close(self) -> None:
@@ -112,7 +111,7 @@ class ReasoningBank:
         self._file.close()
 
     def observe(self, step: int, situations: NDArray[np.float32], votes: NDArray[np.float64]) -> None:
-        """Record the situations at `step`, float32[n, d] unit rows, and the first k agents' votes, float64[n, k]."""
+        """Record each instrument's situation vector and the agents' votes, [instruments, agents], at `step`."""
         at = step % self.config.observed_steps
         self._observed_step[at] = step
         self._observed[at] = situations
@@ -140,7 +139,7 @@ class ReasoningBank:
         return indices, similarity
 
     def trajectory_lookup(self, indices: NDArray[np.int64], similarity: NDArray[np.float32]) -> Trajectories:
-        """Return the trades of the lessons that `vector_search` found, and count a use of each lesson."""
+        """Return the stored trades that `vector_search` found, and count a use of each, which delays its eviction."""
         similarity = np.maximum(similarity, 0, dtype=np.float32)
         used = indices
         if np.minimum.reduce(indices, None, initial=0) < 0:
@@ -164,7 +163,8 @@ class ReasoningBank:
         return Learned(wins, len(rows) - wins, len(closed_trades) - len(rows))
 
     def absorb(self, closed_trades: Sequence[ClosedTrade]) -> None:
-        """Add lessons like `learn`, but defer writing them until the next `learn`, so no cycle waits for SQLite."""
+        """Store trades like `learn`, but defer writing them until the next `learn`, so that no cycle waits for
+        SQLite."""
         rows = self._lessons(closed_trades)
         self._put(rows)
         for row in rows:
@@ -193,7 +193,8 @@ class ReasoningBank:
         return rows
 
     def _slots(self, count: int) -> list[int]:
-        """Return `count` different slots: free ones, then those of the least valuable lessons."""
+        """Return `count` different rows to store trades in: free rows first, then those of the least valuable
+        trades."""
         slots = [] if self._victims else list(range(self._count, min(self._count + count, self.config.capacity)))
         while len(slots) < count:
             self._victims = self._victims or self._worth_least(slots)
@@ -201,7 +202,7 @@ class ReasoningBank:
         return slots
 
     def _worth_least(self, taken: list[int]) -> list[int]:
-        """Return eviction candidates from the older half: smallest outcome and fewest uses, least valuable last."""
+        """Return the rows to evict next, least valuable last: older trades with a small outcome and few uses."""
         serials = self._serial[: self._count]
         older = serials.argpartition(self._count // 2)[: self._count // 2]
         older = older[~np.isin(older, taken)]
@@ -215,7 +216,7 @@ class ReasoningBank:
         return victims
 
     def _put(self, rows: Sequence[Row]) -> None:
-        """Put rows with different slots into the arrays."""
+        """Copy `rows` into the arrays that are searched. No two rows may have the same slot."""
         if not rows:
             return
         slots, serials, keys, _, _, _, sides, *_, profits_bps, situations, votes = zip(*rows, strict=True)
@@ -252,19 +253,19 @@ class Trajectories:
     """The past trades in the k nearest situations of each of n queries. Padding entries have similarity 0."""
 
     similarity: NDArray[np.float32]
-    """[n, k], cosine similarity; 0 for padding and for negative cosines."""
+    """Cosine similarity, [queries, neighbours]; 0 for padding and for negative cosines."""
     votes: NDArray[np.float32]
-    """[n, k, agents]: each agent's vote when the trade was opened."""
+    """Each agent's vote when the trade was opened, [queries, neighbours, agents]."""
     side: NDArray[np.int8]
-    """[n, k]: +1 long, -1 short."""
+    """Each trade's side, [queries, neighbours]: +1 long, -1 short."""
     outcome: NDArray[np.float32]
-    """[n, k]: tanh of the realised profit after fees over `BankConfig.typical_profit_bps`, in (-1, 1)."""
+    """Each trade's tanh(profit after fees / `BankConfig.typical_profit_bps`), [queries, neighbours]."""
 
 
 @dataclass(frozen=True, slots=True)
 class VerdictConfig:
     strength: float = 0.75
-    """How far a multiplier moves from 1 if all similar trades agree."""
+    """How far the multiplier of an agent's weight moves from 1 if all similar trades agree."""
     prior: float = 2.0
     """Evidence (sum of similarities) at which the memory has half its full effect."""
     weight_min: float = 0.4

@@ -40,15 +40,14 @@ class MemoryFileError(RuntimeError):
 
 
 class LessonFile:
-    """An SQLite table of at most `capacity` lessons, keyed by slot.
+    """An SQLite table of at most `capacity` closed trades ("lessons"), keyed by row number ("slot").
 
     In WAL mode with synchronous=NORMAL, a commit is one write without fsync: a power cut may lose the last lessons, but
     cannot corrupt the file. A checkpoint needs an fsync, so a separate thread runs checkpoints on its own connection.
     """
 
     def __init__(self, path: Path, capacity: int, dimensions: int, agents: int) -> None:
-        """Open or create the file. Raises MemoryFileError if that fails, or if the stored lessons have another
-        shape."""
+        """Open or create the file. Raises MemoryFileError if that fails, or if the stored vectors have other sizes."""
         self._path = path
         self._commits = 0
         self._due = threading.Event()

@@ -44,7 +44,7 @@ class Wishes:
     """The strategies' combined signals, sizes and stops at one step. Lists are indexed by instrument."""
 
     signals: list[float]
-    """From -1 to +1; 0 where a stop keeps the instrument flat."""
+    """Each instrument's signal, from -1 to +1; 0 while a triggered stop keeps the instrument flat."""
     sizes: list[float] | None
     """Fraction of equity of a full position; None if no target has to be computed at this step."""
     weights: list[float]
@@ -75,7 +75,8 @@ class Planner:
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
         self._checked: tuple[Books, Limits, NDArray[np.void], NDArray[np.uint8]] | None = None
-        """Cache of `batch_vetoes`: the books and limits, and the step's own proposals and their vetoes."""
+        """Cache of `batch_vetoes`: the books and limits it is valid for, this node's own proposals, and their
+        vetoes."""
         self.risk = PreTradeRisk(
             PreTradeLimits(
                 settings.order_rate_max_s,
@@ -95,7 +96,8 @@ class Planner:
     def wishes(
         self, books: Books, said: Said, history: NDArray[np.float64], memory: NDArray[np.float64] | None = None
     ) -> Wishes:
-        """Combine the agents' votes and apply the stops. `memory`, float64[n, k], weighs several agents."""
+        """Combine the agents' votes and apply the stops. `memory`, [instruments, agents], scales the agents'
+        weights."""
         n = len(books.closes)
         sizes = None
         if len(said.weights) == 1:
@@ -140,7 +142,7 @@ class Planner:
         return self._window[1:]
 
     def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return the size of each agent's full position, float64[n, k] or [n, 1]: its own, else the default."""
+        """Return each agent's full position size per instrument, as a fraction of equity: its own, or the default."""
         if said.sizes is not None and not math.isnan(said.sizes.sum()):
             return said.sizes
         windows, index = self._window_of(history)
@@ -164,7 +166,7 @@ class Planner:
     def orders(
         self, books: Books, wishes: Wishes, var_scale: float, limits: Limits, *, last_of_lap: bool = False
     ) -> Plan:
-        """Return the orders that move the positions to their targets. The last step of a lap closes everything."""
+        """Return the orders that move the positions to their targets. At the end of a recording, close everything."""
         signals, stops, tracks = wishes.signals, wishes.stops, books.tracks
         has_zeros = not all(signals)
         if wishes.is_silent:
@@ -174,7 +176,7 @@ class Planner:
         else:
             reasons = [_OWN] * len(signals)
         if wishes.sizes is None and not (wishes.is_silent or last_of_lap):
-            # At most steps without a new target, every position is at its target already.
+            # Fast path: if no target changes, every position is usually at its target already.
             targets = _zero_without_signal(tracks.targets, signals) if has_zeros else tracks.targets
             if targets == books.expected_lots:
                 return Plan(books.step, books.closes, targets, signals, reasons, [0] * len(signals), [], {})
@@ -197,7 +199,7 @@ class Planner:
         return orders.plan(sure, reasons, wishes.limit_prices, last_of_lap=last_of_lap)
 
     def open_step(self, books: Books, history: NDArray[np.float64], time_ns: int, lap: int = 0) -> None:
-        """Call at every step: the first of a market day records the equity at the previous closes."""
+        """Record the day's opening equity if this step begins a market day. Call it at every step."""
         if self.risk.begins_day(time_ns, lap):
             self.open_day(books.held_lots, books.booked_cash, history, time_ns, lap)
 
@@ -237,9 +239,11 @@ class Planner:
         *,
         last_of_lap: bool,
     ) -> NDArray[np.uint8]:
-        """Return the `vetoes` of some of a leader's orders, independent of how the leader batches the step.
+        """Return a `Veto` code for each of a leader's `orders`, regardless of how the leader splits a step into
+        batches.
 
-        Orders that `plan` would also propose are checked together with the rest of that plan.
+        If this node's `plan` has the same orders, they are checked together with the rest of that plan. `times_ns` are
+        the market times of this step and the previous one.
         """
         if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
             own = self.plan(books, said, limits, history, last_of_lap=last_of_lap).proposals
@@ -258,7 +262,7 @@ def _zero_without_signal(values: list[_Number], signals: list[float]) -> list[_N
 def _order_without_band(
     orders: Orders, books: Books, wishes: Wishes, weights: list[float], *, last_of_lap: bool
 ) -> list[int]:
-    """Close, hold or trade in full the instruments that are not rebalanced at this step, and return the others."""
+    """Order the instruments that skip the no-trade band: close, hold or open them. Return the other instruments."""
     tracks, banded = books.tracks, []
     for at, signal in enumerate(wishes.signals):
         if last_of_lap or wishes.stops[at]:
@@ -288,7 +292,7 @@ def _combined(
 
 
 def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
-    """Return the `Reason` of each instrument's stop: one that triggers now, or an earlier one whose signal persists."""
+    """Return the `Reason` of each instrument's stop, or 0. A stop stays in force while the signal keeps its sign."""
     stops, tracks = [0] * len(signals), books.tracks
     if any(tracks.stops):
         each = zip(signals, tracks.signals, tracks.stops, strict=True)

@@ -58,7 +58,7 @@ class Sizing:
     """The size of each instrument's position at a full signal."""
 
     weight: NDArray[np.float64]
-    """[n], fraction of equity, 0 or more."""
+    """Each instrument's size as a fraction of equity; 0 or more."""
     scale: float
     """A factor from 0 to 1 for all weights; below 1 if the value at risk would exceed its limit."""
 
@@ -74,7 +74,7 @@ class NotionalExposure:
     room: int
     """Notional still available under the gross exposure limit."""
     position_room: NDArray[np.int64]
-    """[n], notional still available under each instrument's position limit."""
+    """Notional still available under each instrument's position limit."""
 
 
 def var_calculation(inputs: AgentInputs, weights: NDArray[np.float64], config: RiskConfig | None = None) -> ValueAtRisk:
@@ -157,18 +157,18 @@ class Windows:
     """
 
     def __init__(self, closes: NDArray[np.float64], length: int) -> None:
-        """`closes` is float64[n, length + k - 1]; the last window ends at its last column."""
+        """`closes` is [instruments, length + k - 1]; the last window ends at its last column."""
         self._closes = closes
         self._length = length
 
     @property
     def closes(self) -> NDArray[np.float64]:
-        """Read-only float64[k, n, length]."""
+        """The windows as a read-only view, [windows, instruments, length]."""
         return _slid(self._closes, self._length)
 
     @cached_property
     def returns(self) -> NDArray[np.float64]:
-        """Simple returns, float64[k, n, length - 1]."""
+        """Simple returns, [windows, instruments, length - 1]."""
         return _slid(np.divide(self._closes[:, 1:], self._closes[:, :-1], order="C") - 1.0, self._length - 1)
 
     @cached_property
@@ -183,7 +183,8 @@ class Windows:
 
     @cached_property
     def sizes(self) -> NDArray[np.float64]:
-        """The weights of `position_sizing`: a full position as a fraction of equity, float64[k, n]."""
+        """The default size of a full position as a fraction of equity, [windows, instruments]; see
+        `position_sizing`."""
         volatility = self._volatilities
         if self.returns.shape[-1] >= BAND_PERIOD:
             volatility = _root_mean_square(np.log1p(self.returns[..., -BAND_PERIOD:]))

@@ -75,7 +75,7 @@ OLD_RULES = (
 
 
 def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
-    """Record a part of the two spans around the strategy. A cycle has four such parts, and counts them as one call."""
+    """Add time to the two spans that cover the strategy. A cycle does this four times, and counts one call."""
     tracer.timed("strategy_signal_generation", start_ns, count)
     tracer.timed("strategy_execution", start_ns, count)
 
@@ -176,12 +176,12 @@ class Trader:
 
     @property
     def needs_books(self) -> bool:
-        """Whether a strategy reads order books. Books differ between nodes, so followers check only the limits."""
+        """Whether a strategy reads order books. These differ between nodes, so followers then check only the limits."""
         return self._ensemble.needs("book")
 
     @property
     def names_prices(self) -> bool:
-        """Whether a strategy set its own limit prices at this step, so proposals do not indicate market prices."""
+        """Whether a strategy set its own limit prices at this step, which then do not indicate the market prices."""
         return self._said is not None and self._said.limit_prices is not None
 
     def logged_cuts(self) -> dict[int, int]:
@@ -201,12 +201,10 @@ class Trader:
 
     @property
     def strategies(self) -> tuple[StrategyStatus, ...]:
-        """The status of each user strategy in this node; empty if the built-in agents trade."""
         return self._ensemble.status
 
     @property
     def strategy_digest(self) -> bytes:
-        """The concatenated SHA-256 digests of the user strategies' code; empty if the built-in agents trade."""
         return self._ensemble.digest
 
     def close(self) -> None:
@@ -214,7 +212,7 @@ class Trader:
         self._headlines.close()
 
     def memory_digest(self) -> tuple[int, bytes]:
-        """Return the number of stored lessons and a 16-byte digest of their trades."""
+        """Return the number of trades in the trade memory, and a 16-byte digest of them."""
         return len(self._bank), self._bank.digest
 
     @property
@@ -232,7 +230,7 @@ class Trader:
 
     @property
     def marks(self) -> NDArray[np.int64]:
-        """The closes of this node's latest step in ticks, int64[n]; zeros before the first step."""
+        """Each instrument's close at this node's latest step, in ticks; zeros before the first step."""
         return self._step.close if self._step is not None else np.zeros_like(self._state.marks)
 
     def _advance(self, step: int) -> Step:
@@ -370,7 +368,8 @@ class Trader:
                 self._asked_at = step
 
     def _view(self, *, leads: bool) -> Said:
-        """Return the strategies' result for the current step, or no opinion if they are slow and were not awaited."""
+        """Return the strategies' votes for the current step; all 0 if a slow strategy was not awaited with
+        `foresee`."""
         step = self.step
         if self._asked_at != step:
             if self._ensemble.is_own:
@@ -463,7 +462,8 @@ class Trader:
         )
 
     def _grids(self) -> Sequence[OrderGrid]:
-        """Return the order rules. An instrument that is not trading is stopped, so it claims no cash or exposure."""
+        """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
+        exposure."""
         grids, states = self._state.venue_rules.grids, self.live_states(self.step) if self.live_states else ()
         if all(state == InstrumentState.TRADING for state in states):
             return grids
@@ -519,7 +519,7 @@ class Trader:
         return opinions
 
     def accepted(self, orders: int, step: int | None = None) -> None:
-        """Count orders that were just committed for `step` (by default the present one) towards the order rate."""
+        """Count orders that were just committed for `step`, by default the current step, towards the order rate."""
         data, step = self._feed.data, self.step if step is None else step
         now_ns = self.clock_ns() if self._is_live else data.time_ns(data.layout.row_of(step))
         self._planner.risk.accepted(orders, now_ns)
@@ -530,7 +530,7 @@ class Trader:
         del self._closed_trades[:-TRADES_WAITING_MAX]
 
     def learn(self) -> None:
-        """Add the queued closed trades to the memory, and write all new lessons to its file.
+        """Add the queued closed trades to the memory, and write all unsaved trades to its file.
 
         The memory is only advisory: a write failure is reported once, the trades stay queued, and trading continues.
         """

@@ -95,7 +95,7 @@ async def add_node(session: Session, console: Console) -> int:
 
 
 async def remove_node(session: Session, node: int, console: Console) -> None:
-    """Remove `node` from the membership and stop its process, which is also stopped if `node` was already removed.
+    """Remove `node` from the membership and stop its process. If `node` was already removed, only stop the process.
 
     Raises SessionError if the node is neither a member nor running, or if the swarm needs its vote.
     """

@@ -48,6 +48,9 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
 
 
 def _has_reported(client: SwarmClient) -> bool:
-    """Return whether leader and gateway have reported. A looser state must be dated after their last change."""
+    """Return whether the leader and the gateway have sent their status.
+
+    A change to a less strict trading state needs a timestamp later than the last change in those reports.
+    """
     snapshot = client.snapshot()
     return snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked

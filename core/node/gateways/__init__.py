@@ -1,1 +1,1 @@
-"""A node's side of gateway generations: appointing one, confirming it, and exchanging messages with it."""
+"""A node's dealings with the gateways: appointing the one that may send orders, and exchanging messages with all."""

@@ -11,15 +11,15 @@ from core.model.records import VenueState
 from core.state.generations import Candidacy, Generation
 
 ABSENT_S: Final = 1.0
-"""How long the active gateway may be unreachable before a standby replaces it. Outlasts a flapping link."""
+"""How long the active gateway may be unreachable before a standby replaces it; longer than a brief link failure."""
 CUT_OFF_S: Final = 2.0
 """How long the active gateway may be disconnected from its venue before a standby takes over."""
 TURN_S: Final = 5.0
 TURNS_MAX: Final = 4
-"""Maximum number of turns, each of `TURN_S`, that the gateways take while none of them reaches the venue.
+"""Maximum number of times that the gateways take over from each other, `TURN_S` apart, while none reaches the venue.
 
-They alternate because the venue may return for only one of them, and a broken standby must not stay active. Unlimited
-turns would postpone the halt of `kill_after_link_loss_s` indefinitely.
+They alternate because the venue may return for only one of them, and a broken standby must not stay active. Without a
+limit, the takeovers would postpone the halt of `kill_after_link_loss_s` indefinitely.
 """
 
 
@@ -30,9 +30,9 @@ class Appointer:
         self._connected: set[int] = set()
         self._offers: dict[int, Candidacy] = {}
         self._serving: dict[int, tuple[int, VenueState]] = {}
-        """The generation and the venue state that each connected gateway last reported."""
+        """The generation (appointment number) and the venue state that each connected gateway last reported."""
         self._trouble: tuple[int, float] | None = None
-        """The generation that is not trading, and since when."""
+        """The number of the appointed gateway generation that is not trading, and the time at which it stopped."""
         self._cut_off: int | None = None
         """The first generation that lost the venue during the current outage."""
 
@@ -41,11 +41,9 @@ class Appointer:
         return bool(self._offers)
 
     def connected(self, gateway: int) -> None:
-        """Record that the link to a gateway is up."""
         self._connected.add(gateway)
 
     def offered(self, candidacy: Candidacy) -> None:
-        """Record that a gateway waits for an appointment."""
         self._offers[candidacy.gateway] = candidacy
         self._serving.pop(candidacy.gateway, None)
 
@@ -55,7 +53,6 @@ class Appointer:
         self._offers.pop(gateway, None)
 
     def lost(self, gateway: int) -> None:
-        """Record that the link to a gateway is gone."""
         self._connected.discard(gateway)
         self._offers.pop(gateway, None)
         self._serving.pop(gateway, None)
@@ -88,12 +85,12 @@ class Appointer:
         return True
 
     def reaches_gateway(self, current: Generation, now_s: float) -> bool:
-        """Return whether this node could trade as leader: it reaches the appointed gateway, or one to appoint."""
+        """Return whether this node could trade as leader: it reaches the appointed gateway or a possible successor."""
         return self.venue(current) is not VenueState.UNKNOWN or self.choose(current, now_s) is not None
 
     def choose(self, current: Generation, now_s: float) -> Candidacy | None:
-        """Return the candidacy that a leader should commit now, or None."""
+        """Return the offer of the gateway that a leader should appoint now, or None."""
         offers = {gateway: offer for gateway, offer in self._offers.items() if offer.succeeds == current.number}
-        if current.gateway in offers:  # it has restarted, or has given up its generation
+        if current.gateway in offers:  # the appointed gateway has restarted or resigned
             return offers[current.gateway]
         return offers[min(offers)] if offers and self.wants_standby(current, now_s) else None

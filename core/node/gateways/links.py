@@ -1,4 +1,4 @@
-"""Connects a node to all gateways: confirms the appointed generation, and passes on only its messages."""
+"""Connects a node to all gateways: announces which one is appointed, and passes on only that one's order messages."""
 
 from __future__ import annotations
 
@@ -58,7 +58,8 @@ class GatewayLinks(LogFollower):
         self._rules = RulesRelay(state, agreement, event)
         self._known = state.generations.current
         self._handover = (b"", b"")
-        """The current generation's handover and its signature; empty if the appointment came with a snapshot."""
+        """The encoded state that the appointed gateway starts from, and this node's signature of it. Both are empty if
+        the appointment came with a snapshot."""
         self._offered = asyncio.Event()
         self._wants_standby = False
 
@@ -68,7 +69,7 @@ class GatewayLinks(LogFollower):
         return self._state.generations.current.gateway
 
     def reaches_gateway(self) -> bool:
-        """Return whether this node reaches the appointed gateway, or one that it would appoint as leader."""
+        """Return whether this node reaches the appointed gateway, or a gateway that it would appoint as leader."""
         return self._appointer.reaches_gateway(self._known, time.monotonic())
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
@@ -94,7 +95,7 @@ class GatewayLinks(LogFollower):
         self.announce()
 
     def announce(self) -> None:
-        """Tell the gateways which generation is appointed. Only the appointed gateway gets the handover."""
+        """Announce the current appointment to all gateways. The appointed gateway also gets the state to start from."""
         if self._state.rules < RULES_OF_GENERATIONS:
             return
         self._offered.set()  # Wake `run`, which must start watching any newly admitted standby.
@@ -107,16 +108,13 @@ class GatewayLinks(LogFollower):
             self._wire.send(gateway, body.message())
 
     def connected(self, gateway: int) -> None:
-        """Record that the link to a gateway is up."""
         self._appointer.connected(gateway)
 
     def lost(self, gateway: int) -> None:
-        """Record that the link to a gateway is gone."""
         self._appointer.lost(gateway)
         self._leader.venue_changed(self._appointer.venue(self._known))
 
     def deliver(self, sender: int, message: Application) -> None:
-        """Handle a gateway's message on `Channel.ORDER`."""
         if message.kind == OrderKind.CANDIDACY:
             candidacy = decode_candidacy(message.body)
             if candidacy.gateway == sender and candidacy.is_signed(self._state.generations.keys):

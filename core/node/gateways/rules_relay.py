@@ -63,7 +63,7 @@ class RulesRelay:
                 await self._agreement.commit(encode_rules_update(update))
 
     def follow_log(self) -> None:
-        """Write new notes to the event log, on the leader only. Call it after each applied entry."""
+        """Report new changes of the order rules in the leader's event log. Call it after each applied entry."""
         if self._offers and self.pending is not None:  # The update may have come before its generation's appointment.
             self._wake.set()
         notes = self._state.venue_rules.notes
@@ -95,7 +95,7 @@ def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[Rule
 
 
 def describe(note: RuleNote, spec: MarketSpec) -> str:
-    """Return a note as one sentence that begins with its symbol."""
+    """Describe a change of order rules, or a position too small to sell, in a sentence that begins with the symbol."""
     parts = _change(note, spec) if note.kind is NoteKind.RULES else [_dust(note, spec)]
     return f"{spec.instruments[note.instrument].symbol}: {'; '.join(parts)}"
 

@@ -58,9 +58,9 @@ class GatewayUpdates(LogFollower):
     def tell_changes(self) -> None:
         """Send the latest changes of the trading state and the limits to the gateways.
 
-        A gateway accepts a change with its certificate from any node, though a Raft certificate needs the leader's
-        signature. It also accepts a change that f + 1 voters report as applied, because a snapshot contains no
-        certificate and the leader may die.
+        Each change is sent in two forms. Its commit certificate convinces a gateway by itself, but in Raft mode only
+        the leader can sign one. The bare change convinces a gateway once f + 1 voters have sent it, which covers a
+        leader that died and a snapshot, which has no certificates.
         """
         if self.state.trading_change is not None:
             self._send(OperatorChange(applied=encode_trading_change(self.state.trading_change)).message())
@@ -76,8 +76,8 @@ class GatewayUpdates(LogFollower):
     def tell_members(self) -> None:
         """Send the gateways the voters, the consensus mode and the log version of the current epoch.
 
-        A gateway accepts them once f + 1 voters agree. If it was offline and knows none of the current voters, the
-        operator's signed warrant vouches for them.
+        A gateway accepts these once f + 1 voters agree. A gateway that was offline may know none of the current voters,
+        so the message includes the operator's signed statement of who they are (`warrant`).
         """
         replica = self.replica
         membership = encode_membership(replica.membership)

@@ -13,7 +13,7 @@ WAITING_MAX = 256
 
 
 class LogProgress:
-    """Wakes waiting tasks when the state advances."""
+    """Wakes tasks and runs callbacks that wait for a log entry to be applied."""
 
     def __init__(self, state: SwarmState) -> None:
         self._state = state
@@ -33,8 +33,7 @@ class LogProgress:
     def when_reached(self, index: int, timeout_s: float, act: Callable[[], None]) -> None:
         """Call `act` when entry `index` is applied, unless that takes longer than `timeout_s`. `act` must not raise.
 
-        Unlike a task, `act` runs in the same iteration of the event loop, so what it sends shares a packet with the
-        vote.
+        Unlike a task, `act` runs in the same iteration of the event loop, so its messages share a packet with the vote.
         """
         if self._state.applied_index >= index:
             act()

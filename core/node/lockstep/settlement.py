@@ -16,7 +16,7 @@ POLL_S: Final = 0.05
 
 
 class Settlement:
-    """Waits until all earlier fills are booked, with a timeout, because an order in doubt may never close."""
+    """Waits until all earlier fills are in the log. The wait has a timeout, because an order may never close."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class Settlement:
         event: Callable[[Severity, str], None],
         patience_s: float,
     ) -> None:
-        """`book_reports` commits the gateway's next reports. `hand_over` gives all open decisions to the gateway again.
+        """`book_reports` commits the gateway's next reports. `hand_over` resends all open orders to the gateway.
 
         The wait is abandoned after `patience_s` without a new report.
         """
@@ -40,12 +40,13 @@ class Settlement:
         self._abandoned: set[str] = set()
 
     def will_ask(self) -> bool:
-        """Return whether the next `settle` will request reports: some open order is neither in doubt nor abandoned."""
+        """Return whether the next `settle` will request reports, because there is an open order to wait for."""
         in_doubt = self._state.generations.in_doubt
         return any(name not in in_doubt and name not in self._abandoned for name in self._state.open_decisions)
 
     def _pending(self, step: int) -> list[str]:
-        """Return the orders to wait for. An order in doubt is skipped, because it blocks only its own instrument."""
+        """Return the ids of the orders to wait for. An order of unknown outcome blocks only its instrument, so skip
+        it."""
         skipped = self._abandoned.union(self._state.generations.in_doubt)
         return [name for name, each in self._state.open_decisions.items() if each.step < step and name not in skipped]
 

@@ -88,7 +88,7 @@ def agreed_excerpt(excerpts: Collection[Excerpt], after: int, needed: int) -> Ex
 
 
 class HistoryBackfill:
-    """Fetches what this node's history lacks, and serves the same requests of other nodes."""
+    """Fetches the missing parts of this node's order history from other nodes, and serves their requests in turn."""
 
     def __init__(
         self,
@@ -117,7 +117,6 @@ class HistoryBackfill:
         return f"order history incomplete: {missing:,} log entries are missing, {self._obstacle or 'fetching them'}"
 
     def deliver(self, sender: int, message: Application) -> None:
-        """Handle another node's `Control.HISTORY_WANTED` or `Control.HISTORY`."""
         if message.kind == Control.HISTORY_WANTED:
             self._requests[sender] = message
             self._is_requested.set()
@@ -126,7 +125,7 @@ class HistoryBackfill:
             self._responses.put_nowait(message.body)
 
     async def serve_forever(self) -> None:
-        """Respond to one request at a time, with pauses."""
+        """Respond to the other nodes' requests, one at a time. Pause after each, to leave the CPU to trading."""
         while await self._is_requested.wait():
             node, began_s = next(iter(self._requests)), time.monotonic()
             request = self._requests.pop(node)

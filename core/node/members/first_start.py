@@ -33,7 +33,7 @@ def lost_disk(name: str) -> SessionError:
 
 
 class DiskRegister:
-    """This node's disk id, and those of the other nodes."""
+    """Exchanges and stores the random ids of the nodes' data folders, by which a node that lost its log is detected."""
 
     def __init__(self, folder: Path, endpoint: Endpoint) -> None:
         self._folder, self._endpoint = folder / "disks", endpoint
@@ -59,7 +59,7 @@ class DiskRegister:
             self._send(node, Control.DISK, self._own)
 
     def deliver(self, sender: int, message: Application) -> None:
-        """Handle `Control.DISK` and `Control.KNOWN_DISK`."""
+        """Record and confirm a peer's disk id, or note which disk id a peer has recorded for this node."""
         entry = self._endpoint.roster.get(sender)
         if entry is None or len(message.body) != _ID_BYTES:
             return

@@ -1,4 +1,4 @@
-"""Keeps a node's roster in step with its log: the node signs the roster changes that it applies, as a witness."""
+"""Keeps a node's roster consistent with its log. The node countersigns each roster change that it applies."""
 
 from __future__ import annotations
 
@@ -42,7 +42,8 @@ class NodeMembers:
         endpoint.roster_may_lag = self._is_spread or chain.revision > 0
 
     def claim_log(self, log: DurableLog, marker: Path) -> bool:
-        """Return whether `log` was lost (see `claim_incarnation`). Raises SessionError if the node must join again."""
+        """Return whether this node has lost its log (see `claim_incarnation`). Raises SessionError if it must
+        rejoin."""
         if self._is_spread:
             is_empty = not log.read_all()
             if is_empty and marker.exists() and self._session.is_joined:
@@ -58,7 +59,7 @@ class NodeMembers:
         self.follow_log()
 
     def follow_log(self) -> None:
-        """Sign the newest committed roster change as a witness. Call it before acting on a new epoch or snapshot."""
+        """Countersign the newest committed roster change. Call it before acting on a new epoch or snapshot."""
         if self._replica is not None and (keys := self._replica.membership.roster) is not None:
             self._endpoint.roster_may_lag = True
             with contextlib.suppress(ValueError):  # An operator signed an invalid change, which yields no roster.

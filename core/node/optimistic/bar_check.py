@@ -1,7 +1,7 @@
-"""Confirms a live step's bars before a single round, because the log takes them as agreed before any opinion arrives.
+"""Confirms that a quorum has the leader's bars of a live step, before the step is decided in a single round.
 
-When a step closes, each follower sends the leader a digest of its own bars. The digests travel while the leader
-computes its proposals.
+The check is needed because a single round commits the bars before any opinion arrives. When a step closes, each
+follower sends the leader a digest of its own bars. The digests travel while the leader computes its proposals.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from core.state.machine import SwarmState
 from net.messages import Application, Channel
 
 WAIT_S: Final = 0.05
-"""How long the leader waits for digests. Little is lost: a peer that lacks its bars cannot judge either."""
+"""How long the leader waits for digests. The wait costs little, because a peer without bars could not judge either."""
 
 
 class BarCheck:

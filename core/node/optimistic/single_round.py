@@ -38,7 +38,7 @@ class Log(Protocol):
 
 
 class SingleRound:
-    """Decides batches in one round, and keeps their opinions for the gateway and the log."""
+    """Commits batches while the peers are still judging them, and keeps the opinions for the gateway and the log."""
 
     def __init__(self, state: SwarmState, opinions: Opinions, log: Log, tracer: CycleTracer) -> None:
         self._state = state
@@ -47,7 +47,8 @@ class SingleRound:
         self._tracer = tracer
         self._is_optimistic = False
         self._approved_ms = -math.inf
-        """The last deadline that the peers accepted, minus the monotonic time at which they did."""
+        """The last order deadline that the peers accepted, minus the monotonic time of their acceptance, in
+        milliseconds."""
         self._is_pipelined = False
         self._gathered: dict[tuple[int, int], bytes] = {}
         """Encoded `LateOpinions` by log index and part, oldest first."""
@@ -55,14 +56,14 @@ class SingleRound:
         self._vetoed = 0
 
     def applies(self, toggles: Toggles, deadline_ms: int) -> bool:
-        """Return whether the next batch may take one round, unless it is critical."""
+        """Return whether the next batch may take a single round, provided that it needs no Byzantine vote."""
         return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
 
     def is_approved(self, deadline_ms: int) -> bool:
-        """Return whether a deadline lies no further in the future than the last one that the peers accepted.
+        """Return whether a deadline lies no further in the future than the last deadline that the peers accepted.
 
-        In a single round their veto would come too late: if the gateway fails first, the order stays in doubt until its
-        deadline.
+        In a single round, a veto of the deadline would come too late. If the gateway failed before the veto, the order
+        would block its instrument until that deadline.
         """
         return deadline_ms - time.monotonic() * 1e3 <= self._approved_ms + CLOCK_JUMP_MS
 
@@ -71,7 +72,7 @@ class SingleRound:
         self._approved_ms = deadline_ms - time.monotonic() * 1e3
 
     def is_on(self, toggles: Toggles) -> bool:
-        """Return whether the toggles allow single rounds and a gateway generation has been appointed."""
+        """Return whether the toggles allow single rounds and the log has appointed a gateway."""
         has_generation = self._state.generations.current.number > 0
         return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
 
@@ -110,16 +111,16 @@ class SingleRound:
     def _learn(self, vetoes: list[int]) -> None:
         """Fall back to two rounds while vetoes are likely to repeat.
 
-        In a single round, a vetoed order reserves its exposure for a cycle or two, and the entries do not show the
-        other nodes that the leader should resign.
+        Vetoes cost more in a single round: a vetoed order reserves its exposure for a cycle or two. The entries also
+        lack the vetoes from which the other nodes would see that the leader should resign.
         """
         if vetoes:
             self._is_optimistic = 0 in vetoes and set(vetoes) <= {0, Veto.MEMORY.value}
 
     def pause(self) -> int:
-        """Send the commit index to the peers now, because no single round follows immediately.
+        """Send the commit index to the peers now, because no further entry will carry it soon.
 
-        Return the index that they may not have applied yet, or 0.
+        Return the index of the last entry if the peers may not have applied it yet, and otherwise 0.
         """
         if not self._is_pipelined:
             return 0
@@ -179,5 +180,5 @@ class SingleRound:
 
 
 def _by_place(decisions: Iterable[OpenDecision]) -> dict[tuple[int, int], OpenDecision]:
-    """Return one decision per batch, keyed by index and part. Only batches with a generation can lack opinions."""
+    """Return one decision per batch, keyed by log index and payload number. Skip generation 0, which has opinions."""
     return {(each.committed.entry.index, each.part): each for each in decisions if each.generation}

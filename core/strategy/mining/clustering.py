@@ -33,7 +33,7 @@ from core.strategy.mining.workers import Assign, Candidates, Centre, Task, Worke
 IN_SAMPLE: Final = 0.7
 
 CHUNK: Final = 2_048
-"""Number of candidates per task."""
+"""Number of candidate windows per task."""
 
 CLUSTERS_A_TASK: Final = 32
 
@@ -92,14 +92,12 @@ class MinedLibrary:
     horizon: int
     rank_correlation: float
     p_value: float
-    """Fraction of the shifts, counting the unshifted returns as one, whose correlation is at least
-    `rank_correlation`."""
+    """Fraction of the circular time shifts of the returns, including no shift, that reach `rank_correlation`."""
     shifts: int
     """Number of shifts tested; the p-value is at least 1 / (shifts + 1)."""
     symbols: NDArray[np.str_]
-    """Names of the recording's instruments."""
     span_ns: NDArray[np.int64]
-    """[2]: Unix time of the first and of the last row that was read, the returns included."""
+    """Unix times of the first and the last row that mining read, including the rows of forward returns."""
     iterations: int
 
 
@@ -252,7 +250,7 @@ def _judge(
 def _shifted_totals(
     settings: MiningSettings, outside: Candidates, labels: Labels, k: int, report: Report
 ) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
-    """Return each cluster's member count, int64[k], and the sums of their forward returns, float64[1 + shifts, k].
+    """Return each cluster's member count, and the sums of the members' forward returns, [1 + shifts, clusters].
 
     The first row of sums is unshifted. Only one instrument is in memory at a time.
     """
@@ -272,7 +270,8 @@ def _shifted_totals(
 
 
 def _shifts(settings: MiningSettings, steps: int) -> list[int]:
-    """Return distinct circular shifts, in candidates, that are at least a window plus its horizon either way."""
+    """Return distinct circular shifts, counted in candidates, of at least a window plus its horizon in both
+    directions."""
     least = -(-(settings.window + settings.horizon) // settings.stride)
     free = max(0, steps - 2 * least + 1)
     chosen = np.arange(free)
@@ -322,7 +321,6 @@ class Labels:
             yield number * self.chunk, np.load(file)
 
     def between(self, first: int, stop: int) -> NDArray[np.int32]:
-        """Return the labels of the candidates in [first, stop)."""
         numbers = range(first // self.chunk, -(-stop // self.chunk))
         together = np.concatenate([np.load(self.files[number]) for number in numbers])
         return together[first - numbers.start * self.chunk :][: stop - first]

@@ -105,12 +105,11 @@ class Centre:
 
 
 def run_task(task: Assign | Centre) -> Numbers:
-    """Run `task`; this is the entry point in a worker."""
     return task.run()
 
 
 LOSSES_MAX: Final = 3
-"""Number of times the process pool may break before the run fails, so a task that kills workers is not retried
+"""How often the process pool may break before the run fails, so that a task that kills workers is not retried
 forever."""
 
 IN_FLIGHT_MIN: Final = 16

@@ -27,7 +27,7 @@ DOCUMENT_BYTES_MAX: Final = 4 << 20
 """Size limit of a feed document, both before and after decompression."""
 CPU_MAX_S: Final = 10
 MEMORY_BYTES_MAX: Final = 512 << 20
-"""Address space of the child; macOS does not enforce it."""
+"""Limit on the address space of the parser's process; macOS does not enforce it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,6 @@ def _entries(document: bytes, content_type: str) -> list[FeedEntry]:
 
 
 def parse_titles(document: bytes) -> list[str]:
-    """Return the titles of `parse_entries`, with the same exceptions."""
     return [entry.title for entry in parse_entries(document)]
 
 

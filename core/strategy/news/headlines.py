@@ -35,7 +35,7 @@ SEEN_MAX: Final = 4096
 EVENTS_MAX: Final = 32
 
 LATE_S: Final = 3_600.0
-"""Age up to which a new entry is accepted after the first poll, because feeds publish entries late."""
+"""Maximum age of an entry that first appears after the first poll. It is long because feeds publish entries late."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,6 @@ class LabelledHeadline:
 
 
 def load_sample() -> tuple[LabelledHeadline, ...]:
-    """Load the labelled sample headlines that ship with the package."""
     text = resources.files("core.strategy.news").joinpath("sample_headlines.csv").read_text(encoding="utf-8")
     rows = csv.DictReader(text.splitlines())
     return tuple(LabelledHeadline(r["part"], int(r["label"]), r["instrument"], r["text"]) for r in rows)
@@ -92,7 +91,6 @@ class SampleHeadlines:
     _STRIDE: Final = 37  # coprime with the sample size, so that every headline is used
 
     def __init__(self, instruments: Sequence[str], per_step: int = 2) -> None:
-        """Raise ValueError unless there is at least one instrument and `per_step` is 0 to 20."""
         if not instruments or not 0 <= per_step <= 20:
             raise ValueError(
                 "sample headlines: expected at least 1 instrument and 0 to 20 headlines per step, got"
@@ -139,7 +137,6 @@ class RssHeadlines:
         clock: Callable[[], float] = time.monotonic,
         unix_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Raise ValueError for an unsupported URL scheme, or an interval, timeout or age that is not positive."""
         scheme = urllib.parse.urlsplit(address).scheme
         if len(scheme) > 1 and scheme not in ("http", "https"):  # one letter is a Windows drive
             raise ValueError(f"news address {mask_url(address)!r}: must be http://, https:// or the path of a file")
@@ -161,7 +158,7 @@ class RssHeadlines:
         self._unix_clock = unix_clock
         self._has_read = False
         self._parsed: tuple[int, str] | None = None
-        """Hash of the last document that was parsed, and why it was refused, if it was."""
+        """Hash of the last parsed document, and its parse error or an empty string."""
         self._validators: dict[str, str] = {}
         """Conditional request headers, so that an unchanged document is not downloaded again."""
         self._queue: deque[tuple[float, tuple[str, ...], str]] = deque(maxlen=QUEUE_MAX)
@@ -218,7 +215,7 @@ class RssHeadlines:
         return entries
 
     def _parse(self, document: bytes, content_type: str = "") -> list[FeedEntry]:
-        """Parse each version of the document once, so that an expensive one is not paid for at every poll."""
+        """Parse each version of the document only once, because parsing can be slow. A repeat yields no entries."""
         version = hash((document, content_type))
         if self._parsed is None or self._parsed[0] != version:
             try:
@@ -312,7 +309,6 @@ class SentimentAggregator:
         market_weight: float = 0.25,
         prior_weight: float = 1.0,
     ) -> None:
-        """Raise ValueError for a half-life or prior weight that is not positive, or a negative market weight."""
         if half_life_steps <= 0 or prior_weight <= 0 or market_weight < 0:
             raise ValueError(
                 f"sentiment: half_life_steps {half_life_steps} and prior_weight {prior_weight} must be positive, and "
@@ -329,9 +325,9 @@ class SentimentAggregator:
     def update(
         self, step: int, headlines: Sequence[Headline], scores: Sequence[float], lap: int = 0
     ) -> NDArray[np.float64]:
-        """Add the headlines and return the sentiment at `step`, float64[n] in [-1, 1]. Unknown instruments are ignored.
+        """Add the headlines and return each instrument's sentiment at `step`, in [-1, 1]. Unknown symbols are ignored.
 
-        `step` counts across laps and must not decrease. A new `lap` resets the sentiment to 0.
+        `step` must not decrease. `lap` counts the passes through a recording; a new pass resets the sentiment to 0.
         """
         fade = self._decay ** (step - self._step) if lap == self._lap else 0.0
         self._sum *= fade

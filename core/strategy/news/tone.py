@@ -115,7 +115,7 @@ def score(text: str) -> float:
 
 
 def _value(words: list[str], at: int, spoken_for: set[int]) -> float:
-    """Return the value of the word of direction at `at`, before negation, and add its subject to `spoken_for`."""
+    """Score a word such as "rises" at index `at` by its subject, and add the subject's index to `spoken_for`."""
     word = words[at]
     comparison = word == "more" and at + 1 < len(words) and words[at + 1] == "than"
     if not comparison:

@@ -21,8 +21,8 @@ PATTERNS: Final = 1_000
 PATTERN_STEPS: Final = 64
 
 PRUNED_FROM: Final = 10
-"""Library size per requested neighbour from which the pruned search beats the batch kernel. With windows of 8 to 128
-steps it took 0.3 to 1.0 times the batch's time from this size on, and up to 1.2 times below it."""
+"""The pruned search is used from this many library patterns per requested neighbour. With windows of 8 to 128 steps it
+took 0.3 to 1.0 times as long as the batch kernel from this size on, and up to 1.2 times as long below it."""
 
 UNDATED: Final = "patterns of unknown dates: possible look-ahead bias"
 
@@ -36,13 +36,13 @@ class PatternLibrary:
     """`count` price windows and their forward returns, in read-only arrays."""
 
     patterns: NDArray[np.float32]
-    """[count, length], each row z-normalised."""
+    """The price windows, [count, steps], each z-normalised."""
     forward_return: NDArray[np.float64]
-    """[count], simple return over the `horizon` steps that followed the window."""
+    """The simple return over the `horizon` steps that followed each window."""
     instrument: NDArray[np.int64]
-    """[count], index into `MarketSpec.instruments`."""
+    """Each window's instrument, as an index into `MarketSpec.instruments`."""
     end_row: NDArray[np.int64]
-    """[count], the row of the recording with the window's last close."""
+    """The row of the recording that holds each window's last close."""
     horizon: int
     symbols: tuple[str, ...] = ()
     """Symbols of the recording that the library was mined from."""
@@ -198,13 +198,13 @@ class PatternForecast:
     deviation: NDArray[np.float64]
     """Weighted standard deviation of the neighbours' forward returns."""
     confidence: NDArray[np.float64]
-    """From 0 to 1; it grows with the ratio of the mean to its standard error."""
+    """Confidence from 0 to 1, which grows with the ratio of `expected_return` to its standard error."""
 
 
 def forecast_from_distances(
     distances: NDArray[np.float32], forward_return: NDArray[np.float64], config: PatternConfig | None = None
 ) -> PatternForecast:
-    """Forecast from all distances float32[n, patterns] and the return that followed each, float64[patterns].
+    """Forecast from all `distances`, [instruments, patterns], and the return that followed each pattern.
 
     Raises ValueError when the shapes do not fit.
     """

@@ -31,7 +31,7 @@ PYTHON_CHUNK = 50
 CELLS_AT_ONCE = 40_000_000
 """Maximum DTW matrix cells computed in one go; more would leave the node unresponsive for too long."""
 DISTANCES_AT_ONCE = 8_000_000
-"""Maximum distances held at once, at 12 bytes each. All of 500 instruments and a million patterns would take 6 GB."""
+"""Maximum distances held at once, at 12 bytes each. 500 instruments times a million patterns would take 6 GB."""
 Answer = TypeVar("Answer")
 
 
@@ -58,7 +58,7 @@ class PatternMatcher:
         return True
 
     async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
-        """Forecast returns from what followed the patterns nearest to `closes`, float64[n, window]."""
+        """Forecast returns from what followed the patterns nearest to `closes`, [instruments, window steps]."""
         live = self._live_windows(closes)
         neighbours = self._neighbours
         if kernel is DtwKernel.AUTO:

@@ -25,7 +25,7 @@ _NO_TRACKS = Tracks.undecided(0)
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A copy of a portfolio in the form that the limit checks read: int64[n] lots, and cash in quanta."""
+    """A copy of a portfolio in the form that the limit checks read: lots by instrument, and cash in quanta."""
 
     positions: NDArray[np.int64]
     reserved_buy: NDArray[np.int64]
@@ -49,9 +49,9 @@ class Books:
     expected_lots: list[int]
     """The positions once all orders in flight are filled."""
     booked_cash: int
-    """Quanta, without the orders in flight."""
+    """Cash in quanta, not counting the orders in flight."""
     equity: int
-    """Quanta."""
+    """Cash plus the value of the positions at `closes`, in quanta."""
     entry_prices: list[float]
     """Average entry price of each position; 0 for a flat one."""
     tracks: Tracks
@@ -72,7 +72,7 @@ class Books:
         return self.closes, self.held_lots, self.buying_lots, self.selling_lots, self.gross_exposure()
 
     def worst_lots(self) -> Iterable[int]:
-        """Return the absolute positions if the orders in flight are filled at their worst."""
+        """Return each instrument's largest possible absolute position, whichever orders in flight are filled."""
         held = self.held_lots
         if self.expected_lots is held:
             return map(abs, held)
@@ -83,7 +83,7 @@ class Books:
         return _value(self.worst_lots(), self.closes)
 
     def later(self, step: int, closes: list[int], tracks: PositionTracks) -> Books:
-        """Return what `books_at` would at a later step, if the portfolio has not changed since."""
+        """Return the books at a later step with new `closes`, assuming that the portfolio has not changed."""
         held, cash = self.held_lots, self.booked_cash
         return Books(
             step,
@@ -108,7 +108,8 @@ class Books:
         return spec.quantity(np.array(self.expected_lots, np.int64))
 
     def courses(self) -> list[Course]:
-        """Return the `Course` of each expected position. A position not filled yet counts as opened at the close."""
+        """Return each position's entry price, bars held, and best and worst price. An unfilled one opens at the
+        close."""
         step, courses = self.step, []
         tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
         each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)

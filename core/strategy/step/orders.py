@@ -24,7 +24,7 @@ HEADROOM: Final = 0.95
 ROUNDING_REPORTED_FRACTION: Final = 0.01
 """Fraction of a quantity that rounding must remove to be reported as a cut; nearly every quantity is rounded."""
 _LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
-"""Quantity from which rounding to whole lots is never reported."""
+"""Quantity in lots from which rounding to whole lots is too small to report."""
 _SHORT_UNREPORTED: Final = -_LOTS_UNREPORTED
 _SCALE_CUTS: Final = (Cut.VALUE_AT_RISK, Cut.LEVERAGE, Cut.EXPOSURE_LIMIT, Cut.CASH)
 _BAND: Final = Cut.BAND
@@ -39,16 +39,16 @@ class Plan:
     closes: list[int]
     targets: list[int]
     signals: Sequence[float]
-    """The absolute value of each, up to 1, is the proposal's confidence."""
+    """Each instrument's signal. Its absolute value, capped at 1, is the proposal's confidence."""
     reasons: Sequence[int]
     sides: list[int]
-    """Side of the order; 0 without one."""
+    """The side of each instrument's order; 0 if there is no order."""
     orders: list[ProposalRow]
     """The rows that are not a HOLD, in the order of the instruments."""
     cut_instruments: Mapping[Cut, set[int]]
 
     def cut_masks(self, ignored: Cut | None = None) -> dict[int, int]:
-        """Return the cuts other than `ignored` as a bit mask for each instrument that has any; see `cuts_in`."""
+        """Return a bit mask, for each instrument that has any, of the rules other than `ignored` that cut its order."""
         masks: dict[int, int] = {}
         for cut, instruments in self.cut_instruments.items():
             bit = 1 << (cut - 1)
@@ -148,7 +148,7 @@ class Orders:
                 value = math.copysign(longest, value)
                 if value > 0 or self._short_max >= longest:
                     self._cuts[Cut.POSITION_LIMIT].add(at)
-            # A position that may not be held is no target; otherwise each step would propose a sale that is denied.
+            # Limit the target itself; otherwise each step would propose a short sale that is denied.
             if value < shortest:
                 value = shortest
                 self._cuts[Cut.SHORT_LIMIT].add(at)
@@ -178,7 +178,8 @@ class Orders:
         return side * allowed
 
     def rebalance(self, instruments: Iterable[int], sizes: Sequence[float], signals: Sequence[float]) -> None:
-        """Trade `instruments` to the edge of the band around their targets; `sizes` are the full position weights."""
+        """Trade `instruments` to the edge of the no-trade band around their targets. `sizes` are full position
+        weights."""
         closes, positions, targets = self._books.closes, self._books.expected_lots, self.targets
         scale, equity, longest, is_risk_scaled = self._scale, self._equity, self._position_max, self._is_risk_scaled
         band, order_lots, cuts = self._config.rebalance_fraction, self._order_lots, self._cuts
@@ -201,8 +202,7 @@ class Orders:
                 self._order(at, lots if target > expected else -lots, 0)
 
     def reach(self, at: int, target: int) -> None:
-        """Trade an instrument all the way to `target`. Closing is exempt from the order size limit, so it is not
-        split."""
+        """Trade an instrument all the way to `target`. A closing order is exempt from the order size limit."""
         self.targets[at] = target
         expected = self._books.expected_lots[at]
         if gap := target - expected:
@@ -237,9 +237,9 @@ class Orders:
     def fit_exposure(self) -> None:
         """Cut orders, in instrument order, until they pass the gross exposure limit however they are batched.
 
-        The state machine checks each batch after the earlier ones, and values an undecided instrument at its previous
-        close. The gateway sees only log entries with orders, so it may value a position at any close since the position
-        was opened. Orders must fit at the highest of these prices; otherwise the toggles would decide which are denied.
+        The limit is checked at different prices. The state machine values an instrument that is not decided yet at its
+        previous close. The gateway sees only log entries with orders, so it may use any close since the position was
+        opened. Orders must fit at the highest of these prices, or the batching toggles would decide which are denied.
         """
         if not self._changes:
             return

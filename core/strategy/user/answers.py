@@ -16,7 +16,7 @@ from core.strategy.api import Targets
 
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)
-"""Types that carry no labels."""
+"""Result types that have no symbols as labels, and so need no alignment."""
 _NAN_HINT: Final = "; if a window is longer than the history, set `history` in the class"
 _SCALARS: Final = frozenset((float, int, bool))
 
@@ -38,11 +38,11 @@ class Answer(NamedTuple):
     """A checked result of `Strategy.signals`. No array is shared with the strategy; do not write to any."""
 
     signals: NDArray[np.float64]
-    """[n], or [n, agents]."""
+    """One signal per instrument, or [instruments, agents] if the strategy declares agents."""
     sizes: NDArray[np.float64]
-    """[n]; `unset(n)` itself if the strategy left the default."""
+    """Each instrument's full position size; the shared array `unset(n)` if the strategy left the default."""
     limit_prices: NDArray[np.float64]
-    """[n]; `unset(n)` itself if the strategy left the default."""
+    """Each instrument's limit price; the shared array `unset(n)` if the strategy left the default."""
     options: Options | None = None
     """None if all options have their defaults."""
 

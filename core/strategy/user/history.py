@@ -69,11 +69,9 @@ class BarHistory:
         self._known.forget_from(row)
 
     def at(self, row: int) -> PastBars:
-        """Return the history up to and including `row` of the data."""
         return PastBars(self._closes, self._bars, self._times, row + 1, self._known)
 
     def until(self, row: int, rows: int) -> Bars:
-        """Return the last `rows` bars up to and including `row` of the data."""
         return self.at(row).bars(rows)
 
     def _known_bars(self, first: int, stop: int) -> NDArray[np.bool_]:
@@ -84,7 +82,7 @@ class BarHistory:
         return np.ones((len(self._data.spec.instruments), stop - first), np.bool_)
 
     def _converted_bars(self, first: int, stop: int) -> NDArray[np.float64]:
-        """Return float64[5, n, rows]: open, high, low, close and volume."""
+        """Return open, high, low, close and volume of the rows [first, stop), as float64[5, instruments, rows]."""
         events, spec = self._data.events, self._data.spec
         if isinstance(events, PanelEvents):
             close = events.close[first:stop]
@@ -123,9 +121,9 @@ class PastBars:
 
 
 class _Window(np.ndarray[Any, Any]):
-    """An array of bars on which `[..., -300:]` raises if it has fewer than 300; numpy would silently return fewer.
+    """An array of bars that raises if a slice such as `[..., -300:]` asks for more bars than it has.
 
-    Results computed from it are plain arrays.
+    A plain array would silently return fewer. Results computed from this array are plain arrays.
     """
 
     length = 0

@@ -12,7 +12,7 @@ from core.strategy.api import Strategy
 _BYTES_MAX: Final = 64 * 1024
 """How much of each attribute is compared, so that a large model costs no more than a small one."""
 _CONTENT_EVERY: Final = 251
-"""Calls between comparisons of content, after the first calls. A prime, so that it follows no strategy's period."""
+"""Calls between full comparisons of the attributes. It is prime, so that it does not align with a strategy's period."""
 _FIRST_CALLS: Final = 8
 _OURS: Final = ("_parts", "_switch_", "_parameter_")
 """Prefixes of the attributes in which tradetui keeps spans, switches and parameters."""
@@ -34,7 +34,8 @@ class StateWatch:
         """Name of the first attribute that was seen to change."""
 
     def look(self) -> None:
-        """Update `changed`. Call it after each `signals`, where the strategy may fail: pickling runs its code."""
+        """Update `changed`. Call it after each `signals`, inside the error handling: pickling runs the strategy's
+        code."""
         if self.changed:
             return
         self._calls = calls = self._calls + 1
@@ -71,7 +72,7 @@ def state_warning(name: str, attribute: str) -> str:
 
 
 class _Checksum:
-    """A file for `pickle` that keeps only a checksum of the first bytes."""
+    """A file-like target for `pickle` that keeps only a checksum of the first `_BYTES_MAX` bytes."""
 
     def __init__(self) -> None:
         self.value = self._size = 0

@@ -33,7 +33,8 @@ PRINTED_BYTES_MAX: Final = 64 * KIB
 REMEDY: Final = "move slow work into start()"
 
 _START_MAX_S: Final = 20.0
-"""Added to the parent's own deadline, which matters only if a strategy disables the child's timers."""
+"""Margin on the parent's deadline for the child. That deadline applies only if a strategy disables the child's
+timers."""
 _TIMERS: Final = {signal.SIGPROF: signal.ITIMER_PROF, signal.SIGALRM: signal.ITIMER_REAL}
 
 
