@@ -34,7 +34,7 @@ from time import time_ns
 
 from .recording import Recorder
 from .sampler import Sampler
-from .spans import Cycle, Role, Span
+from .spans import OUTSIDE, Cycle, Role, Span
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ class Reporter:
                 return
         now, running = now_ns(), list(recorder.open)
         opened = [[each.span.index, now - each.start] for each in running if each.start]
-        calls = [call for each in running for call in list(each.running)[:50]]
+        calls = [call for each in (*running, OUTSIDE.cycle) for call in list(each.running)[:50]]
         opened += [[node.span.index, now - start] for call in calls for node, start in call.unfinished()]
         nodes = recorder.nodes[self._nodes :]
         spans = [span for span in list(recorder.spans.values()) if span.role is not Role.INTERNAL]

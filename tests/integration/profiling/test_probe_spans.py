@@ -360,6 +360,19 @@ def test_marks_do_nothing_without_a_monitor(tmp_path: Path) -> None:
     assert run_plain(tmp_path, stdin="\n\n") == ("False False False\n" * 2, "", 0)
 
 
+def test_a_call_outside_cycles_is_reported_while_it_runs(tmp_path: Path) -> None:
+    source = """
+        def stage(): input()
+        stage()
+    """
+    with started(tmp_path, source, Config(spans=("bot:stage",))) as probed:
+        probed.until(lambda: any(message.open for message in probed.of(Progress)))
+        names = [probed.program.spans[span].name for span, _ in probed.of(Progress)[-1].open]
+        probed.release()
+        probed.finish()
+    assert names == ["bot:stage"]
+
+
 def test_samples_show_no_code_of_the_probe(tmp_path: Path) -> None:
     source = """
         import threading
