@@ -44,10 +44,10 @@ def kupiec(violations: int, steps: int, level: float) -> LikelihoodRatio:
 
 
 def christoffersen(violations: NDArray[np.bool_]) -> LikelihoodRatio:
-    """Test whether a violation is independent of one at the previous step (chi-squared, 1 degree of freedom).
+    """Test whether a violation is independent of the previous step's outcome (chi-squared, 1 degree of freedom).
 
-    violations: bool [t], t >= 2, in time order. The statistic is 0 if no step, or every step, follows a violation.
-    Source: Christoffersen 1998, Evaluating interval forecasts. Raises ValueError on another dtype or rank.
+    violations: bool [steps], at least 2, in time order. The statistic is 0 if no step, or every step, follows a
+    violation. Source: Christoffersen 1998, Evaluating interval forecasts. Raises ValueError on another dtype or rank.
     """
     hits = _checked_hits(violations)
     counts = np.zeros((2, 2), np.int64)
@@ -60,7 +60,7 @@ def christoffersen(violations: NDArray[np.bool_]) -> LikelihoodRatio:
 
 
 def conditional_coverage(violations: NDArray[np.bool_], level: float) -> LikelihoodRatio:
-    """Test rate and independence together, by the sum of both statistics (chi-squared, 2 degrees of freedom)."""
+    """Test the violations' rate and independence together: Kupiec's plus Christoffersen's statistic (2 degrees)."""
     hits = _checked_hits(violations)
     statistic = kupiec(int(hits.sum()), hits.size, level).statistic + christoffersen(hits).statistic
     return LikelihoodRatio(statistic, math.exp(-statistic / 2.0))

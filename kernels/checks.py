@@ -34,7 +34,8 @@ def checked(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArra
 
 
 def shaped(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray[Any]:
-    """Check like `checked`, but skip the values: for arrays that a checked function produced."""
+    """Validate type, dtype and rank like `checked`, but not the values, for arrays whose values are known to be
+    valid."""
     if not isinstance(array, np.ndarray):
         raise ValueError(f"{name} must be a numpy array of {dtype.__name__}, got {type(array).__name__}")  # noqa: TRY004
     if array.dtype != dtype:
@@ -58,7 +59,7 @@ def read_only(array: NDArray[Any]) -> NDArray[Any]:
 
 
 def checked_series(name: str, values: Any) -> NDArray[np.float64]:
-    """Validate a non-empty float32 or float64 series like `checked`, and return it as float64 [m]."""
+    """Validate a non-empty float32 or float64 series like `checked`, and return it as float64."""
     dtype = np.float32 if getattr(values, "dtype", None) == np.float32 else np.float64
     series = checked(name, values, dtype, 1).astype(np.float64)
     if not series.size:

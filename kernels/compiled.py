@@ -33,7 +33,7 @@ if internals_known():
 
         @classmethod
         def from_function(cls, py_func: Any, py_file: str) -> Any:
-            """Return None for a function outside `kernels`, which leaves it to numba's own locators."""
+            """Return a locator for a function in `kernels`; otherwise None, so that numba uses its own locators."""
             if _HERE not in Path(py_file).resolve().parents:
                 return None
             return super().from_function(py_func, py_file)  # type: ignore[no-untyped-call]

@@ -31,8 +31,8 @@ TINY: Final = float(np.finfo(np.float64).tiny / np.finfo(np.float64).eps)
 def z_normalise(windows: NDArray[Any]) -> NDArray[np.float32]:
     """Return each row minus its mean, divided by its population standard deviation.
 
-    windows: float32 or float64 [n, m], m >= 1. Returns float32 [n, m]; a constant row becomes zeros. Computed in
-    float64. Raises ValueError on NaN, infinity, or another dtype or rank.
+    windows: float32 or float64 [rows, steps], at least 1 step. Returns float32, computed in float64; a constant row
+    becomes zeros. Raises ValueError on NaN, infinity, or another dtype or rank.
     """
     dtype = np.float32 if getattr(windows, "dtype", None) == np.float32 else np.float64
     rows = checked("windows", windows, dtype, 2).astype(np.float64)
@@ -74,7 +74,8 @@ def _distance_of_lists(a: list[float], b: list[float], band: int) -> float:
 def library_distances_python(window: NDArray[np.float32], patterns: NDArray[np.float32], band: int) -> NDArray[Any]:
     """Return the DTW distance from one window to every pattern, computed in plain Python.
 
-    window: float32 [m]; patterns: float32 [n, m]. Returns float32 [n]. Raises ValueError as `dtw_distance_python`.
+    window: float32 [steps]; patterns: float32 [patterns, steps]. Returns float32 [patterns]. Raises ValueError as
+    `dtw_distance_python`.
     """
     return library_distances_python_range(window, patterns, band, 0, len(patterns))
 
@@ -109,7 +110,7 @@ def library_distances_scalar(
 ) -> NDArray[np.float32]:
     """Return the DTW distance from one window to every pattern, from a compiled float64 kernel, one pair at a time.
 
-    window: float32 [m]; patterns: float32 [n, m]. Returns float32 [n]. Raises ValueError as `dtw_distance`.
+    window: float32 [steps]; patterns: float32 [patterns, steps]. Raises ValueError as `dtw_distance`.
     """
     window, patterns = _checked_library(window, patterns)
     band = checked_band(band)

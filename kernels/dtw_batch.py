@@ -38,7 +38,7 @@ from kernels.simd import (
 )
 
 TILE: Final = INSTRUCTIONS.tile
-"""Window steps per tile. The rows of a tile share at least one column only if TILE <= 2 * band + 2."""
+"""Rows of the DTW cost matrix computed together. They share a column only if TILE <= 2 * band + 2."""
 
 _INFINITY: Final = np.float32(np.inf)
 _ZERO: Final = np.float32(0.0)
@@ -68,9 +68,9 @@ def library_distances_batch(
 ) -> NDArray[np.float32]:
     """Return the DTW distance from every window to every pattern, in one compiled call that releases the GIL.
 
-    windows: float32 [q, m]; blocks: from `pack_patterns`; n: the number of patterns. Returns float32 [q, n]. Sums are
-    float32, so the relative error against the float64 reference is about 1e-6 at m = 64. Raises ValueError on NaN,
-    infinity, magnitudes above 1e15, or wrong dtype, rank or shape.
+    windows: float32 [q windows, m steps]; blocks: from `pack_patterns`; n: the number of patterns. Returns float32 [q,
+    n]. Sums are float32, so the relative error against the float64 reference is about 1e-6 at m = 64. Raises ValueError
+    on NaN, infinity, magnitudes above 1e15, or wrong dtype, rank or shape.
     """
     windows = checked("windows", windows, np.float32, 2)
     blocks = checked_blocks(blocks, n, windows.shape[1])
@@ -101,7 +101,7 @@ def cell(q: Any, y: Any, above: Any, diagonal: Any, left: Any) -> Any:
 
 @njit(cache=True, **BORROWING)
 def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int = 0) -> None:
-    """Replace row i - 1 of one block's matrices, in `row`, with row i. Element `at` is the column before the first."""
+    """Advance `row` from row i - 1 to row i of one block's DTW cost matrices. Vector `at` of `row` is column -1."""
     infinite = splat(_INFINITY)
     q = splat(window[i])
     first = max(0, i - band)

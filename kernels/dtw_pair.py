@@ -48,7 +48,7 @@ def _cell(q: float, y: float, above: float, diagonal: float, left: float) -> flo
 
 @njit(cache=True, **BORROWING)
 def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
-    """Replace row i - 1, in `row`, with row i. Element 0 is the column before the first."""
+    """Advance `row` from row i - 1 to row i of the DTW cost matrix. `row[0]` is column -1."""
     q = a[i]
     first = max(0, i - band)
     diagonal = row[first]
@@ -62,7 +62,7 @@ def _one_row(a: Any, i: int, b: Any, band: int, row: Any) -> None:
 
 @njit(cache=True, **BORROWING)
 def _four_rows(a: Any, i: int, b: Any, band: int, row: Any) -> None:
-    """Compute rows i to i + 3, with the same prologue and epilogue as `kernels.dtw_batch.four_rows`."""
+    """Advance `row` by rows i to i + 3 of the DTW cost matrix; the scalar form of `kernels.dtw_batch.four_rows`."""
     m = b.size
     q0, q1, q2, q3 = a[i], a[i + 1], a[i + 2], a[i + 3]
     c0 = c1 = c2 = c3 = _INFINITY

@@ -20,12 +20,12 @@ _DIAGONAL, _ABOVE, _LEFT = 0, 1, 2
 
 
 class Region(NamedTuple):
-    """The cells that a path may use, row by row; made by `sakoe_chiba` or `itakura`."""
+    """The cells of the DTW cost matrix that a path may use, row by row; made by `sakoe_chiba` or `itakura`."""
 
     first: NDArray[np.int64]
-    """int64 [n], first column of each row."""
+    """The first allowed column of each row."""
     stop: NDArray[np.int64]
-    """int64 [n], one past the last column of each row."""
+    """One past the last allowed column of each row."""
     columns: int
 
 

@@ -34,21 +34,21 @@ class SlidingWindows(NamedTuple):
     """Sliding windows and their running statistics. `start_sliding` creates them, and `slide` updates them in place."""
 
     windows: NDArray[np.float32]
-    """float32 [q, m], the normalised windows; equal to `kernels.dtw.z_normalise` within float32 rounding."""
+    """[windows, steps]: the normalised windows; equal to `kernels.dtw.z_normalise` within float32 rounding."""
     hulls: NDArray[np.float32]
-    """float32 [q, 2, m], the lower and upper envelope of each normalised window, for `library_topk`."""
+    """[windows, 2, steps]: the lower and upper envelope of each normalised window, for `library_topk`."""
     values: NDArray[np.float64]
-    """float64 [q, m], the raw values, newest last."""
+    """[windows, steps]: the raw values, newest last."""
     envelopes: NDArray[np.float64]
-    """float64 [q, 2, m], the lower and upper envelopes of `values`."""
+    """[windows, 2, steps]: the lower and upper envelopes of `values`."""
     sums: NDArray[np.float64]
-    """float64 [q, 5]: the sum and the sum of squares of the values minus a reference, that reference, and, since the
-    last recomputation, the peak sum of squares and the number of slides."""
+    """Five running figures per window: the sum and the sum of squares of the values minus a reference value; that
+    reference; and the peak sum of squares and number of slides since the last recomputation."""
     band: int
 
 
 def start_sliding(values: NDArray[np.float64], band: int) -> SlidingWindows:
-    """Create sliding windows from `values`, float64 [q, m], m >= 1.
+    """Create sliding windows from `values`, float64 [windows, steps], with at least 1 step.
 
     Raises ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype or rank, or a negative band.
     """
@@ -72,7 +72,7 @@ def start_sliding(values: NDArray[np.float64], band: int) -> SlidingWindows:
 
 
 def slide(state: SlidingWindows, newest: NDArray[np.float64]) -> SlidingWindows:
-    """Drop each window's oldest value and append `newest`, float64 [q]. Returns `state`, changed in place.
+    """Drop each window's oldest value and append its value from `newest`. Returns `state`, changed in place.
 
     Normalised values match `z_normalise` of the same windows to within 2e-7 plus 2e-7 of their magnitude. Raises
     ValueError as `start_sliding`, or if the sizes differ; nothing is changed then.

@@ -28,7 +28,7 @@ CHUNK: Final = 1024
 """Number of windows after which the running sums restart from a new origin, to keep rounding errors small."""
 _ROUNDING: Final = 4 * float(np.finfo(np.float32).eps)
 _DOUBTFUL: Final = 1e-5
-"""A window whose deviation is below this fraction of its magnitude is never pruned by a bound."""
+"""A window whose standard deviation is below this fraction of its magnitude is never pruned by a lower bound."""
 _STRIDE: Final = 16
 _ZERO: Final = np.float32(0.0)
 _INFINITY: Final = np.float32(np.inf)

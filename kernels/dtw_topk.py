@@ -49,23 +49,23 @@ _ROUNDING: Final = 1e-6
 
 _BUCKETS: Final = 128
 _SORTED_FRACTION: Final = 0.6
-"""Bounds below this fraction of their mean are sorted, into `_BUCKETS` equal ranges. The others seldom matter."""
+"""Lower bounds below this fraction of the mean bound are sorted into `_BUCKETS` buckets; larger ones seldom matter."""
 
 _PRUNED_STEPS_MIN: Final = 16
 """Minimum window length for pruning; for shorter windows, computing all distances is cheaper than the bounds."""
 
 _TOGETHER: Final = 8
-"""Number of windows whose bounds are computed in one pass over the library, which seldom fits the processor's cache."""
+"""Number of windows that share one pass over the library for their lower bounds; the library seldom fits in cache."""
 
 _PART: Final = 8 * LANES
-"""Number of patterns in each part of that pass over the library."""
+"""Number of patterns whose lower bounds are computed at a time, so that they stay in the processor's cache."""
 
 
 class PackedLibrary(NamedTuple):
     """A pattern library prepared for the search at one band; made by `pack_library`."""
 
     patterns: NDArray[np.float32]
-    """float32 [n, m], the patterns before packing."""
+    """[patterns, steps]: the patterns before packing."""
     blocks: NDArray[np.float32]
     """The patterns in the layout of `pack_patterns`; also valid input for `library_distances_batch`."""
     lower: NDArray[np.float32]
@@ -80,7 +80,7 @@ class PackedLibrary(NamedTuple):
 
 
 def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
-    """Pack `patterns`, float32 [n, m], for `library_topk`. Raises ValueError as `pack_patterns`, or if band < 0."""
+    """Pack `patterns` [patterns, steps] for `library_topk`. Raises ValueError as `pack_patterns`, or if band < 0."""
     blocks = pack_patterns(patterns)
     band = checked_band(band)
     lower, upper = pattern_envelopes(np.ascontiguousarray(patterns), band)
@@ -111,10 +111,11 @@ def library_topk(
 ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
     """Return the k patterns nearest to each window, nearest first; ties go to the lower index.
 
-    windows: float32 [q, m]; 1 <= k <= n; band: the one that the library was packed for; hulls: float32 [q, 2, m], the
-    windows' envelopes at that band if known (`kernels.dtw_sliding`), whose values are not verified. Returns indices
-    int64 [q, k] and distances float32 [q, k], identical to a stable sort of `library_distances_batch`. Raises
-    ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype, rank or shape, another band, or k out of range.
+    windows: float32 [q windows, m steps]; k: 1 to the number of patterns; band: as given to `pack_library`; hulls:
+    float32 [q, 2, m], the windows' envelopes at that band if known (`kernels.dtw_sliding`), whose values are not
+    verified. Returns indices and distances, each [q, k], identical to a stable sort of `library_distances_batch`.
+    Raises ValueError on NaN, infinity, magnitudes above 1e15, wrong dtype, rank or shape, another band, or k out of
+    range.
     """
     windows = checked("windows", windows, np.float32, 2)
     n, m = library.patterns.shape
@@ -290,7 +291,7 @@ def _gather(patterns: Any, m: int, starts: Any, block: Any) -> None:
 
 @njit(cache=True, **BORROWING)
 def _lower_bounds(summary: Any, segments: Any, first: int, bounds: Any) -> None:
-    """Fill bounds [blocks * LANES], on the scale of distances, for the patterns from `first` on."""
+    """Fill `bounds` with lower bounds on the DTW distance from one window to the patterns from index `first` on."""
     count = summary.shape[0] - 1
     zero = splat(_ZERO)
     for lane in range(0, bounds.size, LANES):
@@ -323,7 +324,7 @@ def envelope(series: Any, band: int, lower: Any, upper: Any) -> None:
 
 @njit(cache=True)
 def _hulls(windows: Any, band: int) -> Any:
-    """Return the `envelope` of each window, float32 [q, 2, m]."""
+    """Return the lower and upper envelope of each window, float32 [windows, 2, steps]."""
     q, m = windows.shape
     hulls = np.empty((q, 2, m), np.float32)
     for w in range(q):
@@ -332,7 +333,7 @@ def _hulls(windows: Any, band: int) -> Any:
 
 
 def pattern_envelopes(patterns: NDArray[Any], band: int) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Compute `envelope` for every pattern: extremes over 1, 2, 4, ... steps, then two overlapping spans of those."""
+    """Return the lower and upper `envelope` of every pattern, computed in numpy by doubling the range covered."""
     m = patterns.shape[1]
     band = min(band, m - 1)
     width = 2 * band + 1

@@ -71,15 +71,15 @@ class IndicatorStream(NamedTuple):
     """The state of incremental indicators. `start_indicators` creates it, and `step_indicators` updates it in place."""
 
     table: NDArray[np.float64]
-    """float64 [n, 15], the latest indicator values; see `Column`."""
+    """[instruments, COLUMNS]: the latest indicator values; see `Column`."""
     smoothed: NDArray[np.float64]
-    """float64 [n, 10]: the step count, the smoothed values, and the sums that initialise them."""
+    """[instruments, 10]: the step count, the smoothed values, and the sums that initialise them."""
     recent: NDArray[np.float64]
-    """float64 [n, 21]: the latest closes, newest last, padded with leading zeros."""
+    """[instruments, 21]: the latest closes, newest last, padded with leading zeros."""
 
 
 def start_indicators(closes: NDArray[np.float64]) -> IndicatorStream:
-    """Start a stream from `closes`, float64 [n, t], newest last. Raises ValueError as `indicator_table`."""
+    """Start a stream from `closes` [instruments, steps], newest last. Raises ValueError as `indicator_table`."""
     closes = checked_closes(closes)
     n = closes.shape[0]
     stream = IndicatorStream(np.full((n, COLUMNS), np.nan), np.zeros((n, 10)), np.zeros((n, _KEPT)))
@@ -88,7 +88,7 @@ def start_indicators(closes: NDArray[np.float64]) -> IndicatorStream:
 
 
 def step_indicators(stream: IndicatorStream, newest: NDArray[np.float64]) -> IndicatorStream:
-    """Advance the indicators by one step with the closes `newest`, float64 [n]. Returns `stream`, changed in place.
+    """Advance the indicators by one step, given each instrument's new close. Returns `stream`, changed in place.
 
     The result is bit-identical to `start_indicators` on all closes so far. Raises ValueError as `indicator_table`, or
     if the sizes differ; nothing is changed then.
@@ -101,11 +101,11 @@ def step_indicators(stream: IndicatorStream, newest: NDArray[np.float64]) -> Ind
 
 
 def indicator_table(closes: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the latest value of every indicator for each instrument.
+    """Return the latest value of every indicator, with one row per instrument and one column per `Column`.
 
-    closes: float64 [n, t] prices, the newest last. Returns float64 [n, 15], see `Column`; each equals the last column
-    of its function in `kernels.indicators` at the periods above; NaN where t is too short for it (`STEPS_NEEDED`).
-    Raises ValueError on a price that is not positive and finite, or wrong dtype or rank.
+    closes: float64 [instruments, steps], newest last. Each value equals the last result of its function in
+    `kernels.indicators` with this module's periods, and is NaN if the history is too short (`STEPS_NEEDED`). Raises
+    ValueError on a price that is not positive and finite, or wrong dtype or rank.
     """
     if not is_compiled("indicators"):
         return _table_of_series(checked_closes(closes))
@@ -133,7 +133,7 @@ def _table_of_series(closes: NDArray[np.float64]) -> NDArray[np.float64]:
 
 @njit(cache=True, nogil=True)
 def _advance(table: Any, smoothed: Any, recent: Any, closes: Any) -> None:
-    """Feed the columns of `closes` [n, steps] into the running state, then fill the table."""
+    """Feed `closes` [instruments, steps] into the running state, then fill the table."""
     for i in range(closes.shape[0]):
         for step in range(closes.shape[1]):
             _smooth(smoothed[i], recent[i], closes[i, step])

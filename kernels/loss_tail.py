@@ -18,13 +18,13 @@ from kernels.simd import PACKED, pack
 SAMPLE: Final = 128
 """Number of losses sampled to estimate where the tail begins."""
 _ABOUT: Final = 1 << 16
-"""Search tolerance in float32 ULPs: under 1 % relative error."""
+"""Tolerance of the search for the tail's threshold, in float32 ULPs: under 1 % relative error."""
 _INFINITY: Final = np.float32(np.inf)
 _WITHOUT_SIGN: Final = np.int32(0x7FFFFFFF)
 
 
 def loss_tail(losses: NDArray[np.float32], level: float) -> tuple[float, float]:
-    """Return the value at risk and expected shortfall of equally likely `losses`, float32 [t], t >= 1.
+    """Return the value at risk and expected shortfall of equally likely `losses`.
 
     Raises ValueError on NaN, wrong dtype or rank, no losses, or a level outside (0.5, 1).
     """
@@ -63,14 +63,18 @@ def whole_losses(n: int, level: float) -> int:
 
 @njit(cache=True)
 def tail_threshold(sample: Any, n: int, level: float) -> Any:
-    """Estimate from `sample`, float32 [SAMPLE], a threshold that about 1.5 times the tail of n losses exceeds."""
+    """Estimate from `sample` a threshold that is exceeded by about 1.5 times as many of the n losses as form the
+    tail."""
     wanted = int(1.5 * (1.0 - level) * SAMPLE) + 3
     return -_INFINITY if n < 4 * SAMPLE else _ranked(sample, wanted, -_INFINITY, _ABOUT)
 
 
 @njit(cache=True, error_model="numpy")
 def tail_of_worst(worst: Any, threshold: Any, n: int, level: float) -> Any:
-    """Compute `tail` of n losses from those at or above `threshold`, which must outnumber `whole_losses`."""
+    """Return VaR and ES of n losses, given only the `worst` ones: those at or above `threshold`.
+
+    There must be more than `whole_losses(n, level)` of them.
+    """
     whole = whole_losses(n, level)
     fraction = max((1.0 - level) * n - whole, 0.0)
     value_at_risk = np.float64(_ranked(worst, whole, threshold, 1))
@@ -113,7 +117,7 @@ def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
 
 @njit(cache=True)
 def _places_from(values: Any, least: Any) -> Any:
-    """Return the `_place` of the smallest value at or above `least`, and that of the largest value."""
+    """Return the smallest value at or above `least` and the largest value, both as sortable int32 from `_place`."""
     lowest, highest = _WITHOUT_SIGN, _place(least)
     for p in range(values.size):
         place = _place(values[p])

@@ -88,7 +88,7 @@ def draw_scenarios(
     antithetic: bool = False,
     sobol: bool = False,
 ) -> NDArray[np.float32]:
-    """Draw every asset's return on every path, float32 [n, paths], for reuse. Arguments as `monte_carlo_losses`."""
+    """Draw reusable returns, float32 [assets, paths]. The arguments are those of `monte_carlo_losses`."""
     mean = checked("mean", mean, np.float64, 1)
     factor = _factor(covariance, mean.size, sobol)
     check_draws(paths, 0, seed, degrees)
@@ -105,7 +105,7 @@ def draw_scenarios(
 
 
 def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]) -> NDArray[np.float32]:
-    """Return the losses, float32 [paths], of `weights`, float64 [n], under fixed `scenarios`, float32 [n, paths].
+    """Return the portfolio's loss on each path, given `scenarios` [assets, paths] and each asset's weight.
 
     Raises ValueError on wrong dtype or shape, or weights that are not finite. The scenarios are not checked for NaN.
     """
@@ -117,7 +117,10 @@ def scenario_losses(scenarios: NDArray[np.float32], weights: NDArray[np.float64]
 
 
 def scenario_var_es(scenarios: NDArray[np.float32], weights: NDArray[np.float64], level: float) -> tuple[float, float]:
-    """Return `loss_tail` of `scenario_losses` in one compiled call. Raises ValueError as those two do."""
+    """Return the portfolio's value at risk and expected shortfall under `scenarios` [assets, paths].
+
+    This is `loss_tail` of `scenario_losses` in one compiled call, and raises ValueError as they do.
+    """
     _check_fit(scenarios, weights)
     value_at_risk, shortfall = _weigh_and_tail(scenarios.ravel(), weights, checked_level(level))
     if not (math.isfinite(value_at_risk) and math.isfinite(shortfall)):
@@ -340,7 +343,7 @@ def _weighed_path(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
 
 @njit(cache=True, nogil=True, fastmath={"contract"})
 def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
-    """Fill `out` with the weighted sums of the first `out.size` paths of `scenarios`, a flat float32 [n, paths]."""
+    """Fill `out` with the weighted sum over assets for the first paths of `scenarios`, a flat [assets, paths]."""
     paths = scenarios.size // weights.size
     in_vectors = out.size - out.size % (2 * LANES)
     for p in range(0, in_vectors, 2 * LANES):
@@ -379,7 +382,7 @@ def _weigh_worst(scenarios: Any, weights: Any, threshold: Any, latest: Any, wors
 
 @njit(cache=True, nogil=True)
 def _weigh_and_tail(scenarios: Any, weights: Any, level: float) -> Any:
-    """Return VaR and ES of `weights`, float64 [n], under the flat `scenarios`; both NaN if a loss is not finite."""
+    """Return the portfolio's VaR and ES under `scenarios`, a flat [assets, paths]; NaN if a loss is not finite."""
     paths = scenarios.size // weights.size
     room = np.empty(SAMPLE + weights.size + paths + PACKED, np.float32)
     sample, short, worst = room[:SAMPLE], room[SAMPLE : SAMPLE + weights.size], room[SAMPLE + weights.size :]

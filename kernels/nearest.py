@@ -19,9 +19,9 @@ Found = tuple[NDArray[np.int64], NDArray[np.float32]]
 
 
 def nearest(distances: NDArray[np.float32], k: int) -> Found:
-    """Return the columns, int64 [n, k], and the values of each row's k smallest `distances` [n, m], smallest first.
+    """Return the column indices and values, each [rows, k], of each row's k smallest `distances`, smallest first.
 
-    NaN counts as the largest. Raises ValueError on another rank, and unless 1 <= k <= m.
+    NaN counts as the largest. Raises ValueError unless `distances` is a matrix and k is 1 to its number of columns.
     """
     distances = shaped("distances", distances, distances.dtype.type, 2)
     indices, values = _room(len(distances), k, distances.shape[1])
@@ -48,10 +48,10 @@ class VectorStore:
         self._blocks[index // LANES, :, index % LANES] = vector
 
     def most_similar(self, queries: NDArray[np.float32], count: int, k: int) -> Found:
-        """Find, for each query of float32 [n, dimensions], the k largest dot products among the first `count` vectors.
-        Returns indices int64 [n, k] and products float32 [n, k], largest first.
+        """Return the indices and values, each [queries, k], of each query's k largest dot products, largest first.
 
-        Raises ValueError on wrong dtype or shape, and unless 1 <= k <= count <= capacity.
+        Only the first `count` vectors are searched. Raises ValueError unless `queries` is float32 [queries, dimensions]
+        and 1 <= k <= count <= capacity.
         """
         opposite = -shaped("queries", queries, np.float32, 2)
         blocks, dimensions, _ = self._blocks.shape

@@ -30,12 +30,15 @@ class Matched(NamedTuple):
     """The trades, outcomes and final book that result from a stream of messages."""
 
     trades: NDArray[np.int64]
-    """int64[t, 7]: message, taker's id, maker's id, price in ticks, lots, taker's fee, maker's fee (quanta)."""
+    """One row per trade: message index, taker's id, maker's id, price in ticks, lots, taker's fee and maker's fee.
+
+    Fees are in quanta, the value of one lot at one tick.
+    """
     outcomes: NDArray[np.int64]
-    """int64[m, 2]: the outcome of each message, and the order's remaining lots."""
+    """One row per message: its outcome code, such as `FILLED`, and the order's remaining lots."""
     resting: NDArray[np.int64]
-    """int64[k, 5]: order id, owner, side (1 or -1), price, lots; bids from the best down, then asks from the best up,
-    each level in time order."""
+    """One row per resting order: id, owner, side (1 or -1), price and lots. Bids come first, then asks, each in
+    price-time priority."""
 
 
 def match_messages(

@@ -27,7 +27,6 @@ def postpone(names: Iterable[str]) -> None:
 
 
 def postponed() -> frozenset[str]:
-    """Return the names of the kernels that still use their numpy fallback."""
     return frozenset(_postponed)
 
 

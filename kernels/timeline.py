@@ -27,7 +27,7 @@ def exclusive_time(
 def span_times(
     starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Return int64[2, k]: `exclusive_time`, and how long each span was open; overlapping calls of it count once."""
+    """Return int64[2, spans]: each span's `exclusive_time`, and its inclusive time, counting overlaps once."""
     times = np.zeros((3, len(depths)), np.int64)
     # Sorted here, because numba takes seconds to compile a sort.
     _share_out(starts, ends, spans, depths, starts.argsort(kind="stable"), np.empty(len(starts), np.int64), times)

@@ -48,7 +48,7 @@ Progress: TypeAlias = Callable[[int, int], None]
 """A callback that receives the number of finished bars and the total."""
 
 BARS_PER_BLOCK: Final = 256
-"""Bars in a block. Prices and default sizes are computed, and progress is reported, once per block."""
+"""Number of bars processed as one block. Prices, default sizes and progress are computed once per block."""
 CLOSES_PER_BLOCK: Final = 65_536
 """Maximum closes (bars times instruments) in a block, which bounds its memory on a large market."""
 HISTORY_MIN: Final = BAND_PERIOD + 1

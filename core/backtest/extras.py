@@ -24,7 +24,7 @@ class Extras:
     """Computes the inputs in `needs` at each step of one backtest."""
 
     def __init__(self, needs: Collection[str], settings: Settings, recorded: MarketData, traded: MarketData) -> None:
-        """`recorded` is the data as a swarm divides it, and `traded` is `Period.of` that data. Raises ConfigError."""
+        """`recorded` is the data as loaded, and `traded` is `period.of(recorded)`. Raises ConfigError."""
         self._needs = needs
         self._settings = settings
         self._feed = Feed(traded)

@@ -52,7 +52,7 @@ class Search:
         return tuple(trial for trial in self.trials if trial.error)
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the field `grid` of `--json`."""
+        """Return the value of the key `grid` in the output of `--json`."""
         trials = [{"parameters": each.parameters, **each.figures, "error": each.error} for each in self.trials]
         start, until = self.dates
         return {"chosen": self.trials[0].parameters, "from": start, "until": until, "trials": trials}
@@ -163,7 +163,7 @@ def _rank(trial: Trial) -> tuple[bool, bool, float]:
 
 
 def in_words(parameters: dict[str, float]) -> str:
-    """Return parameters in the form of `--strategy-parameters`."""
+    """Format parameters as `--strategy-parameters` takes them, such as `fast=5,slow=100`."""
     return ",".join(f"{name}={value:.12g}" for name, value in parameters.items())
 
 
@@ -200,7 +200,7 @@ class Task:
 
 
 def run_task(task: Task) -> Trial:
-    """Backtest the combination; this is the entry point in a worker."""
+    """Backtest one parameter combination in a worker process."""
     try:
         backtester = _backtester(task.settings, task.fill, task.search_id)
     except (ConfigError, StrategyError) as error:

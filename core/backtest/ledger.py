@@ -32,18 +32,20 @@ class Ledger:
         self.round_trips = self.winning_round_trips = 0
         """Number of positions that were closed or reversed, and how many of them made a profit after fees."""
         self._profits = [0] * portfolio.instruments
-        """Profit realised so far by each open position, in quanta."""
+        """Profit realised so far by each open position, in quanta (the smallest unit of money)."""
         self._turnover = 0
         self._data = data
         self._orders = array("q")
         self._money: NDArray[Any] = np.empty((4, data.layout.steps_per_lap + 1))
-        """Equity, exposure, fees and turnover by step, in quanta."""
+        """float64[4, steps + 1]: equity, exposure, fees and turnover at each step, in quanta (the smallest unit of
+        money)."""
         self._valued = 0
         self._holdings: list[tuple[int, ...]] = []
-        """For each stretch that is not valued yet: its end, cash, fees, turnover and the lots of each instrument."""
+        """For each run of bars without a fill that awaits valuation: end step, cash, fees, turnover and lots held."""
 
     def value_until(self, step: int) -> None:
-        """Value the current holdings at the closes up to and including `step`, before its fills are booked."""
+        """Value the current holdings at each close up to and including `step`. Call before booking that step's
+        fills."""
         portfolio = self.portfolio
         money = portfolio.cash, portfolio.fees_paid, self._turnover
         self._holdings.append((step + 1, *money, *portfolio.positions.tolist()))
@@ -83,7 +85,7 @@ class Ledger:
         self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
 
     def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:
-        """Return the equity curve and the orders, ORDER_DTYPE[k]. Call this once, after the last order."""
+        """Return the equity curve and the orders, as an `ORDER_DTYPE` array. Call this once, after the last order."""
         layout, spec = self._data.layout, self._data.spec
         self.value_until(layout.steps_per_lap)
         if self._holdings:

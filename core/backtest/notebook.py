@@ -76,7 +76,7 @@ def run_backtest(
 
 
 def _plain(value: Any) -> Any:
-    """Convert numpy's numbers, which the settings refuse, to Python's."""
+    """Convert numpy scalars, which the settings reject, to Python numbers."""
     if isinstance(value, Mapping):
         return {name: _plain(each) for name, each in value.items()}
     return value.item() if isinstance(value, np.generic) else value

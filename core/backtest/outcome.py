@@ -59,7 +59,7 @@ class BacktestOutcome:
     curve: EquityCurve
     """The account at each bar's close, before that bar's orders, and once more after all positions were closed."""
     orders: NDArray[np.void]
-    """ORDER_DTYPE[k]: the orders that were sent, oldest first."""
+    """The orders that were sent, oldest first, as an array of `ORDER_DTYPE`."""
     round_trips: int
     """Number of times that a position was closed or reversed, however many orders and fills that took."""
     winning_round_trips: int

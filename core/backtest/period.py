@@ -71,7 +71,7 @@ def choose_period(
 ) -> Period:
     """Return the bars from `start` to `until`, both included. Raises ConfigError if too few remain.
 
-    Without `start`, trading begins after `history` bars. `remedy` is advice for the error on too little history.
+    Without `start`, trading begins after `history` bars. `remedy` ends the error message if the history is too short.
     """
     rows = len(data.ts_ns)
     span = f"the data runs from {time_text(data, 0)} to {time_text(data, rows - 1)}"

@@ -41,7 +41,6 @@ def conditions(outcome: BacktestOutcome) -> str:
 
 
 def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
-    """Return a label and a formatted value for each figure of the summary."""
     found = outcome.figures()
     return (
         ("final equity", f"{found['final_equity']:,.2f}"),
@@ -88,7 +87,6 @@ def to_dict(outcome: BacktestOutcome, search: Search | None) -> dict[str, Any]:
 
 
 def document_of(outcome: BacktestOutcome, search: Search | None) -> Document:
-    """Return the content of the HTML report."""
     found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+,.2%}"
     plotted = (
         "Equity in the quote currency, drawdown from its peak, and the value of all positions. Buy and hold spends"

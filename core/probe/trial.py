@@ -46,24 +46,24 @@ from .forked.isolation import Isolation
 Report = dict[str, Any]
 
 ALLOWANCE_NS = 1_000_000_000
-"""How much of the program's time the first forks may take, so that a short run gets a verdict."""
+"""Initial budget for delaying the program with forks, so that even a short run gets a verdict."""
 OVERDRAFT_CALLS = 10
-"""Number of initial forks that may overdraw the allowance, by up to `ALLOWANCE_NS`. Large programs fork slowly."""
+"""Number of initial forks that may exceed the time budget, by up to `ALLOWANCE_NS`. Large programs fork slowly."""
 BURST_NS = 250_000_000
-"""Most unused time that can be saved up after the initial allowance, for programs that call the function in bursts."""
+"""Maximum unused time budget that can accumulate, for programs that call the function in bursts."""
 SHARE = 0.05
-"""The share of the program's time that forks may take until the result has settled."""
+"""The share of the program's time that forks may take before `SETTLED_CALLS` or `SETTLED_FAILURES` is reached."""
 SETTLED_SHARE = 0.01
 SETTLED_CALLS = 1000
 SETTLED_FAILURES = 20
 COPIES_MAX = 20
 DELAY_MAX_NS = 20_000_000_000
-"""Most that comparing the first calls of all trials may delay the program, unless the user set `--try-calls`."""
+"""Maximum total delay from comparing every one of the first calls, unless the user set `--try-calls`."""
 COPY_WAIT_MAX_NS = 2_000_000_000
 """The program stops waiting for a copy that has run this long, unless the user set `--try-calls`."""
 TIMED_CALLS = 50
 TIMED_SHARE = 0.1
-"""Share of the first calls beyond `TIMED_CALLS` that is also timed, because timing doubles a comparison's cost."""
+"""Share of the first calls beyond `TIMED_CALLS` that is timed as well as compared. Timing doubles the cost."""
 HANG_S = 5.0
 """How long a function may run in the copy, in addition to ten times the duration of the real call."""
 HANG_MAX_S = 60.0
@@ -97,7 +97,7 @@ class Sampler:
         self._drawn = self.countdown
 
     def take(self, now_ns: int, has_room: bool) -> bool:
-        """Decide whether the call at which the countdown ended is compared, and start the next countdown."""
+        """Return whether to compare the current call, at which `countdown` reached 0, and start the next countdown."""
         self._earn(now_ns)
         taken = has_room and self._credit_ns > (-ALLOWANCE_NS if self._taken < OVERDRAFT_CALLS else 0)
         self._taken += taken
@@ -109,7 +109,7 @@ class Sampler:
         self._credit_ns -= time_ns
 
     def tick(self, now_ns: int) -> None:
-        """Shorten the gaps if calls have become too rare to end the countdown."""
+        """Draw a new countdown if the current one has run for over a second, because calls have become rarer."""
         if now_ns - self._drawn_at_ns > 1e9 and self.countdown < self._drawn:
             self._earn(now_ns)
             self._draw(now_ns, 0.5 if self._credit_ns >= BURST_NS else 1.0)
@@ -127,7 +127,7 @@ class Sampler:
 
 
 class Copy:
-    """The program's ends of the two pipes to one copy."""
+    """The program's handle on one forked copy of itself: a pipe to start the comparison, and a pipe for the report."""
 
     def __init__(self, turn_read: int, turn_write: int, report_read: int) -> None:
         # The read end stays open here too: writing to a dead copy must not raise SIGPIPE in the program.
@@ -168,7 +168,7 @@ class Trial:
     def __init__(
         self, old_name: str, new_name: str, tolerance: float = 0.0, first_calls: int = 0, limits_delay: bool = True
     ) -> None:
-        """Compare each of the `first_calls` first calls, and a sample of the later ones."""
+        """The trial compares each of the first `first_calls` calls, and a sample of the later calls."""
         self.old_name, self.new_name, self.tolerance = old_name, new_name, tolerance
         self._first_calls, self._limits_delay = first_calls, limits_delay
         self._delay_ns = 0
@@ -189,7 +189,7 @@ class Trial:
         return sampler.countdown <= 0
 
     def fork(self, old: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Copy | None:
-        """Fork a copy that will compare this call, if that can be afforded. Pass the result to `returned`."""
+        """Fork a copy that will compare this call, if the time budget allows. Pass the result to `returned`."""
         if self._stopped:
             self._sampler.countdown = math.inf
             return None
@@ -260,7 +260,7 @@ class Trial:
             self._copies, self._running = [], None
 
     def _wait_for_room(self, began_ns: int) -> bool:
-        """Return whether this call is one of the first calls, after waiting until its copy fits into the queue."""
+        """Return whether this call is among the first calls, which are all compared; if so, wait for queue space."""
         while self._results + len(self._copies) < self._first_calls:
             running, now_ns = self._running, monotonic_ns()
             delay_ns = now_ns - began_ns + sum(trial._delay_ns for trial in _trials)
@@ -426,8 +426,7 @@ def _after_fork_in_child() -> None:
 
 
 def _uncover_the_programs_modules() -> None:
-    """Drop from `sys.modules` each module imported for this file that hides one of the program's, such as
-    `signal.py`."""
+    """Unload each module that this file imported and that shadows one of the program's, such as its `signal.py`."""
     names = list(sys.modules)
     folder = os.path.dirname(os.path.realpath(sys.argv[0])) if os.path.isfile(sys.argv[0]) else os.getcwd()
     for name in names[names.index(__name__) + 1 :]:

@@ -57,7 +57,7 @@ RECENT_CYCLES: Final = 8_000
 
 
 class Collector:
-    """Runs and measures one program: `running` starts it, and `follow`, inside that block, collects until it ends."""
+    """Runs and measures one program. Start it with `async with running(...)`, and await `follow` inside that block."""
 
     def __init__(self, plan: Plan, session: Session, recording_mb_max: int) -> None:
         self.plan, self.session = plan, session
@@ -188,7 +188,8 @@ class Collector:
         return bool(messages)
 
     def _record(self, keeper: RecordingKeeper) -> None:
-        """Offer all recent cycles to the recorder, not only new ones, because an offer replaces a pending one."""
+        """Pass all recent cycles to the recorder, not only new ones, because each snapshot replaces an unwritten
+        one."""
         events, self._events_offset = self.session.read_events(self._events_offset)
         self._events.extend(events)
         keeper.offer(replace(self.snapshot(), cycles=tuple(self._recent), events=tuple(self._events)), ())

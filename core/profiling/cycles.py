@@ -36,12 +36,10 @@ _TOGGLES: Final = tuple(
 
 
 def toggles_of(mask: int) -> Toggles:
-    """Return the toggles for the probe's mask of switches."""
     return _TOGGLES[mask % len(_TOGGLES)]
 
 
 def mask_of(toggles: Toggles) -> int:
-    """Return the probe's mask for the switches of `toggles`."""
     return sum(getattr(toggles, name) << bit for bit, name in enumerate(SWITCH_OF_KEY.values()))
 
 
@@ -52,7 +50,10 @@ def described(span: messages.Span, parent: str = "") -> Span:
 
 
 class CycleBuilder:
-    """Builds the records of one loop. A cycle function other than the root, as in backtrader, becomes a stage."""
+    """Builds the cycle records of one loop.
+
+    If several functions begin cycles, as in backtrader, each appears as a stage below `root`.
+    """
 
     def __init__(self, root: Span) -> None:
         self.tree = SpanTree((root,))
@@ -82,7 +83,7 @@ class CycleBuilder:
             self._background_ms[self.index_of(span)] += time_ns / 1e6
 
     def take_background_ms(self) -> NDArray[np.float64]:
-        """Return float64[spans]: the time outside cycles that is in no record yet."""
+        """Return and reset each span's time outside cycles since the last record."""
         taken = self._background_ms[: len(self.tree)].copy()
         self._background_ms[:] = 0.0
         return taken
@@ -90,9 +91,9 @@ class CycleBuilder:
     def build(
         self, cycle: messages.Cycle, spans: Mapping[int, messages.Span], number: int
     ) -> tuple[CycleRecord, NDArray[np.int64]]:
-        """Return the cycle's record, and its calls as int64[n, 5]: span, parent, depth, start and end.
+        """Return the cycle's record, and one row per call: span, parent, depth, start and end.
 
-        Overlapping cycles end out of order, so `number` is increased if necessary: record numbers must increase.
+        Overlapping cycles end out of order, so the record may get a higher number than `number` to keep numbers rising.
         """
         calls, folded = self._in_tree(cycle, spans)
         size = len(self.tree)
@@ -123,7 +124,8 @@ class CycleBuilder:
     def _in_tree(
         self, cycle: messages.Cycle, spans: Mapping[int, messages.Span]
     ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Return the cycle's intervals and folded calls with the tree's indices, and grow the tree to match."""
+        """Return `cycle.intervals` and `cycle.folded` with span ids replaced by tree indices; add new spans to the
+        tree."""
         rows = np.concatenate((cycle.intervals, cycle.folded))
         entry = self.index_of(spans[cycle.span])
         edges = sorted(set(map(tuple, rows[:, 2::-1].tolist())))  # depth, parent, span: callers come first
@@ -141,7 +143,10 @@ class CycleBuilder:
         return calls, folded
 
     def _add_caller(self, span: int, caller: int) -> None:
-        """Place `span` below the innermost span that contains all its callers, so that it never exceeds its parent."""
+        """Record a caller, and move `span` below the innermost span that contains all of its callers.
+
+        This keeps a span's time from exceeding its parent's.
+        """
         callers = self._callers.setdefault(span, set())
         if span in (0, caller) or caller in callers:
             return

@@ -81,7 +81,6 @@ async def _collect(plan: Plan, session: Session, environment: Mapping[str, str],
 
 
 def main() -> None:
-    """Run the collector of the session that the command line names."""
     fields, environment, recording_mb_max = json.loads(sys.stdin.buffer.readline())
     plan = Plan(**{name: _tuples(value) for name, value in fields.items()})
     asyncio.run(_collect(plan, Session(Path(sys.argv[1])), environment, recording_mb_max))

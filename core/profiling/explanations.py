@@ -19,7 +19,7 @@ from net.bounded import shorten
 CANDIDATES_MAX: Final = 5
 LINE_CHARACTERS_MAX: Final = 600
 UNTIMED_SHARE_MIN: Final = 0.1
-"""Share of the sampled time above which untimed time is explained; also the minimum share of a part that is listed."""
+"""Untimed time is explained if it exceeds this share of the samples. Also the minimum share of a listed function."""
 NO_PROBE: Final = (
     "the probe has not entered the program. It needs CPython 3.9 or later on this machine, started without -I, -E or "
     "-S, by a command that passes PYTHONPATH on (sudo, docker and ssh do not)"
@@ -74,7 +74,7 @@ def name_errors(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
 
 
 def untimed_sentence(parts_ns: Counter[str], total_ns: int) -> str:
-    """Return a sentence on where the samples locate the untimed time, or "" if there is little untimed time."""
+    """Return a sentence naming the functions that take the time outside all stages; "" if that time is small."""
     untimed_ns = parts_ns.total()
     if untimed_ns <= UNTIMED_SHARE_MIN * total_ns:
         return ""

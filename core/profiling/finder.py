@@ -16,11 +16,14 @@ from core.profiling.messages import Command, Cycle, Cycles, Decoder, Frame, Mess
 
 DECIDE_S = 0.1
 SHARE_MIN = 0.01
-"""Minimum sampled share of a stage. Stages of 5 % must be found, but a busy machine undersamples computing code."""
+"""Minimum share of the samples for a function to become a stage.
+
+Stages of 5 % must be found, and the margin is needed because a busy machine undersamples CPU-bound code.
+"""
 CANDIDATE_SHARE_MIN = 0.02
 FOREIGN_SHARE_MIN = 0.05
 FOREIGN_SAMPLES_MIN = 20
-"""Minimum samples for a function that the user did not write; it is high because a framework has hundreds of them."""
+"""Minimum samples for a function that the user did not write. It is high, as a framework has hundreds of functions."""
 NUMERIC_PACKAGES = ("numpy", "pandas", "polars", "scipy")
 SAMPLES_MIN = 2
 FORWARDS = 0.9
@@ -32,8 +35,7 @@ STACKS_MAX = 5_000
 UNTIMED_MAX = 0.04
 FINE_S = 1.0
 FINE_PAUSE_S = (2.0, 120.0)
-"""First and longest pause between rounds of fine sampling. Rounds repeat, with doubling pauses, while much is
-untimed."""
+"""First and longest pause between rounds of high-rate sampling. The pause doubles after each round."""
 CALL_COST_NS = 1_500
 COST_SHARE_MAX = 0.02
 CANDIDATES_MAX = 12
@@ -56,7 +58,7 @@ class Candidate:
 
 @dataclass(slots=True)
 class _Seen:
-    """The sample totals of one function. Its callers and callees are the nearest ones that could be timed."""
+    """The sample totals of one function. `callers` and `callees` skip over functions that cannot be timed."""
 
     frame: Frame
     depth: int
@@ -110,7 +112,10 @@ def _candidate_path(stack: Stack) -> list[Frame]:
 
 
 class Finder:
-    """Turns one program's messages into commands for its probe. If `stages` is false, it only ranks candidates."""
+    """Chooses the functions to time from a program's messages, and produces the commands for its probe.
+
+    If `stages` is false, it only ranks the functions that could be the cycle.
+    """
 
     def __init__(self, program: Decoder, stages: bool = True) -> None:
         self._program, self._finds_stages = program, stages
@@ -257,7 +262,7 @@ class Finder:
         return not is_all_of or max(function.callees.values(), default=0) < FORWARDS * function.ns
 
     def _untime_costly(self) -> list[Command]:
-        """Stop timing found functions whose many short calls make the measurement itself a large part of the cycle."""
+        """Stop timing automatically chosen functions whose many short calls make the timing overhead significant."""
         names = []
         for index, (count, ns) in list(self._calls.items()):
             span = self._program.spans[index]

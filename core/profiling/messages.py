@@ -67,7 +67,7 @@ class Switches(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Cycle:
-    """One timed cycle. Pauses that `--try` caused have been cut out of all its times."""
+    """One timed pass of the program's loop. All its times exclude the pauses in which `--try` forked the program."""
 
     number: int
     """The cycle's number in its process, from 1. Overlapping cycles arrive in the order in which they end."""
@@ -96,7 +96,7 @@ class Cycles:
     total: int
     """Number of cycles that have ended, whether timed, skipped or dropped."""
     skipped: int = 0
-    """Number of cycles that ran between bursts of timing, so their stages were not timed."""
+    """Number of cycles whose stages were not timed, because a fast loop is timed only in bursts."""
     skipped_ns: int = 0
     skipped_max_ns: int = 0
     dropped: int = 0
@@ -131,7 +131,7 @@ class Stack:
     """The stack's functions, outermost first."""
     count: int
     seen_ns: int
-    """The time of the samples that contained this stack. Concurrent stacks each get all of it."""
+    """Total time represented by the samples that contained this stack. Concurrent stacks each count it in full."""
     weight_ns: int
     """This stack's share of `seen_ns`, split among concurrent stacks so that a sample's weights sum to its time."""
 
@@ -324,7 +324,8 @@ _NO_ROWS = np.zeros((0, 5), np.int64)
 
 
 def _without_pauses(times: NDArray[np.int64], pauses: NDArray[np.int64], wall_ns: int) -> tuple[NDArray[np.int64], int]:
-    """Return `times` and the wall time on a clock that stands still during `pauses`; both arrays are int64[n, 2]."""
+    """Return `times` and `wall_ns` with the `pauses` cut out. Both arrays have one row of start and end per
+    interval."""
     shifted, paused_ns, covered = times.copy(), 0, 0
     for start, end in sorted(pauses.tolist()):
         start, covered = max(start, covered), max(end, covered, start)

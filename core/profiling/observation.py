@@ -53,11 +53,14 @@ class _Process:
 
 @dataclass(slots=True)
 class _Trial:
-    """The results of one `--try`, with the time of the old function and of the cycles that used its result."""
+    """The results of one `--try`, and the time of the old function and of the cycles in which it was in use."""
 
     tally: TryTally
     first_calls: int = 0
-    """Number of initial calls that follow a fork. Page faults slow them, so later calls give a more accurate share."""
+    """Number of initial calls that each follow a fork.
+
+    Page faults slow these calls, so the function's share of the cycle is taken from later calls if there are enough.
+    """
     calls: int = 0
     old_ms: float = 0.0
     wall_ms: float = 0.0
@@ -84,7 +87,7 @@ class _Trial:
 
 @dataclass(slots=True)
 class _LateStage:
-    """A stage that was found after the first cycle. Earlier cycles are left out only if its share is large."""
+    """A stage that was found after the first cycle. If it is large, the statistics omit the cycles before it."""
 
     first_cycle: int
     stage_ms: float = 0.0
@@ -125,7 +128,7 @@ class Observation:
         self.has_bursts = False
         self.notices: list[str] = []
         self.removed: dict[str, str] = {}
-        """For each found stage that is no longer timed, a sentence with the reason."""
+        """For each automatically chosen stage that is no longer timed, a sentence with the reason."""
 
     # Input
 
@@ -157,7 +160,7 @@ class Observation:
         return []
 
     def steer(self, now_s: float) -> None:
-        """Send the stage finder's commands."""
+        """Send each probe the commands that its `Finder` has produced."""
         for process in self._processes.values():
             if not self.cycles or process is self._main:
                 for command in process.finder.commands(now_s):
@@ -170,7 +173,7 @@ class Observation:
             self._main.program.set_switches(mask_of(self.toggles))
 
     def _likelihood(self, process: _Process) -> tuple[int, int]:
-        """Score how likely a process is the user's target: first by the named functions it has, then by its age."""
+        """Rank a process as the user's likely target: first by the named functions it has, then by its sampled time."""
         flags = self._plan.flags
         named = [span for span in process.program.spans.values() if span.name in flags]
         known = sum(2 if span.state in (State.TIMED, State.REFUSED) else bool(span.near) for span in named)

@@ -31,7 +31,6 @@ class Recipe:
 
 @functools.cache
 def recipes() -> tuple[Recipe, ...]:
-    """Load all recipes in order of name."""
     return tuple(
         msgspec.convert(tomllib.loads(file.read_text(encoding="utf-8")) | {"name": file.stem}, Recipe)
         for file in sorted(Path(__file__).with_name("recipes").glob("*.toml"))

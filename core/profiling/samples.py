@@ -14,14 +14,14 @@ from core.tracing.stacks import SEPARATOR
 
 STACKS_MAX: Final = 20_000
 _TOP: Final = SEPARATOR.join(("program", "<thread>", "0"))
-"""pyinstrument needs one frame above all others."""
+"""An artificial root frame, because pyinstrument needs a single frame above all others."""
 
 Stacks = Mapping[tuple[messages.Frame, ...], int]
 """Time in ns by stack, outermost frame first."""
 
 
 class SampleTotals:
-    """Sums the stack samples of the whole run. Recent ones would not do, as a candle bot sleeps most of the time."""
+    """Sums the stack samples of the whole run. Recent samples alone could miss the work of a bot that mostly sleeps."""
 
     def __init__(self) -> None:
         self.inside: Counter[tuple[messages.Frame, ...]] = Counter()
@@ -53,7 +53,7 @@ class SampleTotals:
 
 
 async def profile_files(stacks: Stacks, description: str) -> dict[str, bytes]:
-    """Return the files of `core.tracing.sampling.render`; none without samples. Raises ValueError."""
+    """Render `stacks` as profile files, by file name; empty without samples. Raises ValueError."""
     from core.client.profile_rendering import render_in_child
 
     return await render_in_child(await asyncio.to_thread(_packed, stacks, description)) if stacks else {}

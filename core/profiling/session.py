@@ -92,7 +92,7 @@ def create_program_session(command: str, directory: Path | None, recording_mb_ma
 
 
 def why_not_running(session: Session) -> str:
-    """Return a message on whether the program of a session without a collector is still running."""
+    """Return the message for a session whose collector is gone, which says whether the program is still running."""
     file, name = ProgramFile.read(session), session.directory.name
     replay = f"`tradetui replay {shlex.quote(str(session.directory))}` shows its recording"
     with contextlib.suppress(psutil.Error, ValueError, OverflowError):

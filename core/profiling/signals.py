@@ -71,7 +71,7 @@ class SignalRelay:
             return False
 
     def close(self) -> None:
-        """End the witness. Signals stay caught, so that the results can be written."""
+        """End the helper process that detects group signals. The handlers stay, so that the results can be written."""
         self._witness.kill()
         self._witness.communicate()
 
@@ -82,7 +82,7 @@ def shell_code(exit_code: int) -> int:
 
 
 def end_like(exit_code: int) -> NoReturn:
-    """Exit with the child's code or signal. A shell script stops on Ctrl-C only if its command dies of the signal."""
+    """Exit with the child's exit code, or die of its signal, so that a calling shell script stops on Ctrl-C."""
     if exit_code < 0:
         sys.stderr.flush()
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Our core dump would replace the child's.

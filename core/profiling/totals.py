@@ -22,7 +22,7 @@ SAMPLED_CYCLES_MAX: Final = 20_000
 """Number of cycles above which percentiles come from a uniform sample of this size. Counts and totals stay exact."""
 PERIODS_MAX: Final = 500
 NEGLIGIBLE_SHARE: Final = 0.005
-"""Early cycles with less than this share of the time are kept, because they cannot distort a share by more."""
+"""Cycles from before the stages changed are kept if they took less than this share of the time."""
 
 _COUNT, _INCLUSIVE, _EXCLUSIVE, _BACKGROUND = range(4)
 
@@ -38,13 +38,13 @@ class _Period:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The figures of a whole run. `spans` has the fields of `run --json`; the root's count is the cycles covered."""
+    """The statistics of a whole run. `spans` has, by span name, the same fields as the output of `run --json`."""
 
     first_cycle: int
     untimed_ms: float
     spans: dict[str, dict[str, float]]
     late_cycle: int = 0
-    """The cycle in which the stages last changed, if that was too late to leave out the cycles before it."""
+    """The cycle in which the set of timed stages last changed, if the totals include earlier cycles too; else 0."""
 
     @property
     def late_note(self) -> str:
@@ -82,11 +82,11 @@ class Totals:
             self._sample[at] = record.cycle, record.inclusive_ms
 
     def add_background(self, background_ms: NDArray[np.float64]) -> None:
-        """Add time outside cycles that no record holds."""
+        """Add each span's time outside cycles that is not part of any cycle record."""
         self._periods[-1].sums[_BACKGROUND, : len(background_ms)] += background_ms
 
     def summary(self, tree: SpanTree, changes: Collection[int]) -> Summary:
-        """Return the figures of every span of `tree`, in display order. Stages changed in the cycles `changes`."""
+        """Return the statistics of every span, in display order. `changes` are the cycles at which new stages began."""
         wall_ms = np.array([period.sums[_INCLUSIVE, 0] for period in self._periods])
         before_ms = wall_ms.cumsum() - wall_ms
         starts = [k for k, period in enumerate(self._periods) if period.first_cycle in changes]

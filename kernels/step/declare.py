@@ -45,19 +45,20 @@ def compiled_as(loop: Callable[..., None]) -> Callable[[_Function], _Function]:
 
 
 def reads(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:
-    """Return the type of an input array. It accepts writable arrays too."""
+    """Return the numba type of a kernel's input array. The type accepts writable arrays too."""
     return types.Array(from_dtype(np.dtype(dtype)), rank, "C" if contiguous else "A", readonly=True)
 
 
 def fills(rank: int, dtype: type[np.generic] = np.float64, *, contiguous: bool = False) -> Any:
-    """Return the type of an output array."""
+    """Return the numba type of a kernel's output array."""
     return reads(rank, dtype, contiguous=contiguous).copy(readonly=False)
 
 
 def kernel(group: str, *signature: Any) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Return a decorator for a kernel of `group`, a name of `kernels.warm`. Its callers must check the shapes.
+    """Return a decorator that compiles a function for `signature` only. The kernel's callers must check array shapes.
 
-    With a fixed signature numba converts similar arguments. Otherwise it would compile again while a node trades.
+    `group` is a name in `kernels.warm.KERNELS`. With a fixed signature, numba converts similar arguments instead of
+    compiling again while a node trades.
     """
 
     def declare(function: Callable[..., None]) -> Callable[..., None]:

@@ -13,7 +13,7 @@ from kernels.step.declare import FLOAT, compiled_as, fills, helper, kernel, read
 LEAST: Final = 1e-12
 """A tiny floor for volatilities, deviations and sums of weights, which prevents division by zero."""
 FEATURES: Final = 16
-"""Length of a situation vector."""
+"""Length of a situation vector, which describes an instrument's market state for finding similar past trades."""
 
 _ATR_TO_DEVIATION: Final = 1.2533
 """Ratio of the standard deviation to the mean absolute value of a normal variable: sqrt(pi / 2)."""
@@ -21,7 +21,7 @@ _FEATURE_MAX: Final = 3.0
 """Features are clipped to this magnitude, so that an extreme one cannot dominate a situation vector."""
 _ROOT_OF_PERIOD: Final = math.sqrt(BAND_PERIOD)
 _SPANS: Final = (5, 60, 250)
-"""Steps over which the features 11 to 13 sum the returns."""
+"""Numbers of steps over which returns are summed for entries 11 to 13 of a situation vector."""
 
 # Plain numbers compile faster than members of an enum.
 _EMA_FAST, _EMA_SLOW, _MACD, _, _HISTOGRAM, _RSI, _ATR, _LOWER, _MIDDLE, _UPPER, _Z, _LOW, _HIGH, _MOMENTUM, _RECENT = (
@@ -29,7 +29,7 @@ _EMA_FAST, _EMA_SLOW, _MACD, _, _HISTOGRAM, _RSI, _ATR, _LOWER, _MIDDLE, _UPPER,
 )
 _RETURNS: Final = reads(2, contiguous=True)
 _INPUTS: Final = reads(1), reads(2), reads(1), reads(1)
-"""Closes [n], indicators [n, COLUMNS], volatility [n] and long volatility [n]."""
+"""The types of the closes, the indicator table, and the recent and long-run volatility; one row per instrument."""
 
 
 def _fill_returns_in_loops(history: Any, returns: Any, squares: Any) -> None:
@@ -41,7 +41,10 @@ def _fill_returns_in_loops(history: Any, returns: Any, squares: Any) -> None:
 
 @compiled_as(_fill_returns_in_loops)
 def _fill_returns(history: Any, returns: Any, squares: Any) -> None:
-    """Fill `returns` [t - 1, n] from `history` [n, t], and the zeroed `squares` [n] with the summed squares."""
+    """Fill `returns` [steps - 1, instruments] from the closes `history` [instruments, steps].
+
+    `squares`, which must hold zeros, receives each instrument's sum of squared returns.
+    """
     returns[:] = (history[:, 1:] / history[:, :-1] - 1.0).T
     squares[:] = (returns * returns).cumsum(axis=0)[-1]  # unlike `sum`, this adds in the order of the loop
 
@@ -54,16 +57,16 @@ def _sum_rows_in_loops(rows: Any, first: int, sums: Any) -> None:
 
 @compiled_as(_sum_rows_in_loops)
 def _sum_rows(rows: Any, first: int, sums: Any) -> None:
-    """Fill `sums` [n], which holds zeros, with the sum of `rows` [t, n] from row `first` on."""
+    """Fill `sums`, which must hold zeros, with the column sums of `rows[first:]`."""
     sums[:] = rows[first:].cumsum(axis=0)[-1]
 
 
 @kernel("market", reads(2), fills(2), fills(2, contiguous=True), fills(1), fills(1), fills(1, contiguous=True))
 def read_prices(history: Any, table: Any, returns: Any, close: Any, volatility: Any, long_volatility: Any) -> None:
-    """Fill `returns` [t - 1, n] and the last three arrays [n] from `history` [n, t].
+    """Compute each instrument's returns, last close, and recent and long-run volatility from its closes.
 
-    `table` [n, COLUMNS] holds the indicators. One that is NaN, because the history is too short for it, is replaced by
-    its neutral value, so that no agent has an opinion on it.
+    `history` is [instruments, steps] and `returns` is [steps - 1, instruments]. An indicator in `table` that is NaN for
+    lack of history is replaced by its neutral value, so that no agent acts on it.
     """
     steps, n = returns.shape
     for at in range(n):
@@ -91,20 +94,22 @@ def _neutral(column: int, close: float, volatility: float) -> float:
 
 @helper
 def clipped(value: float, low: float, high: float) -> float:
-    """Return the number from `low` to `high` that is nearest to `value`."""
     return low if value < low else high if value > high else value
 
 
 @helper
 def channel_place(close: float, low: float, high: float) -> float:
-    """Return -1 at the bottom of a channel, +1 at its top, more outside it, and 0 if it has no width."""
+    """Return the close's position in a price channel: -1 at `low`, +1 at `high`, and 0 if the channel has no width."""
     half = 0.5 * (high - low)
     return 0.0 if half <= 1e-9 * close else (close - 0.5 * (high + low)) / half
 
 
 @kernel("market", *_INPUTS, _RETURNS, fills(2, contiguous=True), fills(2, np.float32))
 def describe(close: Any, table: Any, volatility: Any, long: Any, returns: Any, features: Any, situations: Any) -> None:
-    """Fill `situations` [n, FEATURES] with unit vectors. `features` [FEATURES, n] is scratch space of zeros."""
+    """Fill each instrument's row of `situations` with a unit vector that describes its market state.
+
+    `features` [FEATURES, instruments] is scratch space and must hold zeros.
+    """
     steps, n = returns.shape
     for k in range(len(_SPANS)):
         span = min(_SPANS[k], steps)
@@ -147,9 +152,9 @@ def _beyond(value: float, threshold: float) -> float:
 
 @kernel("market", *_INPUTS, FLOAT, fills(2))
 def vote_on_prices(close: Any, table: Any, volatility: Any, long: Any, still: float, votes: Any) -> None:
-    """Fill the columns 1 to 4 of `votes` [n, 5 or more]: momentum, mean reversion, breakout and volatility.
+    """Fill columns 1 to 4 of `votes` [instruments, agents]: momentum, mean reversion, breakout and volatility.
 
-    Skip the instruments whose long volatility is at most `still`. `core.strategy.agents` describes each signal.
+    Instruments whose long-run volatility is at most `still` are skipped. `core.strategy.agents` describes each signal.
     """
     for at in range(len(close)):
         if long[at] <= still:
@@ -166,9 +171,10 @@ def vote_on_prices(close: Any, table: Any, volatility: Any, long: Any, still: fl
 
 @kernel("market", reads(2), reads(2), FLOAT, fills(1), fills(2))
 def forecast(distances: Any, followed: Any, prior: float, weights: Any, found: Any) -> None:
-    """Fill `found` [3, n] with the weighted mean, deviation and confidence of the forward returns `followed` [n, k].
+    """Forecast each instrument's return from the returns that `followed` its k nearest patterns.
 
-    The weights come from the patterns' `distances` [n, k]. `weights` [k] is scratch space.
+    `distances` and `followed` are [instruments, k], and nearer patterns weigh more. The three rows of `found` receive
+    the weighted mean, deviation and confidence. `weights` [k] is scratch space.
     """
     n, k = distances.shape
     for at in range(n):

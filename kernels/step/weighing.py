@@ -10,7 +10,10 @@ from kernels.step.declare import FLOAT, INTEGER, fills, kernel, reads
 from kernels.step.market import LEAST, clipped
 
 _TRADES: Final = reads(2, np.float32), reads(3, np.float32), reads(2, np.int8), reads(2, np.float32)
-"""Similarity [n, k], votes [n, k, agents], side [n, k] and outcome [n, k] of k remembered trades for each row."""
+"""The types of the similarity, agents' votes, side and outcome of k similar past trades per instrument.
+
+Each array is [instruments, k]; the votes have a third axis for the agents.
+"""
 
 
 @kernel("weighing", *_TRADES, FLOAT, FLOAT, FLOAT, FLOAT, fills(2))
@@ -25,7 +28,7 @@ def rate_agents(
     high: float,
     multipliers: Any,
 ) -> None:
-    """Fill `multipliers` [n, agents]; see `core.strategy.memory.verdict`."""
+    """Fill `multipliers` [instruments, agents] with a weight for how well each agent voted in similar past trades."""
     n, k, agents = votes.shape
     for at in range(n):
         for agent in range(agents):
@@ -39,7 +42,10 @@ def rate_agents(
 
 @kernel("weighing", reads(2, np.float32), reads(2, np.int8), reads(2, np.float32), reads(1, np.int8), fills(2))
 def rate_side(similarity: Any, sides: Any, outcomes: Any, side: Any, record: Any) -> None:
-    """Fill `record` [2, n] with the mean outcome and the summed similarity of the trades on each row's `side` [n]."""
+    """Rate each instrument's `side` by the similar past trades on that side.
+
+    Row 0 of `record` receives their similarity-weighted mean outcome, and row 1 their summed similarity.
+    """
     n, k = similarity.shape
     for at in range(n):
         total = evidence = 0.0
@@ -52,9 +58,10 @@ def rate_side(similarity: Any, sides: Any, outcomes: Any, side: Any, record: Any
 
 @kernel("weighing", reads(2), reads(2), reads(1), reads(1, np.uint8), fills(1), fills(1, np.uint8))
 def combine_votes(votes: Any, multipliers: Any, base: Any, reasons: Any, signal: Any, reason: Any) -> None:
-    """Fill `signal` [n] with the weighted mean of `votes` [n, k], and `reason` [n] with the top contributor's code.
+    """Fill `signal` with each instrument's weighted mean vote, and `reason` with the top contributor's reason code.
 
-    An agent's weight is its `base` times its `multipliers` [n, k]. `base` and `reasons` repeat if shorter than k.
+    `votes` and `multipliers` are [instruments, agents]. An agent's weight is its `base` times its multiplier. `base`
+    and `reasons` repeat if they are shorter than the number of agents.
     """
     n, k = votes.shape
     for at in range(n):
@@ -79,7 +86,10 @@ _OPINIONS: Final = fills(1, np.int8), fills(1, np.float32), fills(1, np.uint8)
 def form_opinions(
     signal: Any, is_fresh: Any, hold_below: float, full: float, stale: int, side: Any, confidence: Any, veto: Any
 ) -> None:
-    """Fill `side` and `confidence` [n] from `signal` [n]. A row that is not fresh gets only the `veto` code `stale`."""
+    """Derive each instrument's `side` and `confidence` from its `signal`.
+
+    An instrument for which `is_fresh` is false gets only the `veto` code `stale`.
+    """
     for at in range(len(signal)):
         if not is_fresh[at]:
             veto[at] = stale

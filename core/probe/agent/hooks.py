@@ -37,7 +37,7 @@ def is_probe_code(code: CodeType) -> bool:
 
 
 def hide_frames() -> None:
-    """Remove the probe's frames from the exception that is being handled. Python 3.9 and 3.10 keep the first one."""
+    """Remove the probe's frames from the current exception's traceback. Python 3.9 and 3.10 keep the first frame."""
     _, error, first = sys.exc_info()
     if error is not None and first is not None:
         rest = first.tb_next

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from .lookup import Namespace
 
 SEEDS_MAX = 24
-"""Most stages that the probe times on its own initiative, before the collector has seen any samples."""
+"""Maximum number of stages that the probe chooses by itself, before the collector has seen any samples."""
 IMPORT_WAIT_NS = (30_000_000_000, 10_000_000_000)
-"""How long to wait for a function's module before reporting it missing: from the start, and from the first cycle."""
+"""How long to wait for a module before reporting its functions missing: (from the start, from the first cycle)."""
 WATCH_NS = 60_000_000_000
 
 
@@ -193,7 +193,7 @@ class Installer:
             hook.exchange(recorder.wants(span))
 
     def _note_framework(self, cycle: Span) -> None:
-        """Note the package of a cycle as a framework if it is installed, or if a recipe names stages in it."""
+        """Treat the cycle function's package as a framework if it is installed, or if a recipe names stages in it."""
         package = cycle.name.partition(":")[0].partition(".")[0]
         named = self._config["spans"] + self._config["overrides"]
         is_installed = cycle.file.startswith(STDLIB) or "-packages" + os.sep in cycle.file

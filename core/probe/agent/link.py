@@ -105,7 +105,7 @@ class Link:
 
 
 class Reporter:
-    """Queues on `link` what has been recorded and sampled, and remembers what that link has already been given."""
+    """Queues new recordings and samples on `link`, and remembers what has already been sent on that connection."""
 
     def __init__(self, link: Link, recorder: Recorder, sampler: Sampler) -> None:
         self.link = link

@@ -155,7 +155,10 @@ def reads_frames(layers: list[FunctionType], hooks: dict[FunctionType, Hook]) ->
 
 
 def callees_of(function: FunctionType, arguments: tuple[Any, ...]) -> Iterator[tuple[Any, Any]]:
-    """Yield what `function` may call, with its owner, judging by the names in its code and by its arguments."""
+    """Yield each callable that `function` may call, with the object that the callable is a member of, or None.
+
+    The guess is based on the names in the function's code and on `arguments`.
+    """
     names = _names_used(function.__code__)
     if "numba" in function.__code__.co_consts or {"numba", "njit", "jit", "guvectorize"}.intersection(names):
         return  # It may pass a function to numba, as in `apply(score, engine="numba")`, which cannot compile a stub.

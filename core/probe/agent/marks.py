@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 recorder = Recorder()
-"""The process's recorder. It is global because a program calls the marks without it; all other modules are given it."""
+"""The process's recorder. It is global because the marks take no recorder argument; other modules are passed it."""
 
 
 class Mark:

@@ -112,7 +112,7 @@ class Probe:
             reporter.link.close()
 
     def finish(self) -> None:
-        """Send the last cycles. What the socket does not take goes to a file, so that the exit never waits."""
+        """Send the last cycles at exit. Bytes that do not fit into the socket go to a file, so the exit never waits."""
         if self.recorder.pid != os.getpid() or not self.lock.acquire(timeout=1):
             return
         try:
@@ -228,7 +228,7 @@ def _start() -> None:
 
 
 def enter_program() -> None:
-    """Start the probe, then run the `sitecustomize` that the probe's own hides, if there is one."""
+    """Start the probe, then import the user's `sitecustomize`, if any, which the probe's file of that name shadows."""
     sys.path[:] = [path for path in sys.path if path != FOLDER]
     sys.meta_path.append(_Importer())
     marks.recorder.guarded(_start)

@@ -24,7 +24,10 @@ COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
 FIRST_FINE_NS = 2_000_000_000
 FINE_SWITCH_INTERVAL_S = 0.0002
-"""With Python's default of 5 ms, the sampler would never see a shorter computation that is followed by a wait."""
+"""The GIL switch interval during fine sampling.
+
+With Python's default of 5 ms, the sampler would never see a shorter computation that is followed by a wait.
+"""
 FRAMES_MAX = 20_000
 STACK_DEPTH_MAX = 150
 TASKS_MAX = 200
@@ -32,8 +35,10 @@ _STDLIB_STAGES = (
     *("copy:", "gzip:", "http.client:", "json:", "multiprocessing.pool:", "shutil:", "smtplib:", "statistics:"),
     *("subprocess:", "urllib.request:", "xmlrpc.client:"),
 )
-"""The parts of the standard library that can be found as stages. Waits for threads and tasks are not among them:
-they would take over the time of the stages that they wait for."""
+"""The parts of the standard library that may be chosen as stages.
+
+Functions that wait for threads or tasks are excluded, because they would absorb the time of the awaited stages.
+"""
 
 
 class Sampler:
@@ -56,7 +61,7 @@ class Sampler:
         self.switch_interval_s = 0.0
 
     def begin_seeding(self) -> None:
-        """Sample finely for a while, and time each function that is seen directly below the cycle."""
+        """Sample at the high rate for `FIRST_FINE_NS`, and time each function that the cycle is seen to call."""
         self.seeding_until = now_ns() + FIRST_FINE_NS
         self.fine_until = max(self.fine_until, self.seeding_until)
 
@@ -99,7 +104,7 @@ class Sampler:
             totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
 
     def _time_first_callee(self, stack: tuple[int, ...]) -> None:
-        """Time the user's function directly below the cycle, as a short program ends before the finder requests it."""
+        """Time the user's function that the cycle calls in `stack`; a short program ends before the collector asks."""
         rows = (self.rows[index] for index in stack[1:])
         name = next((row[0] for row in rows if row[3] == "own" and row[4]), "")
         if name in self.targets and name not in self._installer.shared and not name.endswith("__"):

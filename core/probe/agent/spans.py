@@ -20,7 +20,7 @@ class Role(str, Enum):
     FOUND = "found"
     MARKED = "marked"
     CANDIDATE = "candidate"
-    """Timed only until the first cycle, to test whether the function could be the cycle."""
+    """Timed only until the first cycle begins, to test whether the function could be the loop's body."""
     INTERNAL = "internal"
     """Intercepted for the probe's own purposes, and never reported."""
 
@@ -91,7 +91,7 @@ class Call:
         self.starts: list[int] = []
 
     def unfinished(self) -> Iterator[tuple[Node, int]]:
-        """Yield the node and start of this call, and of the plain calls in progress inside it."""
+        """Yield the node and start time of this call, and of the synchronous calls in progress inside it."""
         nodes = [self.top]
         while len(nodes[-1].path) > len(self.node.path):
             nodes.append(nodes[-1].parent)
@@ -99,7 +99,7 @@ class Call:
 
 
 class Cycle:
-    """One cycle. `intervals` may grow to the length `room`, which is 0 unless the cycle is open and timed."""
+    """One pass of the loop. `room` is the maximum length of `intervals`, and 0 unless the cycle is open and timed."""
 
     number = 0
     switches = 0

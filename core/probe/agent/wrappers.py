@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
-    """Return the function for `hook.call`, according to the span's role and tries."""
+    """Return the function that runs in place of the hooked one, chosen by the span's role and its `--try` options."""
     span, is_async = hook.span, hook.code.co_flags & COROUTINE
     if span.role is Role.INTERNAL:
         return CARRIERS[span.name](hook.clone, recorder)
@@ -152,7 +152,7 @@ def _async_cycle(function: Function, hook: Hook, recorder: Recorder) -> Function
 
 
 def _switched(hook: Hook, recorder: Recorder) -> Function:
-    """Return a function that runs the candidate whose switch is on, and otherwise the original."""
+    """Return a function that runs the `--try` replacement whose switch is on, and otherwise the original."""
     old, indices = hook.clone, hook.span.trials
     deciding: ContextVar[bool] = ContextVar("tradetui_try", default=False)
 
@@ -188,7 +188,7 @@ def _switched(hook: Hook, recorder: Recorder) -> Function:
 
 
 def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
-    """Wrap `function` so that sampled calls first fork a copy, in which `trial.py` compares original and candidate."""
+    """Wrap `function` so that a sample of its calls first fork the process, to compare it with its replacement."""
     span, mask = hook.span, sum(1 << index for index in hook.span.trials)
 
     def compared(*args: Any, **kwargs: Any) -> Any:

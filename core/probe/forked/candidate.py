@@ -43,7 +43,7 @@ def load_candidate(name: str, old_name: str, old: Callable[..., Any]) -> Callabl
 
 
 def load_in_copy(name: str, old_name: str, old: Callable[..., Any]) -> Callable[..., Any]:
-    """Return the function `MODULE:FUNCTION` in a forked copy, where its module may be imported a second time."""
+    """Load the new function in a forked copy. If the import fails and has loaded numba, retry without cache writes."""
     had_numba = "numba" in sys.modules
     try:
         return load_candidate(name, old_name, old)
@@ -66,7 +66,10 @@ def keep_numba_from_writing() -> bool:
 
 
 def parameter_notes(old: Callable[..., Any], new: Callable[..., Any]) -> list[str]:
-    """Return a note if the parameters differ. A comparison would miss that: the probe passes in the old defaults."""
+    """Return a note if the two signatures differ.
+
+    Comparing results would not reveal a changed default, because the probe passes the old defaults to both functions.
+    """
     try:
         first, second = (inspect.signature(each, follow_wrapped=False).parameters for each in (old, new))
     except (TypeError, ValueError):

@@ -193,8 +193,7 @@ class Checkpoint:
             yield read(name)
 
     def _save_lru_cache(self, function: Any) -> None:
-        """Save the cache's keys, so that a restore removes only later entries; clearing would lose the real call's
-        hits."""
+        """Save the cache's keys, so that a restore removes only later entries and the real call's hits remain."""
         tables = [each for each in gc.get_referents(function) if type(each) is dict and each is not function.__dict__]
         table = tables[-1]
         if len(table) == function.cache_info().currsize:
@@ -237,7 +236,7 @@ def _refill(container: Any, items: list[Any]) -> None:
 
 
 def _same_state(first: Any, second: Any) -> bool:
-    """Compare two states of a numpy generator, which hold arrays in tuples or dictionaries."""
+    """Return whether two numpy generator states, which hold arrays in tuples or dictionaries, are equal."""
     if isinstance(first, dict):
         return all(_same_state(first[key], second[key]) for key in first)
     if isinstance(first, tuple):

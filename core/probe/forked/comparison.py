@@ -55,14 +55,14 @@ class Call(NamedTuple):
 
 
 class Turn(NamedTuple):
-    """The message with which the program lets a waiting copy start its comparison."""
+    """The message that the program sends to a waiting forked copy of itself to start the comparison."""
 
     limit_s: float
     real_call_raised: bool
     is_urgent: bool
     """Whether the copy keeps the program's priority."""
     check_name: bool
-    """Whether to load the new function even if the old one cannot be compared."""
+    """Whether to load the new function, to check its name, even if the old function cannot be compared."""
     is_timed: bool
 
 
@@ -74,8 +74,7 @@ class _Stop(Exception):
 
 
 def compare_and_exit(call: Call, isolation: Isolation, random_state: Any, turn_fd: int, report_fd: int) -> NoReturn:
-    """Wait for the program's `Turn`, compare, write the report, and exit without running the program's exit
-    handlers."""
+    """Wait for the program's `Turn`, compare, write the report, and exit without running any exit handlers."""
     try:
         try:
             if isolation.failure:
@@ -189,7 +188,7 @@ class _Comparison:
 
 
 class _Worker:
-    """The process that runs the user's functions. It sends pairs of a kind and a value."""
+    """The forked process that runs the user's functions, and sends (kind, value) messages to its parent."""
 
     def __init__(self, comparison: _Comparison, descriptor: int) -> None:
         self._comparison, self._descriptor = comparison, descriptor
@@ -273,7 +272,7 @@ class _Worker:
 
 
 class _Supervised:
-    """The copy's handle on a worker process. Its methods raise `_Stop` if the worker fails in any way."""
+    """The parent's handle on a worker process. Its methods raise `_Stop` if the worker fails in any way."""
 
     def __init__(self, comparison: _Comparison, form: str, pid: int, descriptor: int) -> None:
         self._comparison, self._isolation = comparison, comparison.isolation

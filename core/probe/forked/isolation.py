@@ -80,7 +80,7 @@ class Isolation:
         self._buffers: list[Any] = []
 
     def enter(self) -> None:
-        """Replace the descriptors and install the audit hook. The program waits for this, so it does nothing else."""
+        """Replace the descriptors and install the audit hook. Slower guards come later, as the program waits here."""
         gc.disable()  # A collection would run finalizers of the program's objects.
         try:
             signal.signal(signal.SIGALRM, signal.SIG_DFL)
@@ -104,7 +104,7 @@ class Isolation:
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
     def restrict(self) -> None:
-        """Install the guards that the program need not wait for."""
+        """Forbid file writes, writes to shared memory, and the functions that raise no audit event."""
         sys.dont_write_bytecode = True
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
@@ -134,7 +134,7 @@ class Isolation:
                     self._buffers.append(each)
 
     def before_call(self) -> None:
-        """Empty the traps, rewind the files, and let the garbage collector see only new objects."""
+        """Prepare a call: drain the `traps`, rewind the files, and hide existing objects from the garbage collector."""
         for descriptor in self.traps:
             with contextlib.suppress(BlockingIOError):
                 while os.read(descriptor, 65536):
@@ -145,7 +145,7 @@ class Isolation:
             gc.enable()
 
     def after_call(self) -> None:
-        """Flush the buffered files, so that a write to them reaches the trap."""
+        """Flush the buffered files, so that any write to them is detected."""
         try:
             for each in self._buffers:
                 each.flush()
@@ -162,7 +162,7 @@ class Isolation:
         return has_moved
 
     def trapped(self) -> str:
-        """Return what was done to an inherited descriptor, or an empty string."""
+        """Return how the function used a descriptor inherited from the program; empty if it used none."""
         for descriptor, action in self.traps.items():
             with contextlib.suppress(BlockingIOError):
                 os.read(descriptor, 1)

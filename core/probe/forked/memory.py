@@ -21,7 +21,7 @@ def protect_shared() -> bool:
 
 
 def prefault() -> bool:
-    """Trigger in advance the page faults of the first call after a fork. Return whether that was possible."""
+    """Touch the process's pages, so that the first call after a fork has no page faults. Return whether it worked."""
     regions, header = [], b""
     for line in _lines("smaps"):
         if not line[:1].isupper():

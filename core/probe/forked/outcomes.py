@@ -32,7 +32,7 @@ class CallOutcome(NamedTuple):
 def outcome_of(
     old: Callable[..., Any], arguments: Iterable[tuple[str, Any]], result: Any, exception: str
 ) -> CallOutcome:
-    """Describe the state after a call of either function."""
+    """Return the outcome of a call of the old or the new function. `old` determines which globals are included."""
     outcome = CallOutcome(exception, describe_result(result), {}, {})
     for name, value in arguments:
         outcome.arguments[f"argument {name}"] = describe(value, ARGUMENT_NODES_MAX)
@@ -50,7 +50,7 @@ def describe_result(result: Any) -> Description:
 
 
 def compare(old: CallOutcome, new: CallOutcome, tolerance: float) -> list[Finding]:
-    """Compare the exceptions, results and arguments of two outcomes, and return the findings."""
+    """Return where the exceptions, results and arguments of two outcomes differ or cannot be compared."""
     if old.exception != new.exception:
         words = [
             f"raised {each.exception}" if each.exception else f"returned {summary(each.result)}" for each in (old, new)
@@ -62,19 +62,17 @@ def compare(old: CallOutcome, new: CallOutcome, tolerance: float) -> list[Findin
 
 
 def compare_globals(old: CallOutcome, new: CallOutcome, tolerance: float) -> list[Finding]:
-    """Return the differences in the globals."""
     found = _compare_named(old.global_variables, new.global_variables, tolerance)
     return [each for each in found if each.kind == "difference"]
 
 
 def drift(outcomes: tuple[CallOutcome, CallOutcome], results: list[Description], tolerance: float) -> set[str]:
-    """Return the paths at which the results of repeated calls differ from those of the first calls."""
+    """Return the paths, such as `result[0]`, at which repeated calls' `results` differ from the first calls'."""
     pairs = zip(outcomes, results)
     return set().union(*(paths(islice(findings(a.result, b, "result", tolerance), FINDINGS_MAX)) for a, b in pairs))
 
 
 def paths(found: Iterable[Finding]) -> set[str]:
-    """Return the paths of the findings that are differences."""
     return {each.path for each in found if each.kind == "difference"}
 
 
@@ -84,7 +82,7 @@ def is_lazy(found: list[Finding]) -> bool:
 
 
 def is_rounding(old: CallOutcome, new: CallOutcome, globals_count: bool, unstable: set[str]) -> bool:
-    """Return whether the outcomes, with their globals if those count, are equal within `ROUNDING`."""
+    """Return whether the outcomes are equal within `ROUNDING`. Globals are compared only if `globals_count`."""
     found = compare(old, new, float(ROUNDING))
     if globals_count:
         found += compare_globals(old, new, float(ROUNDING))

@@ -12,7 +12,7 @@ from types import CodeType, FunctionType
 from typing import Any
 
 ROUNDS_NS = 10_000_000
-"""Rounds are added until they have taken this long."""
+"""Timing rounds, each of which calls both functions, are repeated until they have taken this long in total."""
 ROUNDS_MAX = 30
 BATCH_NS = 50_000
 SLOW_NS = 200_000_000
@@ -93,7 +93,7 @@ def _median(values: list[float]) -> float:
 
 
 def forget_specialisation(functions: Sequence[FunctionType]) -> None:
-    """Give each function fresh code. The interpreter has optimised the old function's code, but not the new one's."""
+    """Give each function a new copy of its code, so that neither has a head start from bytecode specialisation."""
     for function in functions:
         function.__code__ = _fresh(function.__code__)
 

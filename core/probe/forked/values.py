@@ -77,7 +77,10 @@ def without_addresses(text: str) -> str:
 
 
 def describe(value: Any, nodes_max: int, is_result: bool = False) -> Description:
-    """Return the description of `value`. In a result, an iterator is opaque: its work has not been done yet."""
+    """Convert `value` to at most about `nodes_max` nodes that another process can compare.
+
+    With `is_result`, an iterator is marked as not comparable, because its work has not been done yet.
+    """
     return _Describer(nodes_max, is_result).describe(value)
 
 
@@ -308,7 +311,6 @@ def findings(old: Description, new: Description, root: str, tolerance: float) ->
 
 
 def summary(description: Description) -> str:
-    """Return a short text that represents the described value."""
     return _shown(description, description[0][2][0])
 
 

@@ -150,7 +150,7 @@ class ProgramSource:
         return SwarmTrace(msgspec.convert(await self._request(Action.TRACE), tuple[CycleTrace, ...]))
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        """Write the export folder for the key `e`. It has no samples if the program ended or this is read-only."""
+        """Write a profile export and return its folder. A read-only monitor or an ended program gives no samples."""
         before = self.snapshot()
         files: dict[str, bytes] = await self._request(Action.SAMPLE, seconds=seconds) if self.may_stop else {}
         if not self._listening.done():

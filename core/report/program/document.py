@@ -22,7 +22,6 @@ PART_SHARE_MIN: Final = 0.02
 
 
 def document_of(report: ProgramReport) -> Document:
-    """Build the report on a program, omitting empty sections."""
     sections = (_in_short, _stages, _slowest, _tries, _experiments, _code, _measured_under)
     return Document(
         title=f"Where the time of {report.run.program.loop.name} goes",

@@ -78,9 +78,10 @@ class ProgramReport:
 
 
 def make_program_report(session: Session, toggles: Toggles | None = None) -> ProgramReport:
-    """Report on the cycles under `toggles`; by default on the original code, or else on the setting that ran most.
+    """Report on the cycles that ran under `toggles`.
 
-    Raises SessionError if no cycle ran under `toggles`, and the exceptions of `read_run`.
+    The default is all switches off or, if no such cycle ran, the setting with the most cycles. Raises SessionError if
+    no cycle ran under `toggles`, and the exceptions of `read_run`.
     """
     run = read_run(session)
     loop, groups = run.program.loop, run.cycles_by_setting()
