@@ -55,18 +55,18 @@ from tui.widgets.chrome import Banner, Mode, StatusLine, trading_word
 
 TICK_S = 0.1
 FRAME_S = 0.25
-"""The `tick_s` of tradetui's own commands; `TICK_S` remains the default of released callers."""
+"""Frame interval of tradetui's own commands. Other callers of `MonitorApp` get `TICK_S` by default."""
 SEEK_NS = 1_000_000_000
 FIRST_CYCLE_CHECK_S = 0.03
 FIRST_CYCLE_CHECKS = 300
 COVERED_INTERVAL_NS = 1_000_000_000
-"""Redraw interval of a screen under a dialog, where each redraw makes Textual compose both again."""
+"""Redraw interval of a screen under a dialog; each redraw makes Textual compose the screen and the dialog again."""
 
 
 class MonitorApp(
     ToggleActions, TradingActions, ExperimentActions, FaultActions, ProfileActions, TableActions, KeyHints, Asking
 ):
-    """`run()` returns True if the swarm or program is to be stopped, False if it continues, None after a crash."""
+    """The monitor. `run()` returns whether to stop the swarm or program, or None after a crash."""
 
     TITLE = "tradetui"
     CSS_PATH: ClassVar = [*STYLESHEETS]
@@ -158,7 +158,7 @@ class MonitorApp(
             await asyncio.sleep(FIRST_CYCLE_CHECK_S)
 
     async def _prepare_screens(self, pacer: FramePacer) -> None:
-        """Build the other screens between frames: that takes five times as long as showing one."""
+        """Build the hidden screens between frames, because building a screen takes five times as long as showing it."""
         for mode in modes_of(self.is_swarm):
             await asyncio.sleep(pacer.rest_s)
             while not self._live.started:

@@ -23,7 +23,7 @@ _YOUNG_OBJECTS_MAX: Final = 50_000
 
 
 def _halt_first() -> None:
-    """Halt the gateways as early as possible. Garbage collection and BLAS threads cost a sixth of the time to that."""
+    """Halt the gateways as early as possible. Garbage collection and BLAS threads would add a sixth to the delay."""
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()
     from core.commands.hosts.first_halt import halt_gateways
@@ -65,7 +65,6 @@ def _exit_at_once(codes: list[int]) -> None:
 
 
 def main() -> None:
-    """Run the command line."""
     words = sys.argv[1:]
     if words in (["--help"], ["-h"], ["help"]):
         with contextlib.suppress(OSError, ValueError, AttributeError):  # the full command reports a failed write

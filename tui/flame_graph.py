@@ -26,7 +26,7 @@ class Box:
     names: list[str]
     total_us: int
     first_us: int
-    """Time of the same call path in profile A."""
+    """Time of the same call path in the first profile of an A/B pair."""
     parent: Box | None
     depth: int
     start_us: int
@@ -45,7 +45,7 @@ class HotFunction(NamedTuple):
     self_us: int
     total_us: int
     first_self_us: int
-    """Self time in profile A."""
+    """Self time in the first profile of an A/B pair."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ class FlameGraph(ProfileShown):
     folded: Box
     unfolded: Box
     functions: list[HotFunction]
-    """Sorted by self time, the largest first; for a pair, by the larger of both sides."""
+    """Sorted by self time, the largest first; for an A/B pair, by the larger of the two self times."""
 
     def share(self, us: int) -> str:
         """Return a time as a percentage of the busy time."""

@@ -73,8 +73,10 @@ _FIRST_ACTIONS: Final = (  # noqa: SIM905
     "screen_profile screen_cycle batching serialization consensus optimistic_execution stream_multiplexing zero_rtt "
     "parallel_orders async_confirmation dtw_kernel switch_t switch_u switch_v switch_w "
 ).split()
-"""Actions as old as the setting `keys`; taking their default key is an error. Never add to this list: a newer action
-must give up its default key instead, so that stored settings stay valid."""
+"""Actions that existed when the setting `keys` was introduced. Binding their default key to another action is an error.
+
+Never add to this list: a newer action must give up its default key instead, so that stored settings stay valid.
+"""
 _SPARE_KEYS: Final = {"denied": "ctrl+d"}
 UNBOUND: Final = "unbound"
 """Key map value for an action without a key. Textual would ignore an empty string."""
@@ -184,7 +186,6 @@ def _key(key: str, text: str) -> str:
 
 
 def shown(key: str) -> str:
-    """Format a key for display."""
     return NO_KEY if key == UNBOUND else format_key(key).replace("ctrl+", "^")
 
 

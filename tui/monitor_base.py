@@ -59,7 +59,6 @@ class MonitorBase(App[bool]):
         self._table_directory = export_directory
         self._clock_ns = clock_ns
         self._live: View
-        """The view of the last tick."""
         self._frozen: View | None = None
         self._asked: list[str] = []
         self._press_order = asyncio.Lock()
@@ -119,11 +118,9 @@ class MonitorBase(App[bool]):
         return self._frozen or self._live
 
     def tick(self, at_once: bool = True) -> None:
-        """Take one snapshot and draw it."""
         raise NotImplementedError
 
     def redraw(self) -> None:
-        """Request a frame."""
         self.tick()
 
     def action_show(self, mode: str) -> None:

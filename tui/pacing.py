@@ -39,7 +39,7 @@ class HeldKey:
 
 
 class FramePacer:
-    """Draws a frame every `interval_s` and on request; both less often while frames wait for a CPU."""
+    """Draws a frame every `interval_s` and on request. Draws less often while the monitor is short of CPU time."""
 
     def __init__(self, interval_s: float, draw: Callable[[bool], None]) -> None:
         """`draw` is called with True for a requested frame, and False for a periodic one."""
@@ -48,7 +48,7 @@ class FramePacer:
         self._rests_s = deque([0.0], maxlen=3)
         self._requested = asyncio.Event()
         self.is_starved = False
-        """True from the time that the pause reaches `STARVED_S` until it is back at the interval."""
+        """Whether CPU time is short: set when the pause between frames reaches `STARVED_S`, cleared at `interval_s`."""
 
     @property
     def rest_s(self) -> float:

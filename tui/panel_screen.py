@@ -27,7 +27,7 @@ from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import TogglesPanel
 
 PREPARE_S = 0.1
-"""Time for the panels of a hidden screen to receive their size, and for waiting keys."""
+"""Pause in which the panels of a hidden screen receive their size and pending key presses are handled."""
 LIVE_WHILE_FROZEN = (TogglesPanel, SwitchesPanel, Banner)
 """Panels that stay live in a frozen view: stale toggles would mislead the user, and alerts must not wait."""
 

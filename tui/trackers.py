@@ -25,7 +25,7 @@ PROGRAM_TABLE_NS: Final = 500_000_000
 HISTORY_S = 600
 NODE_HISTORY_S = 180
 COUNTED_AT_ONCE = 64
-"""Batch size for adding cycles to the histograms, which are flushed before display. Single cycles hit cold caches."""
+"""Number of cycles added to the histograms at once, because adding them one by one misses the CPU caches."""
 WINDOW_S: Final = 5.0
 WINDOW_MAX_S: Final = 30.0
 """Longest window for rates. After this long without a cycle, the rates are 0."""
@@ -203,7 +203,7 @@ class SpanFigures:
     def __init__(self) -> None:
         self.table = span_table(())
         self.scale_ms = 1.0
-        """Changes only if a p99 exceeds it or all fall to about half."""
+        """The axis scale. It changes only if a span's p99 exceeds it, or every p99 falls to about half of it."""
         self.round_ms = (0.0, 0.0)
         """The p50 and p99 of a consensus round."""
         self.rounds_per_cycle: int | None = None
@@ -265,7 +265,7 @@ class Distributions:
 
 
 class RoundCounter:
-    """Counts the rounds that the nodes have led since they started. A restart that it saw does not reset the count."""
+    """Counts the consensus rounds that the nodes have led. The total survives node restarts that this monitor sees."""
 
     def __init__(self) -> None:
         self._counted: dict[int, tuple[int, int]] = {}

@@ -48,8 +48,6 @@ _BOOK_AND_CHART: Final = ("instrument", "ladder", "ladder_note", "quotes", "char
 
 @dataclass(frozen=True, slots=True)
 class ProfileShown:
-    """A profile snapshot as screens show it."""
-
     title: str
     """Says what was sampled, when, and under which setting."""
     flame: FlameFrame
@@ -173,7 +171,7 @@ class ViewBuilder:
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
         self._overload_share: float | None = None
         self._own_until = 0
-        """The last cycle before a toggle change or during an experiment of this monitor."""
+        """The last cycle that ran before this monitor's own latest toggle change, or during its own experiment."""
         self._is_experiment_elsewhere = False
 
     def build(
@@ -192,7 +190,7 @@ class ViewBuilder:
         heat_of: str = ROOT,
         at_once: bool = True,
     ) -> View:
-        """Return the view of `update`, with the monitor's own state filled in. Kept for programs that call it."""
+        """Return the result of `update`, with the polled data filled in. Kept for compatibility."""
         view = self.update(
             snapshot, now_ns, experiments, with_percentiles=with_percentiles, heat_of=heat_of, at_once=at_once
         )
@@ -262,7 +260,8 @@ class ViewBuilder:
         )
 
     def _take_new_cycles(self, snapshot: SwarmSnapshot) -> Sequence[CycleRecord]:
-        """Return the cycles that the previous snapshot lacked. Another session restarts all trackers."""
+        """Return the cycles that the previous snapshot lacked. A snapshot of a different session resets all
+        trackers."""
         if snapshot.session != self._session:
             self._restart(snapshot.session)
         if fresh := newer_than(snapshot.cycles, self._last_cycle):
@@ -283,7 +282,7 @@ class ViewBuilder:
             self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
 
     def note_own_change(self) -> None:
-        """Record that this monitor changes the toggles, so that slow cycles do not make it look like an experiment."""
+        """Record that this monitor changes the toggles, so that its key presses are not mistaken for an experiment."""
         if not self._is_experiment_elsewhere:
             self._own_until = self._last_cycle
 

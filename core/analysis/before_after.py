@@ -32,7 +32,7 @@ WANDER_CYCLES = 30
 WANDER_WINDOWS = 8
 """Windows of `WANDER_CYCLES` cycles needed to estimate the speed variation from the data instead of using `WANDER`."""
 EARLY_CYCLES = 3
-"""Fewest cycles that a run needs to serve as the baseline of a change, unless no other run is available."""
+"""Fewest cycles under the old toggles that serve as the "before" sample, unless no longer run is available."""
 CYCLES_NEEDED = 30
 CYCLES_KEPT = 480
 """At most this many of the latest cycles of each side enter the comparison."""
@@ -175,7 +175,7 @@ class Timing:
 
 
 def _rough_timing(before_ms: float, after_ms: float, early: PairedRatio | None) -> Timing:
-    """Use the ratio of the medians that are shown, and widen the interval of the means to allow for the difference."""
+    """Return a rough `Timing` from two medians, widening `early`, an interval for the means, to cover their ratio."""
     if early is None:
         return Timing(before_ms, after_ms, None, is_rough=True, is_sure=False)
     shift = before_ms / after_ms / early.ratio
@@ -227,7 +227,7 @@ class Change:
     ended: str = ""
     """What ended the comparison, such as `the lead changed`. Empty while it continues."""
     wander: float = 0.0
-    """The result of `wander` for the cycles before the change."""
+    """How much the machine's own speed varied before the change, on the log scale."""
     figures: KeyFigures | None = None
     """None for a profiled program, and if the comparison ended before it had a cycle."""
 
@@ -280,11 +280,11 @@ class _Run:
     leader: int
     faults: tuple[str, ...]
     cycles: int = 0
-    """Counts the cycles whose kernels were all compiled."""
+    """Number of cycles in which all kernels were compiled."""
     timed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_KEPT))
     """The latest cycles that ran with compiled kernels, excluding the warm-up."""
     untimed: deque[CycleRecord] = field(default_factory=lambda: deque(maxlen=CYCLES_NEEDED))
-    """The latest other cycles. Their counts are valid, so they are shown until a cycle is timed."""
+    """The latest warm-up cycles and cycles with uncompiled kernels. They are shown until `timed` has enough cycles."""
 
     @property
     def wall_ms(self) -> list[float]:

@@ -26,7 +26,7 @@ def block_length(n: int) -> int:
 
 
 def drawn_weights(n: int, resamples: int, random: np.random.Generator) -> Iterator[NDArray[np.float64]]:
-    """Yield how often each of `n` cycles is drawn: `resamples` rows in all, in float64 chunks (up to 100, n)."""
+    """Yield how often each of `n` cycles is drawn, as float64 (resamples, cycles) in chunks of up to 100 resamples."""
     block = block_length(n)
     blocks = -(-n // block)
     for first in range(0, resamples, _CHUNK):
@@ -50,10 +50,10 @@ def drawn_indices(n: int, resamples: int, random: np.random.Generator) -> NDArra
 def quotient_intervals(
     parts: NDArray[np.float64], whole: NDArray[np.float64], seed: int, resamples: int = RESAMPLES
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return the bounds (low, high) of the 95 % percentile intervals of sum(parts) / sum(whole), each float64 (k,).
+    """Return the lower and the upper bounds of the 95 % intervals of sum(part) / sum(whole), one value per part.
 
-    parts: float64 (n, k), in time order; whole: float64 (n,). The same seed gives the same interval. Raises ValueError
-    for fewer than 2 rows.
+    parts: float64 (cycles, parts), in time order; whole: float64 (cycles,). The same seed gives the same interval.
+    Raises ValueError for fewer than 2 cycles.
     """
     n = parts.shape[0]
     if n < 2:

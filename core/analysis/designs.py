@@ -46,7 +46,7 @@ class Contrast:
 
 @dataclass(frozen=True, slots=True)
 class Design:
-    """An experiment's settings (`cells`, baseline first) and its `contrasts` (main effects first, in `keys` order)."""
+    """An experiment: the toggle settings to run (`cells`, the original first) and the effects to estimate."""
 
     keys: tuple[str, ...]
     cells: tuple[Toggles, ...]

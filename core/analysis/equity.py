@@ -23,7 +23,7 @@ class Drawdown:
     """`amount` as a fraction of the high from which equity fell."""
 
     def after(self, equity: ArrayLike) -> Drawdown:
-        """Return the drawdown of the curve extended by the values `equity` [k]."""
+        """Return the drawdown after appending the values `equity` to the curve."""
         values = np.asarray(equity, np.float64)
         if not values.size:
             return self
@@ -36,17 +36,17 @@ class Drawdown:
 
 
 def largest_drawdown(equity: ArrayLike) -> Drawdown:
-    """Return the largest relative fall of `equity` [k] from an earlier high."""
+    """Return the largest relative fall of the curve `equity` from an earlier high."""
     return Drawdown().after(equity)
 
 
 def drawdowns(equity: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return how far each value of `equity` [k] is below the highest value so far, as a fraction of that high."""
+    """Return how far each value of `equity` is below the highest value so far, as a fraction of that high."""
     return _falls(equity, np.maximum.accumulate(equity))
 
 
 def step_returns(equity: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the relative changes of `equity` [k], float64 [k - 1]. A step that begins without equity returns 0."""
+    """Return the relative change from each value of `equity` to the next; 0 for a step that begins without equity."""
     return _fractions(np.diff(equity), equity[:-1])
 
 
@@ -58,9 +58,10 @@ def sharpe_ratio(equity: NDArray[np.float64], steps_per_year: float) -> float:
 
 
 def buy_and_hold(first: ArrayLike, closes: ArrayLike) -> NDArray[np.float64]:
-    """Return the return at `closes` [..., n] of equal amounts of all instruments, bought at `first` [n] without costs.
+    """Return the return on equal investments in all instruments, bought at the prices `first` without costs.
 
-    The share of an instrument without a first price (0) stays in cash.
+    The last axis of `first` and `closes` is the instrument. The share of an instrument whose first price is 0 stays in
+    cash.
     """
     paid, now = np.asarray(first, np.float64), np.asarray(closes, np.float64)
     returns: NDArray[np.float64] = np.divide(now - paid, paid, out=np.zeros(now.shape), where=paid > 0).mean(axis=-1)

@@ -57,7 +57,7 @@ class ExperimentState:
     replicates_expected: int = 0
     """Estimated total number of replicates that the experiment needs."""
     certain: Toggles | None = None
-    """While the experiment runs, the setting that is significantly faster and may be accepted early."""
+    """While the experiment runs, the setting that is significantly faster, if any. The user may accept it early."""
     accepted: Toggles | None = None
     """The setting that the user accepted and kept, ending the experiment early."""
 

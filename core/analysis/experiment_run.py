@@ -16,7 +16,7 @@ from core.model.toggles import Toggles
 # After an experiment: restore the swarm's previous toggles, and report a failure to do so.
 
 PUT_BACK_S = 10.0
-"""Timeout for restoring the toggles. Nodes report them 2 to 10 times per second, and a change at the next cycle."""
+"""Timeout for restoring the toggles. A change applies at the next cycle; nodes report 2 to 10 times per second."""
 
 PUT_BACK_AGAIN_S = 2.0
 

@@ -52,7 +52,7 @@ P99_LOOKS = (12, 24, 48, 96, 192)
 P99_CONFIDENCE = 0.99
 """Confidence of the p99 comparison made at each of `P99_LOOKS` replicates. Five checks at 99 % give 95 % overall."""
 STRAY_CYCLES_MAX = 400
-"""Consecutive cycles under a setting other than the requested one before the experiment gives up."""
+"""Limit on consecutive cycles that run with other toggles than the requested ones. Beyond it, the experiment fails."""
 
 
 RatiosOf = Callable[[NDArray[np.float64]], list[PairedRatio]]
@@ -196,7 +196,7 @@ class _Block:
 
 
 class InterleavedExperiment:
-    """Follows the cycles of one experiment. After each `observe` the swarm should have the toggles of `wanted`."""
+    """Measures one experiment from cycle records. After each `observe`, the caller sets the toggles to `wanted`."""
 
     def __init__(self, design: Design, plan: Plan = Plan(), seed: int = 0) -> None:
         self.design = design
@@ -283,7 +283,7 @@ class InterleavedExperiment:
 
     @property
     def certain(self) -> Toggles | None:
-        """The one of two settings that the confidence sequence shows to be faster, if any."""
+        """The faster of two settings, once the interim result is significant; otherwise None."""
         watched = self.watched
         if watched is None or len(self.design.cells) != 2 or not watched.main.ratio.excludes_one:
             return None
@@ -476,10 +476,11 @@ class InterleavedExperiment:
 def _block_times(
     records: list[CycleRecord], tree: SpanTree, own_names: tuple[str, ...], plan: Plan
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Summarise one block by medians or means, in two arrays.
+    """Summarise one block of cycles by medians or means, and return two 1-D arrays.
 
-    The first has the logs of wall, inclusive, untimed and whole ms, and of the inclusive ms of `own_names`. The second
-    has the exclusive ms of the spans, of untimed and of `own_names`.
+    The first array has the logarithms of these times in ms: the cycle, each span (inclusive), `untimed`, each span with
+    its nested spans, and each strategy span in `own_names` (inclusive). The second has the exclusive ms of each span,
+    of `untimed` and of each strategy span.
     """
     wall, untimed = np.array([(record.wall_ms, record.untimed_ms) for record in records]).T
     own = span_columns(records, "exclusive_ms", tree)

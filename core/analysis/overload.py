@@ -27,7 +27,8 @@ class LoadLimits:
     waiting_share_max: float
     """Largest trusted share of run-queue wait under any setting. One competing busy process per core causes 0.5."""
     distortion_max: float
-    """Largest trusted factor by which subtracting the wait changes the ratio, if the ratio then leaves its interval."""
+    """Largest trusted factor by which subtracting the run-queue wait changes the speed ratio. Applies only if the
+    corrected ratio lies outside the measured interval."""
 
 
 PROGRAM_LIMITS: Final = LoadLimits(0.35, 1.15)
@@ -47,7 +48,7 @@ class ProcessorUse:
     """Processor time per cycle, estimated like the wall time: the geometric mean of the blocks' medians or means.
     Empty if it was not measured."""
     cpu_ratio: PairedRatio | None
-    """First / second; None for a factorial design, and without `cpu_ms`."""
+    """Processor time of the first setting divided by that of the second; None for a factorial design or no data."""
     waiting_share: tuple[float, ...]
     """Share of wall time spent in the run queue; empty if the system does not report it."""
     is_overloaded: bool | None
@@ -69,7 +70,7 @@ class ProcessorLog:
         self._by_means = by_means
         self._design = design
         self._log_ms: list[NDArray[np.float64]] = []
-        """Per replicate (settings, 2): logs of the median processor time and wall time without run-queue wait."""
+        """Per replicate, a row per setting: the logs of processor time, and of wall time minus run-queue wait."""
         self._total_ms = np.zeros((len(design.cells), 2))
         """Per setting: the sums of run-queue wait and of wall time."""
 

@@ -60,7 +60,6 @@ class SpanHistograms:
         """Counts per bucket of `_buckets_us`, keyed by (toggles, kernels uncompiled), then by node, then by span."""
 
     def add(self, record: CycleRecord) -> None:
-        """Count one cycle for the node that led it."""
         self.add_all((record,))
 
     def add_all(self, records: Sequence[CycleRecord]) -> None:

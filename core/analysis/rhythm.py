@@ -33,7 +33,7 @@ SLOW_S: Final = 2.0
 LONG_REPLICATE_S: Final = 30.0
 LONG_REPLICATES_MIN: Final = 8
 STRAY_CYCLES_MAX: Final = 10_000
-"""Stray cycles allowed for a program: a fast loop reports hundreds of cycles before a switch takes effect."""
+"""Limit on a program's consecutive cycles under the old switches: a fast loop runs hundreds before a change applies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,6 @@ def counted_cycles(cycles: Sequence[CycleRecord], toggles: Toggles, from_cycle: 
 
 
 def slowest_cycles(cycles: Iterable[CycleRecord], count: int) -> tuple[CycleRecord, ...]:
-    """Return the `count` slowest cycles, the slowest first."""
     return tuple(heapq.nlargest(count, cycles, key=lambda record: record.wall_ms))
 
 

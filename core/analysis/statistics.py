@@ -160,7 +160,8 @@ def own_span_names(cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
 
 
 def own_span_times(cycles: Sequence[CycleRecord], names: Sequence[str]) -> NDArray[np.float64]:
-    """Return count, inclusive ms and exclusive ms of the strategy spans `names`: float64 (cycles, names, 3)."""
+    """Return float64 (cycles, names, 3) for the strategy spans `names`; the last axis is count, inclusive and exclusive
+    ms."""
     place = {name: k for k, name in enumerate(names)}
     table = np.zeros((len(cycles), len(names), 3))
     for row, record in zip(table, cycles, strict=True):

@@ -177,7 +177,7 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
 
 
 def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Return alerts about orders in doubt, and about cycles in which every order is denied."""
+    """Return alerts about orders whose fate at the venue is unknown, and about cycles that deny every order."""
     found = []
     if count := snapshot.orders_to_resolve or snapshot.orders_in_doubt:
         what = "1 order is in doubt, so its instrument is"
@@ -256,12 +256,12 @@ def _about_the_others(snapshot: SwarmSnapshot, market: MarketStatus) -> str:
 
 
 def worst_skew(snapshot: SwarmSnapshot) -> int:
-    """Return the largest skew of a reachable node in milliseconds, positive if its machine is ahead."""
+    """Return the largest clock skew of a reachable node in ms, positive if the node is ahead of the exchange."""
     return max((market.clock_skew_ms for market in _markets(snapshot).values()), key=abs, default=0)
 
 
 def clock_warning(snapshot: SwarmSnapshot) -> str:
-    """Return one sentence about all nodes whose skew is beyond the limit; empty if there is none."""
+    """Return one sentence about all nodes whose clock skew exceeds the limit; empty if there are none."""
     markets = _markets(snapshot)
     skewed = [str(node) for node, market in markets.items() if market.is_clock_skewed]
     if not skewed:
@@ -273,7 +273,6 @@ def clock_warning(snapshot: SwarmSnapshot) -> str:
 
 
 def _markets(snapshot: SwarmSnapshot) -> dict[int, MarketStatus]:
-    """Return the live market's status on each reachable node."""
     return {node.node: node.market for node in snapshot.nodes if node.reachable and node.market is not None}
 
 
@@ -322,7 +321,7 @@ def has_failed(snapshot: SwarmSnapshot) -> bool:
 
 
 def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
-    """Return the accusers of each node against which f + 1 nodes, and so an honest one, hold signed proof."""
+    """Return the accusing nodes by accused node, if at least f + 1 nodes, and so an honest one, hold signed proof."""
     found: dict[int, list[int]] = {}
     for node in snapshot.nodes:
         for accusation in node.accusations:

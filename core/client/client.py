@@ -125,7 +125,7 @@ class SwarmClient(SwarmLink):
                 await self.take_control()
 
     async def _tell_claim(self, claim: Claim) -> str:
-        """Send a claim to all connected nodes. The others receive it when they connect (`_greet`)."""
+        """Send a claim to control to all connected nodes. Other nodes receive it when they connect (`_greet`)."""
         nodes = sorted(peer for peer in self._news.connected if peer < GATEWAY_ID)
         asked = (self._ask(node, Control.CLAIM, claim.to_dict(), CLAIM_TIMEOUT_S) for node in nodes)
         replies = await asyncio.gather(*asked)
@@ -300,7 +300,7 @@ class SwarmClient(SwarmLink):
         return reply
 
     async def trade_on(self, cycles: int) -> None:
-        """Raise the swarm's cycle limit to `cycles`, if it has a limit. Safe to repeat."""
+        """Raise the swarm's cycle limit to `cycles`, if the swarm has a limit. Safe to repeat."""
         nodes = [node for node in self._news.connected if node < GATEWAY_ID]
         await asyncio.gather(*(self._ask(n, Control.CYCLES, {"cycles": cycles}, CLAIM_TIMEOUT_S) for n in nodes))
 

@@ -13,17 +13,18 @@ from core.state.signed_changes import STRICTNESS, TradingState
 
 
 class GatewayNews:
-    """The latest report of each gateway."""
+    """Stores the latest report of each gateway."""
 
     def __init__(self) -> None:
         self.known: tuple[int, ...] = (GATEWAY_ID,)
         """Roster ids of the session's gateways."""
         self._reports: dict[int, GatewayReport] = {}
         self.trading: GatewayReport | None = None
-        """The latest report of the newest generation; its totals stay valid while no gateway is active."""
+        """The latest report of the most recently activated gateway; its totals stay valid while no gateway is
+        active."""
 
     def hear(self, gateway: int, report: GatewayReport) -> bool:
-        """Store a report. Return whether its orders count: not if it is from a standby or a replaced generation."""
+        """Store a report. Return False if it comes from a standby or a replaced gateway, whose orders are ignored."""
         self._reports[gateway] = report
         if report.standby or (self.trading is not None and report.generation < self.trading.generation):
             return False
@@ -31,7 +32,8 @@ class GatewayNews:
         return True
 
     def active(self, connected: Collection[int]) -> int:
-        """Return the id of the gateway to ask about orders: the newest generation, or else any that is connected."""
+        """Return the id of the gateway to query for orders: the active one if it is connected, else any connected
+        one."""
         return max(self.known, key=lambda gateway: (gateway in connected, self._is_active(gateway), -gateway))
 
     def report(self, connected: Collection[int]) -> GatewayReport | None:

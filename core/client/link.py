@@ -73,8 +73,6 @@ PROCESS_TIMEOUT_S = 5.0
 
 
 class LinkOptions(TypedDict, total=False):
-    """The keyword arguments of `SwarmLink`; see its constructor."""
-
     owns_swarm: Required[bool]
     keep_cycles: int
     push_interval_s: float
@@ -283,7 +281,8 @@ class SwarmLink:
 
     @property
     def operator(self) -> int | None:
-        """This monitor's id on its links: its key's roster id, or the id of another seat of that key."""
+        """This monitor's id on its links: the roster id of its key, plus an offset if several processes share the
+        key."""
         identity = self._identity if self._endpoint is None else self._endpoint.identity
         return identity.id if identity is not None else None
 
@@ -294,7 +293,6 @@ class SwarmLink:
         return holder is not None and holder.operator == self.operator
 
     def holder(self) -> InControl | None:
-        """Return the operator that the nodes report to be in control, or None."""
         return self._news.in_control()
 
     def keep_experiment(self, values: dict[str, Any]) -> None:
@@ -369,7 +367,6 @@ class SwarmLink:
         return self._identity
 
     def epochs(self) -> list[int]:
-        """Return the latest epoch that each node has reported."""
         return self._news.epochs()
 
     async def ask_leader(self, kind: Control, values: dict[str, Any], timeout_s: float = REPLY_TIMEOUT_S) -> Any:
@@ -504,7 +501,6 @@ class SwarmLink:
         return self._news.cycles
 
     def snapshot(self) -> SwarmSnapshot:
-        """Return the swarm's current state, with everything that a screen needs."""
         return self._news.snapshot()
 
     def add_event(self, severity: Severity, text: str) -> None:

@@ -118,8 +118,6 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
 
 
 class Outcome(Enum):
-    """The result of sending a request to the collector."""
-
     TAKEN = 1
     REFUSED = 2
     """Rejected permanently; the data is lost."""

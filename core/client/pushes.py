@@ -183,7 +183,6 @@ class SwarmNews:
         return {"from_cycle": self._heard_cycle.get(peer, 0) + 1, "events_after_ns": self._heard_event_ns.get(peer, 0)}
 
     def has_heard(self, peers: Iterable[int]) -> bool:
-        """Return whether each of `peers` has pushed at least one update."""
         return self._heard.keys() >= set(peers)
 
     @property
@@ -223,7 +222,6 @@ class SwarmNews:
         return _in_control([r for node, r in self._nodes.items() if self._with_reach(node, r, now).status.reachable])
 
     def snapshot(self) -> SwarmSnapshot:
-        """Return the swarm's current state, with everything that a screen needs."""
         now = self._clock()
         reports = [self._with_reach(node, report, now) for node, report in sorted(self._nodes.items())]
         reachable = [report for report in reports if report.status.reachable]
@@ -364,8 +362,8 @@ PUSHES_KEPT = 20
 class LogEnds:
     """Keeps the recent log positions of each node, to compute the followers' lag.
 
-    The leader reports more often than the others. Comparing its current log with their older reports would show a lag
-    that does not exist, so nodes are compared as of the same moment.
+    The leader reports more often than the followers. Comparing its current log with their older reports would show a
+    lag that does not exist, so nodes are compared as of the same moment.
     """
 
     def __init__(self) -> None:

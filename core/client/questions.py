@@ -35,7 +35,8 @@ class Questions:
         self._numbers = itertools.count(1)
 
     def awaits(self, sender: int, message: Application) -> bool:
-        """Return whether `sender` was asked. A faulty node could otherwise confirm a halt in a gateway's place."""
+        """Return whether `message` responds to a request sent to `sender`. Otherwise a node could impersonate a
+        gateway."""
         return message.request_id in self._replies and self._replies[message.request_id][0] == sender
 
     def answered(self, message: Application) -> None:

@@ -1,6 +1,6 @@
-"""Chooses the key with which a monitor or command connects to its swarm, and a free seat for that key.
+"""Chooses the key with which a monitor or command connects to its swarm.
 
-Each seat gives the key a distinct link id, so that several processes can use it at once.
+Several processes can use one key at once. Each locks a numbered slot, a "seat", which gives it a distinct link id.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ class MissingKeyError(SessionError):
 def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bool = False) -> tuple[Identity, IO[str]]:
     """Return an identity that no other local process uses, and the lock that reserves it until it is closed.
 
-    The last seat is used only if `to_halt`. Raises MissingKeyError, or SessionError if all identities are in use.
+    A key's last slot is reserved for halting (`to_halt`). Raises MissingKeyError, or SessionError if all identities are
+    in use.
     """
     keys, seats = _keys(session, read_only, is_remote), 1 if not is_remote else SEATS if to_halt else SEATS - 1
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them

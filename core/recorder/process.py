@@ -132,7 +132,7 @@ class Recorder:
         return [record for record in cycles if record.cycle > self._past_cycle and record.cycle not in self._cycles]
 
     def _new_events(self, events: tuple[EventRow, ...]) -> list[EventRow]:
-        """Return the events neither seen last time nor recorded. Past events are sent again on every attach."""
+        """Return the events that are neither in the previous snapshot nor recorded. Members resend events on attach."""
         fresh = [event for event in events if event not in self._events]
         self._events = frozenset(events)
         if not fresh:
@@ -187,7 +187,7 @@ class RecordingKeeper:
         self._wake.set()
 
     async def close(self) -> None:
-        """Write what was offered, and close the file."""
+        """Write the queued snapshot, and close the file."""
         self._is_closing = True
         self._wake.set()
         await self._task

@@ -61,7 +61,7 @@ _HALF_FILES: Final = (HALF, HALF + WAL, f"{HALF}{WAL}.checkpoint", f"{HALF}{WAL}
 
 
 class RecordingError(RuntimeError):
-    """The file is not a recording, or cannot be opened. The message says why."""
+    """The file is not a recording, or cannot be opened."""
 
 
 class _OpenFailure(Enum):
@@ -91,7 +91,7 @@ class _Shown:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """One snapshot to record, with its new cycles, events and orders. Those inside `state` are not stored."""
+    """One snapshot to record, with its new cycles, events and orders. The lists inside `state` are not stored."""
 
     state: SwarmSnapshot
     cycles: tuple[CycleRecord, ...] = ()
@@ -544,7 +544,6 @@ def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
 
 
 def order_from_dict(row: dict[str, Any]) -> OrderRow:
-    """Build an order from a dictionary of its fields."""
     return msgspec.convert(row, OrderRow)
 
 

@@ -72,7 +72,6 @@ class Replay:
         return self._recording.fault_times_ns()
 
     def snapshot(self) -> SwarmSnapshot:
-        """Return the recorded snapshot at `now_ns`."""
         now_ns = self.now_ns
         due = self._snapshot is None or abs(now_ns - self._read_ns) >= READ_AGAIN_S * 1e9 or now_ns == self.last_ns
         if due and now_ns != self._read_ns:

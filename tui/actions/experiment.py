@@ -87,7 +87,8 @@ class ExperimentActions(MonitorBase):
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
-        """End the running experiment and keep its significantly faster setting, or apply the last one's winner."""
+        """End the running experiment and keep its significantly faster setting, or apply the last experiment's
+        winner."""
         running, last = self._experiments.running, self._live.experiment
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
             after_warning(self, changed_keys(self._live.snapshot.toggles, faster), partial(self._keep, faster))

@@ -27,7 +27,7 @@ class Asking(MonitorBase):
     """Polls the swarm for data that is not pushed. Each kind of data has at most one request in flight."""
 
     def _with_responses(self, view: View) -> View:
-        """Return `view` with the latest responses to this monitor's requests, and the keys that still await one."""
+        """Return `view` with the latest polled data, and with the toggle keys that still await a response."""
         return replace(
             view,
             asked=frozenset(self._asked),

@@ -24,8 +24,6 @@ PROFILE_S = 2.0
 
 
 class ProfileActions(MonitorBase):
-    """Takes profile snapshots, one at a time."""
-
     def action_export(self) -> None:
         if not self._live.started:
             self._say("nothing to profile: no cycle has run yet")
@@ -48,8 +46,10 @@ class ProfileActions(MonitorBase):
         self.redraw()
 
     def _pair(self) -> tuple[Toggles, Toggles] | None:
-        """Return the last experiment's two settings for an A/B profile. None, which means a plain profile, unless the
-        compare screen shows a two-setting result of a swarm that this monitor may change."""
+        """Return the last experiment's two settings for an A/B profile, or None for a plain profile.
+
+        An A/B profile needs a two-setting result on the compare screen, and a swarm that this monitor may change.
+        """
         state = self._live.experiment
         if self.current_mode != CompareScreen.MODE or self._client.read_only or state is None or not self.is_swarm:
             return None

@@ -15,7 +15,6 @@ from tui.widgets.table_panel import TablePanel
 
 class TableActions(MonitorBase):
     def action_save_table(self) -> None:
-        """Save the focused table as CSV, like the `Y` key."""
         focused = next(each for each in reversed(self.screen_stack) if not isinstance(each, CommandPalette)).focused
         if isinstance(focused, TablePanel):
             focused.action_save()

@@ -26,7 +26,6 @@ it. A `Mark` is a context manager and a decorator. This module's `Switch` is tru
 
 
 def api_page() -> str:
-    """Return the page as Markdown."""
     blocks = [INTRODUCTION, " · ".join(f"`{name}`" for name in tradetui.__all__)]
     for name in tradetui.__all__:
         node = _definition(tradetui, name)

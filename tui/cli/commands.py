@@ -65,7 +65,6 @@ def _version() -> str:
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """Build the parser for all commands."""
     return _parser_of(COMMANDS)
 
 

@@ -138,7 +138,8 @@ class WatchedStrategy:
         return code
 
     async def follow(self, end: Callable[[], None], refuse: Callable[[str], None]) -> None:
-        """Call `end` after a change that loads, and `refuse` with the error after each change that does not."""
+        """Call `end` once a changed strategy loads. Call `refuse` with the error after each change that fails to
+        load."""
         from core.strategy.load import check_strategies_async
 
         self.has_changed = False
@@ -285,7 +286,7 @@ def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
 
 
 async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
-    """Run the monitor. Return whether the swarm is to be stopped, as after a watched change, and its last snapshot."""
+    """Run the monitor. Return whether to stop the swarm (as `--watch` does after a change), and its last snapshot."""
     from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session

@@ -22,7 +22,7 @@ from tui.widgets.toggles import value_word
 
 
 def reference() -> str:
-    """Markdown: every command with its arguments, as the parsers have them."""
+    """Return the Markdown reference of every command and its arguments."""
     parsers = list(_parsers(build_parser()))
     lines = ["# Commands and settings", "", GENERATED, "", _SESSION]
     for heading, names in GROUPS.items():
@@ -47,7 +47,7 @@ def reference() -> str:
 
 
 def monitor_page() -> str:
-    """Markdown: the monitor's keys, toggles, screens, spans and words, as its help screen explains them."""
+    """Return the Markdown page of the monitor's keys, toggles, screens, spans and glossary."""
     lines = ["# The monitor", "", GENERATED]
     lines += ["", "## Toggles", "", "| key | | baseline (`0`) | optimised (`9`) |", "|---|---|---|---|"]
     for each in KEY_GROUPS["Toggles"]:
@@ -100,7 +100,7 @@ _HELP: dict[str, str] = {}
 
 
 def _parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
-    """This parser and all below it, in the order in which they were added."""
+    """Yield `parser` and all its subparsers, in the order in which they were added."""
     yield parser
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):

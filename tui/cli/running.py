@@ -19,7 +19,7 @@ def new_app(source: CycleSource, **options: Any) -> MonitorApp:
 
 
 async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> bool:
-    """Run the monitor, and `background` for as long. Return whether the swarm or program is to be stopped."""
+    """Run the monitor, with the `background` coroutines until it exits. Return whether to stop the swarm or program."""
     tasks = [asyncio.create_task(each) for each in background]
     for number in (signal.SIGHUP, signal.SIGTERM):  # These close only the monitor: trading continues.
         asyncio.get_running_loop().add_signal_handler(number, app.exit, False)

@@ -36,8 +36,6 @@ LIVE_FAULTS: dict[str, tuple[str, str]] = {
 
 
 class Ordered(NamedTuple):
-    """The user's choice of node and fault."""
-
     node: int
     fault: str
 
@@ -60,7 +58,7 @@ class FaultDialog(ModalScreen[Ordered | None]):
         live: bool = False,
         gateway: GatewayRow | None = None,
     ) -> None:
-        """`faults` are the active faults' captions, `live` means a live market, and `gateway` is the active one."""
+        """`faults` are the active faults' captions, `live` means a live market, and `gateway` is the active gateway."""
         super().__init__()
         self._gateway = gateway
         self._choices = LIVE_FAULTS | FAULTS if live else FAULTS

@@ -123,7 +123,6 @@ class _Rows:
 
 
 def _columns(groups: Groups) -> Text:
-    """Put each group of keys in a column of its own."""
     lines = [Text() for _ in range(1 + max(map(len, groups.values()), default=0))]
     for name, keys in groups.items():
         key_cells, cells = (max((len(key[at]) for key in keys), default=0) + 2 for at in (0, 1))

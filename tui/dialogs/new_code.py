@@ -1,4 +1,4 @@
-"""Asks before enabling risky code: a tried function that differed or was never compared, or the slowest DTW kernel."""
+"""Asks before enabling the slowest DTW kernel, or a `--try` function whose results differed or were never compared."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WARNINGS_CHARACTERS_MAX: Final = 600
 
 
 def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[], object]) -> None:
-    """Call `act`, which flips the switches of `keys`; ask first if that would enable a doubtful or slow function."""
+    """Call `act`, which flips the switches of `keys`; ask first if that would enable an unverified or slow function."""
     snapshot = monitor.source.snapshot()
     tries = () if snapshot.program is None or monitor.source.read_only else snapshot.program.tries
     enabled = (each for each in tries if each.key in keys and not snapshot.toggles.is_on(each.key))
@@ -41,7 +41,7 @@ def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[],
 
 
 class NewCodeDialog(ModalScreen[bool]):
-    """Asks whether to enable a doubtful function. Only `y` confirms, so that a repeated key press cannot."""
+    """Asks whether to enable a `--try` function with unverified or different results. Only `y` confirms."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "dismiss(True)", "use it"),

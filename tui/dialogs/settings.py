@@ -203,7 +203,6 @@ class SettingsScreen(ModalScreen[str]):
         self.query_one("#problem", Static).update(Text(text))
 
     def action_back(self) -> None:
-        """Stop editing the value, or close the screen."""
         if self.query_one(Input).has_focus:
             self._leave_the_value()
         elif self._changes and self._changes != self._warned_of:

@@ -21,7 +21,7 @@ EVENTS_SHOWN = 40
 
 
 class NodePage:
-    """The details page of a node. Polls the process's memory and CPU use while it is open."""
+    """The details page of a node. Polls the process's memory and CPU use while the page is open."""
 
     def __init__(self, node: int, ask: Callable[[int], Awaitable[ProcessUse]]) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""The details pages of a profiled program: a stage, one cycle and a try."""
+"""The details pages of a profiled program: a stage, one cycle and a `--try` comparison."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def cycle_rows(view: View, width: int, record: CycleRecord) -> list[Row]:
 
 
 def try_rows(view: View, width: int, old: str) -> list[Row]:
-    """Return the page of a try: both names, and everything that the comparisons found."""
+    """Return the page of a `--try` comparison: the old and the new function, and all findings."""
     entry = next((each for each in entries(view.snapshot) if each.result is not None and each.name == old), None)
     if entry is None or entry.result is None:
         return wrapped("This try is no longer reported.", width, "muted")

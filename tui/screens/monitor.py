@@ -37,7 +37,7 @@ class MonitorScreen(PanelScreen):
     def __init__(self) -> None:
         super().__init__()
         self._is_unfolded: bool | None = None
-        """None until the user chooses; a large window is then unfolded."""
+        """Whether all spans are shown. None until the user chooses; until then, only a large window shows them all."""
         self._toggles: Toggles | None = None
 
     def panels(self) -> Iterable[Widget]:

@@ -12,8 +12,6 @@ from core.runtime.web_origin import WebOrigin, parse_origin
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The access rules of one server."""
-
     host: str
     """The address or name that the server listens on."""
     proxies: tuple[WebOrigin, ...] = ()

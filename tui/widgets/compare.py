@@ -98,7 +98,7 @@ class ExperimentPanel(Panel):
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
-    """Return the current replicate's blocks in order, with the running block highlighted."""
+    """Draw the order of settings in the experiment's current round (replicate), with the running block highlighted."""
     if state.place is None:
         return []
     visits, runs = state.place.visits, state.place.block

@@ -36,7 +36,6 @@ _TURNED_AWAY = {
 
 
 def last_index(snapshot: SwarmSnapshot) -> int:
-    """Return the highest last log index that any node reports."""
     return max((node.replica.last_index for node in snapshot.nodes if node.replica), default=0)
 
 

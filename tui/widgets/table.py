@@ -231,7 +231,6 @@ class Table(Generic[Item]):
         return [column.value(item) for column in self.columns]
 
     def chosen(self) -> Item | None:
-        """Return the item under the cursor, if any."""
         return next((item for item in self.rows if self.key(item) == self.cursor), None)
 
 

@@ -41,7 +41,7 @@ def curve_rows(values: Sequence[float | None], width: int, height: int, style: s
 
 
 def span_times_by_column(cycles: Sequence[CycleRecord], name: str, width: int) -> list[list[float]]:
-    """Split a span's times in ms among at most `width` columns of equal size. Only the first may have fewer."""
+    """Group a span's per-cycle times (ms) into at most `width` equal groups; only the first may be smaller."""
     times = [span_time_ms(record, name) for record in cycles]
     each = ceil(len(times) / width)
     return [times[max(0, end - each) : end] for end in range(len(times), 0, -each)][::-1]

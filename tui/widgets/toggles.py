@@ -140,7 +140,7 @@ def change_label(change: Change, own: Sequence[OwnSwitch], is_short: bool) -> st
 
 
 def speed_parts(found: Timing, is_measuring: bool) -> list[Part]:
-    """Return the verdict on a time, followed by its interval: `2.6× faster (2.3–3.0)`; `?` marks possible noise."""
+    """Format a speed-up with its interval, such as `2.6× faster (2.3–3.0)`; `?` marks possible noise."""
     interval = found.interval
     if min(found.before_ms, found.after_ms) == 0.0:
         return [Part("did not run", "muted")]

@@ -1,4 +1,4 @@
-"""Turns the states of a live market's instruments into one alert per episode. No I/O.
+"""Turns the states of a live market's instruments into one alert per incident. No I/O.
 
 Durations are counted in "looks": calls of `InstrumentWatch.look`, about one per second.
 """
@@ -20,11 +20,11 @@ OUTAGE_LOOKS: Final = 30
 """Seconds, plus ten steps, for which an outage's alert stays active after it ends. The nodes reconnect one by one, and
 a session's only symbol may fall silent repeatedly."""
 REFUSAL_LOOKS: Final = 120
-"""Refusals with the same status within this many seconds are one episode. Routine requests are a minute apart."""
+"""Refused requests with the same HTTP status raise one alert within this many seconds. Requests are a minute apart."""
 
 
 class InstrumentWatch:
-    """Keeps instrument alerts active while their episode lasts, and reports the end of a halt."""
+    """Keeps an instrument's alert active while its cause keeps recurring, and reports the end of a halt."""
 
     def __init__(self) -> None:
         self._held: dict[str, tuple[Alert, int]] = {}

@@ -24,7 +24,7 @@ from net.bounded import shorten
 KINDS_MAX: Final = 64
 TEXT_CHARACTERS_MAX: Final = 600
 RECENT_LOOKS: Final = 5
-"""How many checks (about one per second) later than another recorder this one may notice the same occurrence."""
+"""Maximum delay, in checks (about one per second), between two recorders noticing the same occurrence."""
 SAME_OCCURRENCE_S: Final = 60
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
@@ -44,7 +44,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LedgerState(msgspec.Struct, frozen=True):
-    """What a recorder stores on disk and shares with the others."""
+    """The alert queue as a recorder stores it on disk and shares it with other recorders."""
 
     first_number: _Number
     entries: Annotated[dict[str, Entry], msgspec.Meta(max_length=KINDS_MAX)]
@@ -67,7 +67,7 @@ class AlertLedger:
         """The number of the last occurrence of each kind that this process saw itself."""
         self._standing: dict[str, int] = {}
         self._elsewhere: dict[str, int] = {}
-        """Kinds that are active at another recorder, each with the number of checks until that expires."""
+        """Alert kinds that are active at another recorder, each with the number of checks until that state expires."""
         self.dropped: list[str] = []
         """Texts of waiting alerts that did not fit. The caller reports and clears them."""
 
@@ -94,7 +94,7 @@ class AlertLedger:
         self._trim()
 
     def merge(self, other: LedgerState, recent_looks: int = 0) -> None:
-        """Merge another recorder's queue. Its active kinds stay so for `recent_looks` checks; 0 if it is outdated."""
+        """Merge another recorder's queue. Treat its active alerts as active for `recent_looks` more checks."""
         self._first_number = max(self._first_number, other.first_number)
         if recent_looks:
             self._elsewhere |= {kind: recent_looks for kind in other.standing if kind in other.entries}
@@ -110,7 +110,7 @@ class AlertLedger:
         self._trim()
 
     def _is_later(self, kind: str, ours: Entry, theirs: Entry) -> bool:
-        """Return whether our waiting alert is a later occurrence than theirs, numbered without knowing of it."""
+        """Return whether our undelivered alert is a later occurrence than `theirs`, but was numbered independently."""
         is_own = bool(ours.text) and self._seen.get(kind) == ours.number and kind not in self._elsewhere
         return is_own and ours.raised_s > theirs.raised_s + SAME_OCCURRENCE_S
 

@@ -1,8 +1,8 @@
 """Lets the recorders of a swarm share their alert queue, and agree on which of them sends.
 
-Once per second, each recorder leaves a signed note with every node that it reaches, and gets the others' notes in
-return (`core.runtime.hosts.service`). One node is enough, and no quorum is needed. A recorder counts as alive
-while its notes keep changing, so a node cannot keep a dead one alive by repeating a note.
+Once per second, each recorder stores a signed status message, a "note", on every node that it reaches. In return it
+gets the other recorders' notes (`core.runtime.hosts.service`). One node is enough, and no quorum is needed. A recorder
+counts as alive while its notes keep changing, so a node cannot keep a dead recorder alive by repeating a note.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from core.runtime.plain_text import plain
 from net.identity import MONITOR_ROLES, SIGNATURE_BYTES, Identity, Roster, RosterEntry, verify_signature
 
 ALIVE_LOOKS: Final = 6
-"""A recorder that has written no new note for this many seconds is replaced as the sender."""
+"""Seconds of silence after which another recorder takes over sending the alerts."""
 LISTEN_LOOKS: Final = 3
 """Seconds for which a recorder only listens after it first reaches a node, to learn what was already sent."""
 FIRST_NOTE_LOOKS: Final = 60
-"""Seconds that a recorder in the roster may take to write its first note."""
+"""Seconds that a recorder in the roster may take to first report before it counts as unreachable."""
 _DOMAIN: Final = b"tradetui recorder note\0"
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
@@ -34,7 +34,7 @@ class Note(msgspec.Struct, frozen=True):
     recorder: int
     sequence: _Count
     turn: _Count | None
-    """The live recorder with the lowest turn, then the lowest id, sends the alerts. None if it has no `on_alert`."""
+    """Sending priority: the live recorder with the lowest (turn, id) sends. None if `on_alert` is not set."""
     ledger: LedgerState
 
 
@@ -51,7 +51,7 @@ class _Peer:
 
 
 class RecorderPeers:
-    """One recorder's view of the others. No I/O."""
+    """Tracks which other recorders are alive, and whether this one should send the alerts. No I/O."""
 
     def __init__(self, identity: Identity, roster: Callable[[], Roster]) -> None:
         self._identity = identity
@@ -97,14 +97,14 @@ class RecorderPeers:
         return lost
 
     def note(self, ledger: AlertLedger, *, sends: bool) -> bytes:
-        """Return the next signed note."""
+        """Return this recorder's next signed status message, which includes its alert queue."""
         self._sequence += 1
         note = Note(self._identity.id, self._sequence, self._turn if sends else None, ledger.state())
         body = msgspec.msgpack.encode(note)
         return self._identity.sign(_DOMAIN + body) + body
 
     def hear(self, data: bytes, ledger: AlertLedger) -> None:
-        """Merge a note into `ledger`. Notes that are old, malformed or not signed by a recorder are ignored."""
+        """Merge another recorder's status message into `ledger`, unless it is old, malformed or wrongly signed."""
         signature, body = data[:SIGNATURE_BYTES], data[SIGNATURE_BYTES:]
         try:
             note = msgspec.msgpack.decode(body, type=Note)

@@ -1,6 +1,6 @@
 """Sends alerts to the command or webhook named by `on_alert`, at least once each, and calls `heartbeat_url`.
 
-The recorder does this, whether or not a monitor is open. The decisions are made without I/O in `core.recorder.notify`.
+The recorder does this, whether or not a monitor is open.
 """
 
 from __future__ import annotations
@@ -78,7 +78,8 @@ class Allowance:
         self._last: Alert | None = None
 
     def take(self, found: Sequence[Alert], now_s: float) -> list[Message]:
-        """Return the alerts that the rate limit allows now; once it has room again, also the last suppressed one."""
+        """Return the alerts that the rate limit allows now, including the last suppressed alert if there is room
+        again."""
         messages = []
         for alert in found:
             if self.is_full(now_s):
@@ -94,7 +95,6 @@ class Allowance:
         return len(self._sent_s) == self._sent_s.maxlen and now_s - self._sent_s[0] < MINUTE_S
 
     def count(self, now_s: float) -> None:
-        """Count a message that was sent."""
         self._sent_s.append(now_s)
 
     def _message(self, alert: Alert, now_s: float) -> Message:

@@ -53,7 +53,8 @@ RULES_LOOKS: Final = 15
 MISSED_LOOKS: Final = 60
 """Missed steps raise one alert if they are less than this many seconds, or ten steps, apart."""
 REPEAT_LOOKS: Final = 60
-"""An instrument's refusals for one reason raise one alert if less than this many seconds, plus ten steps, apart."""
+"""Refusals of one instrument for one reason raise a single alert unless this many seconds, plus ten steps, lie between
+them."""
 
 _PLACED: Final = frozenset({OrderState.ACCEPTED, OrderState.PARTIALLY_FILLED, OrderState.FILLED, OrderState.EXPIRED})
 _PAUSES: Final = frozenset({HALTED, "silence", "venue", "gateway", "no leader"})

@@ -35,8 +35,6 @@ _HOSTS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """The result of one attempt to deliver."""
-
     failure: str = ""
     """Why the delivery failed; empty on success."""
     retry_after_s: float = 0.0

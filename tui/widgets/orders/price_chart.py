@@ -109,7 +109,10 @@ def braille_line(values: NDArray[np.float64], steps_a_column: int, lines: int) -
 
 
 def braille_area(levels: NDArray[np.float64], lines: int, *, hangs: bool = False) -> list[str]:
-    """Fill `levels` [2 * columns], given in lines, from the bottom, or from the top if it `hangs`. NaN stays blank."""
+    """Draw an area in braille, from the bottom or, if it `hangs`, from the top.
+
+    `levels` has two heights per character column, in lines. NaN stays blank.
+    """
     heights = np.arange(4 * lines)[:: 1 if hangs else -1, None]
     drawn = heights < 4 * levels
     cells = (drawn.reshape(lines, 4, len(levels) // 2, 2) * _DOTS[None, :, None, :]).sum(axis=(1, 3))

@@ -79,7 +79,10 @@ def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
 
 
 def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArray[np.float64], list[Row]]:
-    """Return profit, buy-and-hold and drawdown at each dot, float64 [3, 2 * columns], and the rows of the time axis."""
+    """Return the chart's data and the rows of its time axis.
+
+    The data has three rows (profit, buy-and-hold, drawdown), each with two values per character column.
+    """
     results = view.snapshot.results
     if results is not None and (history := results.history) is not None and len(points := history.points()):
         steps = np.append(np.arange(len(points) - 1) * history.stride, results.step)
@@ -101,7 +104,8 @@ def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArr
 
 
 def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> list[Row]:
-    """Draw `profits` [2 * columns] from a zero line, and `benchmark` [columns] as dots, or arrows where off scale."""
+    """Draw `profits` (two values per column) as an area, and `benchmark` (one per column) as dots or off-scale
+    arrows."""
     reach = BENCHMARK_REACH * float(np.nanmax(np.abs(profits), initial=0.0)) or math.inf
     shown = np.append(profits, np.clip(benchmark, -reach, reach))
     high, low = float(np.nanmax(shown, initial=0.0)), -float(np.nanmin(shown, initial=0.0))
@@ -124,7 +128,7 @@ def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], l
 
 
 def drawdown_lines(drawdowns: NDArray[np.float64], lines: int) -> list[Row]:
-    """Draw `drawdowns` [2 * columns] hanging from the top; the deepest fills all `lines`."""
+    """Draw `drawdowns` (two values per column) hanging from the top; the deepest fills all `lines`."""
     deepest = float(np.nanmax(drawdowns, initial=0.0)) or 1.0
     area = braille_area(drawdowns / deepest * lines, lines, hangs=True)
     return [(*_cells(text, "inside"), Part("" if at else " drawdown", "muted")) for at, text in enumerate(area)]

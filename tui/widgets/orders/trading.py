@@ -341,7 +341,7 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 
 
 def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
-    """Return the order counts that fit in `width`: sent, then the (count, label) pairs `ends`, refused and cut."""
+    """Return the order counts that fit in `width`: sent, each (count, label) of `ends`, refused, and made smaller."""
     kinds = totals_by_kind(snapshot.changes)
     stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "made smaller")
     row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))

@@ -22,7 +22,7 @@ from tui.widgets.toggles import effect_rows, switch_parts
 SPEED_STYLES: Final = {"faster": "good", "slower": "error"}
 SHORT_ROWS: Final = 30
 SHORT_LINES_MAX: Final = 4
-"""In a window of fewer than `SHORT_ROWS` rows, tries that need more lines than this get one line each."""
+"""In a window of fewer than `SHORT_ROWS` rows, `--try` results that need more lines than this get one line each."""
 
 
 class Entry(NamedTuple):
