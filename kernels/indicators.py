@@ -16,7 +16,10 @@ from kernels.checks import checked
 
 
 def checked_closes(closes: Any, name: str = "closes") -> NDArray[np.float64]:
-    """Validate and return prices, float64 [instruments, steps]. Raises ValueError unless all are positive and finite."""
+    """Validate and return prices, float64 [instruments, steps].
+
+    Raises ValueError unless all are positive and finite.
+    """
     prices = checked(name, closes, np.float64, 2)
     if prices.size and prices.min() <= 0.0:
         row, column = (int(i) for i in np.argwhere(prices <= 0.0)[0])
@@ -27,7 +30,8 @@ def checked_closes(closes: Any, name: str = "closes") -> NDArray[np.float64]:
 def ema(closes: NDArray[np.float64], span: int) -> NDArray[np.float64]:
     """Return the exponential moving average with smoothing 2 / (span + 1), seeded with the mean of `span` values.
 
-    closes: float64 [instruments, steps] (any finite series). Raises ValueError on NaN, wrong dtype or rank, or span < 1.
+    closes: float64 [instruments, steps] (any finite series). Raises ValueError on NaN, wrong dtype or rank, or span <
+    1.
     """
     span = _period("span", span)
     return _smoothed(checked("closes", closes, np.float64, 2), span, 2.0 / (span + 1.0), 0)
@@ -36,8 +40,8 @@ def ema(closes: NDArray[np.float64], span: int) -> NDArray[np.float64]:
 def rsi(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
     """Return the relative strength index, 0 to 100, with Wilder's smoothing; 50 if the price has not moved.
 
-    closes: float64 [instruments, steps] prices. Source: Wilder 1978, New Concepts in Technical Trading Systems. Raises ValueError on
-    a price that is not positive and finite, wrong dtype or rank, or period < 1.
+    closes: float64 [instruments, steps] prices. Source: Wilder 1978, New Concepts in Technical Trading Systems. Raises
+    ValueError on a price that is not positive and finite, wrong dtype or rank, or period < 1.
     """
     closes = checked_closes(closes)
     change = np.diff(closes, axis=1, prepend=closes[:, :1])
@@ -53,9 +57,9 @@ def atr(
 ) -> NDArray[np.float64]:
     """Return the average true range with Wilder's smoothing, in price units, from the second step on.
 
-    high, low, closes: float64 [instruments, steps] prices, low <= close <= high. Where only closes are known pass them three times:
-    the true range is then the absolute change. Source: Wilder 1978. Raises ValueError on a price that is not positive
-    and finite, closes outside the range, differing shapes, wrong dtype or rank, or period < 1.
+    high, low, closes: float64 [instruments, steps] prices, low <= close <= high. Where only closes are known pass them
+    three times: the true range is then the absolute change. Source: Wilder 1978. Raises ValueError on a price that is
+    not positive and finite, closes outside the range, differing shapes, wrong dtype or rank, or period < 1.
     """
     closes, high, low = checked_closes(closes), checked_closes(high, "high"), checked_closes(low, "low")
     if not closes.shape == high.shape == low.shape:
@@ -73,7 +77,8 @@ def bollinger_bands(
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:
     """Return the lower band, simple moving average and upper band, `width` population standard deviations apart.
 
-    closes: float64 [instruments, steps] prices. Source: Bollinger 2001, Bollinger on Bollinger Bands. Raises ValueError as `rsi`.
+    closes: float64 [instruments, steps] prices. Source: Bollinger 2001, Bollinger on Bollinger Bands. Raises ValueError
+    as `rsi`.
     """
     mean, deviation = _moments(checked_closes(closes), _period("period", period))
     return mean - width * deviation, mean, mean + width * deviation
@@ -94,7 +99,8 @@ def z_score(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
 def donchian_channel(closes: NDArray[np.float64], period: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return the lowest and highest close of the `period` steps **before** each step, so a breakout lies outside.
 
-    closes: float64 [instruments, steps] prices. Source: Donchian 1960, High finance in copper. Raises ValueError as `rsi`.
+    closes: float64 [instruments, steps] prices. Source: Donchian 1960, High finance in copper. Raises ValueError as
+    `rsi`.
     """
     closes = checked_closes(closes)
     lower, upper = np.full_like(closes, np.nan), np.full_like(closes, np.nan)
@@ -105,7 +111,10 @@ def donchian_channel(closes: NDArray[np.float64], period: int) -> tuple[NDArray[
 
 
 def momentum(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
-    """Return the simple return over `period` steps of `closes`, float64 [instruments, steps]. Raises ValueError as `rsi`."""
+    """Return the simple return over `period` steps of `closes`, float64 [instruments, steps].
+
+    Raises ValueError as `rsi`.
+    """
     closes = checked_closes(closes)
     out = np.full_like(closes, np.nan)
     if closes.shape[1] > _period("period", period):
@@ -116,8 +125,8 @@ def momentum(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
 def realised_volatility(closes: NDArray[np.float64], period: int) -> NDArray[np.float64]:
     """Return the root mean square of the last `period` log returns, per step and not annualised.
 
-    closes: float64 [instruments, steps] prices. Source: Andersen & Bollerslev 1998, Answering the skeptics. Raises ValueError as
-    `rsi`.
+    closes: float64 [instruments, steps] prices. Source: Andersen & Bollerslev 1998, Answering the skeptics. Raises
+    ValueError as `rsi`.
     """
     closes = checked_closes(closes)
     out = np.full_like(closes, np.nan)
@@ -132,8 +141,8 @@ def macd(
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:
     """Return the MACD line (fast minus slow EMA), its signal (an EMA of the line) and the histogram.
 
-    closes: float64 [instruments, steps] prices, fast < slow. Each average starts with the mean of its own first span. Source: Appel
-    2005, Technical Analysis. Raises ValueError as `rsi`, and unless fast < slow.
+    closes: float64 [instruments, steps] prices, fast < slow. Each average starts with the mean of its own first span.
+    Source: Appel 2005, Technical Analysis. Raises ValueError as `rsi`, and unless fast < slow.
     """
     closes = checked_closes(closes)
     if not _period("fast", fast) < _period("slow", slow):

@@ -18,9 +18,9 @@ def microprice(
 ) -> NDArray[np.float64]:
     """Return the mid price with each quote weighted by the opposite side's size; NaN if both sizes are 0.
 
-    All are float64 [instruments, steps], prices in any unit. Source: Gatheral and Oomen 2010, "Zero-intelligence realized variance
-    estimation", §3; Stoikov 2018, "The micro-price", calls it the weighted mid. Raises ValueError on NaN, infinity,
-    wrong dtype or rank, differing shapes, an ask below its bid, or a negative size.
+    All are float64 [instruments, steps], prices in any unit. Source: Gatheral and Oomen 2010, "Zero-intelligence
+    realized variance estimation", §3; Stoikov 2018, "The micro-price", calls it the weighted mid. Raises ValueError on
+    NaN, infinity, wrong dtype or rank, differing shapes, an ask below its bid, or a negative size.
     """
     bid_price, bid_size, ask_price, ask_size = _checked_quotes(bid_price, bid_size, ask_price, ask_size)
     both = bid_size + ask_size
@@ -37,9 +37,9 @@ def order_flow_imbalance(
 ) -> NDArray[np.float64]:
     """Return the net size added to the bid or removed from the ask over the last `period` quote changes.
 
-    All arrays are float64 [instruments, steps], one column per quote. The result is NaN before `period` + 1 quotes. Integer sizes
-    (below 2**53) give exact sums. Source: Cont, Kukanov and Stoikov 2014, "The price impact of order book events", eq.
-    4. Raises ValueError as `microprice`, and for period < 1.
+    All arrays are float64 [instruments, steps], one column per quote. The result is NaN before `period` + 1 quotes.
+    Integer sizes (below 2**53) give exact sums. Source: Cont, Kukanov and Stoikov 2014, "The price impact of order book
+    events", eq. 4. Raises ValueError as `microprice`, and for period < 1.
     """
     quotes = _checked_quotes(bid_price, bid_size, ask_price, ask_size)
     n, t = quotes[0].shape
