@@ -130,7 +130,8 @@ class FormerNames:
         return ModuleSpec(name, self, origin=origin, is_package=name in self._packages)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """Return the current module, or a forwarding module if names moved elsewhere or the old path is a package."""
+        """Return the module to import for an old path. This is the moved module itself, or a proxy that forwards
+        attribute lookups if the old path was a package or its contents were split among several modules."""
         if spec.name in self._elsewhere or spec.name in self._packages:
             forwarding = _Forwarding(spec.name)
             forwarding.__dict__["__getattr__"] = forward(self._moved[spec.name], self._elsewhere.get(spec.name))
@@ -152,7 +153,8 @@ class FormerNames:
 
 
 def forward(module: str, elsewhere: Mapping[str, str] | None = None) -> Callable[[str], Any]:
-    """Return a module `__getattr__` (PEP 562) that forwards names to `module`, which is imported on first use."""
+    """Return a module-level `__getattr__` (PEP 562) that looks names up in `module`, importing it on first use.
+    `elsewhere` maps the names that moved to other modules to their full dotted paths."""
     others: Final = elsewhere or {}
 
     def look_up(name: str) -> Any:
@@ -165,14 +167,15 @@ def forward(module: str, elsewhere: Mapping[str, str] | None = None) -> Callable
 
 
 def install(moved: Mapping[str, str], elsewhere: Mapping[str, Mapping[str, str]]) -> None:
-    """Make the old paths in these tables importable, with lower priority than Python's own finders."""
+    """Register an import hook that keeps old module paths importable. See `FormerNames` for the arguments."""
     sys.meta_path.append(FormerNames(moved, elsewhere))
 
 
 def delegated(
     part: str, method: Callable[Concatenate[Any, _Arguments], _Result]
 ) -> Callable[Concatenate[Any, _Arguments], _Result]:
-    """Return a method that calls `method` on the attribute `part`, for a class whose method moved there."""
+    """Return a method that forwards calls to `method` of the object in the attribute named `part`. This keeps an old
+    method working after its code has moved into a helper object."""
 
     @functools.wraps(method)
     def call(self: Any, /, *args: _Arguments.args, **kwargs: _Arguments.kwargs) -> _Result:
@@ -223,5 +226,6 @@ def former_arguments(
 
 
 def first_is_not(kind: type[Any]) -> Callable[[tuple[Any, ...], dict[str, Any]], bool]:
-    """Return a `when` for `former_arguments` that detects an old call by its first argument not being a `kind`."""
+    """Return a predicate for the `when` parameter of `former_arguments`. It treats a call as written for the old
+    signature if the first argument that it is given is not an instance of `kind`."""
     return lambda args, _: bool(args) and not isinstance(args[0], kind)

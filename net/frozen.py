@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 else:
 
     def dataclass(cls: Any = None, /, *, frozen: bool = False, eq: bool = True, **options: Any) -> Any:
-        """Wrap `dataclasses.dataclass`: a frozen class compares, hashes and copies as usual, but is not enforced."""
+        """Like `dataclasses.dataclass`, but `frozen=True` only makes instances hashable and does not block writes."""
         return dataclasses.dataclass(cls, eq=eq, unsafe_hash=frozen and eq, **options)
 
 

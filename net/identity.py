@@ -52,7 +52,8 @@ SEAT_STRIDE: Final = 2**20
 
 
 def member_id(peer: int) -> int:
-    """Return the roster id for a link's `peer` id. They differ if a monitor has several links (see `SEATS`)."""
+    """Return the roster id of the member behind a link's `peer` id. The two ids differ for the additional links that an
+    operator or observer may open (see `SEATS`)."""
     return peer % SEAT_STRIDE
 
 
@@ -142,7 +143,8 @@ def _library() -> ModuleType | None:
 
 
 def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:
-    """Return True if qh3 shows that `signature` (64 bytes) over `data` is valid. False is inconclusive."""
+    """Verify `signature` (64 bytes) over `data` with the optional qh3 library. True means that it is valid; False means
+    that it is invalid or that qh3 could not check it."""
     library: Any = _library()
     if library is None or not (_is_beyond_doubt(signature[:32]) and _is_beyond_doubt(public_key)):
         return False

@@ -40,7 +40,7 @@ ENDS_EPOCH = (EntryKind.SWITCH, EntryKind.MEMBERSHIP)
 
 
 class Phase(IntEnum):
-    """The type of a Byzantine vote."""
+    """The type of a vote in BFT consensus."""
 
     NOTARIZE = 1
     FINALIZE = 2
@@ -86,7 +86,8 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """An entry with the proof that it is committed. `witness` is the Byzantine proof of a critical entry in AUTO."""
+    """A log entry with the certificate that proves it is committed. In AUTO mode, a critical entry also has a
+    certificate from BFT consensus, in `witness`."""
 
     epoch: int
     entry: Entry
@@ -182,7 +183,7 @@ class ReadIndexReply:
 
 @dataclass(frozen=True, slots=True)
 class Propose:
-    """A Byzantine leader's proposal of the block at `height`. `signature` covers the block's digest and the epoch."""
+    """BFT consensus: the leader proposes the block at `height`. `signature` covers the block's digest and the epoch."""
 
     epoch: int
     view: int
@@ -196,7 +197,7 @@ class Propose:
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """A signed vote. NULLIFY of (view, height) gives up every height from `height` on in `view`."""
+    """A signed vote in BFT consensus. A NULLIFY vote abandons `view` for all blocks at `height` and above."""
 
     epoch: int
     phase: Phase
@@ -357,8 +358,8 @@ class Application:
     """A message of the application layer.
 
     `request_id` pairs a response with its request (0: no response is expected). `records` is a packed record array
-    whose dtype is registered in `net.wire.layouts` under `layout` (0: no records). Map codecs expand it row by row;
-    column codecs carry the bytes unchanged. `body` is opaque.
+    whose dtype is registered in `net.wire.layouts` under `layout` (0: no records). A map codec encodes each record as a
+    map of its fields; a column codec copies the array's bytes. `body` is opaque.
     """
 
     channel: Channel

@@ -355,12 +355,12 @@ class MonitorApp(
             self.redraw()
 
     def delay_update(self, delay: float = 0.05) -> None:
-        """Keep Textual's delay after a screen key only for a screen that has not been built yet."""
+        """Skip Textual's pause in repainting after a screen switch, once all screens have been built."""
         if any(mode not in self._screen_stacks for mode in modes_of(self.is_swarm)):
             super().delay_update(delay)
 
     def action_show(self, mode: str) -> None:
-        """Show a screen. While short of CPU time, draw the last view first, because building a new one is slow."""
+        """Switch to screen `mode`. If CPU time is short, draw it from the last view instead of computing a new one."""
         super().action_show(mode)
         if self._was_starved and (screen := self.front) is not None and screen.is_mounted:
             screen.draw(self._live, self.shown(), self._mode(screen, self._live.now_ns, self._live), at_once=True)
@@ -488,7 +488,8 @@ class MonitorApp(
             self.push_screen(dialog, self._answered)
 
     def action_suspend_process(self) -> None:
-        """Return to the shell until `fg`, unless the swarm or program depends on this monitor at the moment."""
+        """Suspend the monitor and return to the shell, until the user runs `fg`. This is refused during an experiment,
+        a profile or the tour, and while a key press awaits the swarm's response."""
         if self._driver is None or not self._driver.can_suspend:
             self._say("cannot suspend: this monitor has no terminal")
         elif self.unsettled:

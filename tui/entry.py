@@ -23,7 +23,8 @@ _YOUNG_OBJECTS_MAX: Final = 50_000
 
 
 def _halt_first() -> None:
-    """Halt the gateways as early as possible. Garbage collection and BLAS threads would add a sixth to the delay."""
+    """Halt the gateways for `tradetui kill` before the rest of the program loads. Garbage collection and BLAS threads
+    are turned off for this, because they would make it about a sixth slower."""
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()
     from core.commands.hosts.first_halt import halt_gateways
@@ -56,7 +57,8 @@ def _showing_status(is_wanted: bool) -> Iterator[None]:
 
 
 def _exit_at_once(codes: list[int]) -> None:
-    """Skip the part of Python's shutdown that frees every object, which takes 0.3 s. Registered first, it runs last."""
+    """Exit without Python's final freeing of all objects, which takes 0.3 s. This `atexit` handler is registered first,
+    so that it runs after all others."""
     with contextlib.suppress(OSError, ValueError, AttributeError):  # Python then reports the stream's failure
         sys.stdout.flush()
         sys.stderr.flush()

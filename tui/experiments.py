@@ -24,9 +24,9 @@ KEPT = 50
 
 @dataclass(slots=True)
 class Started:
-    """A running experiment, with the projection made at its start.
+    """A running experiment, with the speed-up that was predicted when it started.
 
-    `captions` accumulate while it runs, so the result also names a fault that ended before the experiment did.
+    `captions` collects all conditions seen during the run, so the result also names a fault that has since ended.
     """
 
     experiment: InterleavedExperiment
@@ -43,7 +43,7 @@ class Started:
 
 
 def project(view: View, keys: tuple[str, ...]) -> Projection:
-    """Return the largest speed-up that Amdahl's law allows for `keys`, given the current profile."""
+    """Return an upper bound on the speed-up from the toggles in `keys`, by Amdahl's law on the current span times."""
     if (program := view.snapshot.program) is not None:
         old = {
             each.key: each.old
@@ -100,7 +100,8 @@ class Experiments:
         return self.running
 
     def end(self, now_ns: int) -> ExperimentState:
-        """Move the running experiment to the finished ones, and return its state in the direction that was measured."""
+        """Record the running experiment as finished, and return its final state. Unlike in `states`, the result keeps
+        its two settings in the order in which they were measured."""
         assert self.running is not None
         state = self.running.state(now_ns)
         self._ended.append(from_off_to_on(state, self.running.switches))
@@ -108,7 +109,8 @@ class Experiments:
         return state
 
     def states(self) -> tuple[ExperimentState, ...]:
-        """Return all experiments, oldest first and the running one last, each presented from off to on."""
+        """Return all experiments, oldest first, including the running one. An experiment that turned a toggle off is
+        reversed, so that its result reads as the effect of turning the toggle on."""
         if self.running is None:
             return tuple(self._ended)
         return (*self._ended, from_off_to_on(self.running.state(), self.running.switches))

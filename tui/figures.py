@@ -31,7 +31,7 @@ def time_change(first_ms: float, second_ms: float) -> str:
 
 
 def with_mode_names(text: str) -> str:
-    """Replace the consensus modes' names in settings and stored labels, `bft` and `raft`, with those on screen."""
+    """Replace `bft` and `raft` in `text` with their display names, `Byzantine` and `Raft`."""
     return re.sub(r"\b(bft|raft)\b", lambda found: "Byzantine" if found[1] == "bft" else "Raft", text)
 
 

@@ -61,7 +61,8 @@ class FlameGraph(ProfileShown):
         return percent(us / max(1, self.folded.total_us))
 
     def change(self, box: Box) -> float | None:
-        """Return B / A - 1 for a box's time per decision, or None if it is within the sampling error."""
+        """Return the relative change in a box's time per decision from profile A to profile B (0.1 is 10 % slower).
+        Return None if there is only one profile, or if the change is within the sampling error."""
         if self.pair is None:
             return None
         a, b = self.pair.first_decisions, self.pair.second_decisions
@@ -73,7 +74,7 @@ class FlameGraph(ProfileShown):
 
 
 def flame_graph(profile: ProfileShown, folder: Path | None = None, first: FlameFrame | None = None) -> FlameGraph:
-    """Prepare a profile for drawing. `first` holds the stacks of A if the profile is a pair."""
+    """Prepare a profile for drawing. In an A/B comparison, `first` holds the stacks of profile A."""
     root, first = _at_work(profile.flame), first and _at_work(first)
     (own, total), (first_own, _) = _by_function(root), _by_function(first)
     weight = profile.pair.second_decisions / profile.pair.first_decisions if profile.pair else 0.0

@@ -40,7 +40,8 @@ class Guide:
         return TourLine(self._tour.number, len(STEPS), texts)
 
     def request(self, obstacle: Callable[[], str]) -> None:
-        """Start a tour, asking first unless the session is new. `obstacle` returns why it cannot start, or ""."""
+        """Start the guided tour, after asking the user for confirmation unless the session is new. `obstacle()` returns
+        the reason why no tour can start now, or an empty string."""
 
         def start(is_confirmed: bool | None) -> None:
             if is_confirmed and self._is_allowed(obstacle()):  # much can change while the question is open

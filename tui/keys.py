@@ -92,10 +92,10 @@ def bindings() -> list[Binding]:
 
 
 def parse_keys(text: str) -> dict[str, str]:
-    """Parse the setting `keys` into a Textual keymap: comma-separated keys by action name.
+    """Parse the setting `keys` (`ACTION=KEY,...`) into a Textual keymap.
 
-    An action that is newer than the setting gives up its default key if the user has bound that key. Raises ConfigError
-    for an unknown action, an unknown key, or a key that would be bound to two actions.
+    If the user takes the default key of an action that a later release added (one not in `_FIRST_ACTIONS`), that action
+    loses the key. Raises ConfigError for an unknown action, an unknown key, or any other key that is bound twice.
     """
     if not text.strip():
         return {}
@@ -157,8 +157,10 @@ def _read_keys(file: Path | None) -> str:
 
 
 def own_keys(config: Path | None = None, otherwise: str = "") -> dict[str, str]:
-    """Return this user's key overrides, whoever started the swarm: from the environment, else the file `config`,
-    else `keys_file`, else `otherwise`. Raises ConfigError."""
+    """Return the current user's custom key bindings. Raises ConfigError if they are invalid.
+
+    The sources, in order of priority: the environment, the file `config`, `keys_file()`, and the text `otherwise`.
+    """
     text = os.environ.get(f"{ENVIRONMENT_PREFIX}KEYS")
     if text is None and config is not None:
         text = read_toml(config).get("keys")
@@ -231,7 +233,8 @@ class KeyHints(MonitorBase):
     _told: frozenset[str] = frozenset()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Disable actions that do not apply to a program, and leave escape to other bindings if no toast is shown."""
+        """Disable swarm-only actions while monitoring a profiled program. Also disable the action that closes
+        notifications while none is shown, so that its key, escape, reaches other bindings."""
         if not self.is_swarm:
             if action == "press":
                 return parameters[0] in self._client.snapshot().loop.keys

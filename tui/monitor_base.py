@@ -104,7 +104,7 @@ class MonitorBase(App[bool]):
 
     @property
     def swarm(self) -> SwarmClient:
-        """The source as a swarm. Only actions that `check_action` disables for a program may use it."""
+        """The data source, typed as a `SwarmClient`. Must not be used while monitoring a profiled program."""
         assert self.is_swarm
         return cast(SwarmClient, self._client)
 
@@ -133,7 +133,8 @@ class MonitorBase(App[bool]):
         return not (self.is_web and self._client.read_only)
 
     def _not_back(self, sentence: str) -> None:
-        """Warn that the toggles were not restored: on screen, or through `settle` if the UI has closed."""
+        """Warn the user that the swarm's toggles could not be restored. If the UI has already closed, `settle` returns
+        the warning to be printed instead."""
         self._untold.append(sentence)
         self.post_message(NotBack(sentence))
 

@@ -29,7 +29,8 @@ class HeldKey:
         self._key, self._presses, self._taken_s = "", 0, 0.0
 
     def is_stale(self, event: events.Key, is_starved: bool) -> bool:
-        """Count the press, and return whether to drop it, so that movement stops when the key is released."""
+        """Record a key press, and return whether it is a backlogged repeat of a held movement key. The caller drops
+        such presses, so that the cursor stops as soon as the key is released."""
         self._key, self._presses = event.key, self._presses + 1 if event.key == self._key else 1
         is_late = time.monotonic() - event.time > STALE_S or (is_starved and event.time - self._taken_s < STARVED_S)
         if is_late and self._presses > HELD_PRESSES and event.key in _MOVES:

@@ -107,7 +107,7 @@ class PanelScreen(Screen[None]):
         self._status, self._keys = self.query_one(StatusLine), self.query_one(KeyBar)
 
     def on_screen_resume(self, event: events.ScreenResume) -> None:
-        """Keep the styles unless the theme has changed: computing them is half of the cost of a screen key."""
+        """Make Textual recompute styles only if the theme has changed. They are half the cost of switching screens."""
         event.refresh_styles, self._styled_in = self._styled_in != self.app.theme, self.app.theme
 
     # -- panel focus
@@ -121,7 +121,7 @@ class PanelScreen(Screen[None]):
 
     @property
     def uses_escape(self) -> bool:
-        """Whether escape has a selection, a zoom or a filter line to close."""
+        """Whether this screen needs the escape key, to clear a selection, undo a zoom or close the filter input."""
         return self.has_cursor or self.has_class("-zoom") or isinstance(self.focused, FilterLine)
 
     def action_go(self, steps: int) -> None:
@@ -200,7 +200,8 @@ class PanelScreen(Screen[None]):
             self._compositor.render_full_update()
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
-        """Draw all panels from `shown`, which is the frozen view or `live`. Only subclasses use `at_once`."""
+        """Draw the panels from `shown`, which is an older view if the user has frozen the display. Panels in
+        `LIVE_WHILE_FROZEN` are always drawn from `live`. `at_once` is used only by subclasses."""
         if self.focused is None:  # initially, or after a layout change hid the focused panel
             first = min(self._in_reach(), key=lambda panel: not isinstance(panel, TablePanel), default=None)
             self.set_focus(first, scroll_visible=False)

@@ -54,7 +54,8 @@ def _get_content_height_of_some_width(self: OptionList, container: Size, viewpor
 
 
 def _dismiss_once(self: Screen[Any], result: Any = None) -> AwaitComplete:
-    """Dismiss only the current screen. A second queued key would also pop the screen below: ScreenStackError."""
+    """Dismiss this screen only if it is still on top. Otherwise a second queued key press would pop the screen below
+    it, and Textual would raise ScreenStackError."""
     return _dismiss(self, result) if self.app.screen is self else AwaitComplete()
 
 
@@ -68,7 +69,7 @@ def _parse_rules_once(self: Stylesheet, css: str, *where: Any, **named: Any) -> 
 
 
 def _render_unless_discarded(self: Screen[Any]) -> None:
-    """Skip rendering while updates are delayed, as after a screen key, because Textual would discard the result."""
+    """Render the screen unless Textual is batching updates and would discard the result, as on a screen switch."""
     if not self.app._batch_count:
         _compositor_refresh(self)
 
@@ -117,9 +118,10 @@ def _outlive_the_terminal() -> None:
 
 
 def _replace_invalid_bytes() -> None:
-    """Decode invalid input as `INVALID`: a Latin-1 letter or an old-style mouse report raised UnicodeDecodeError.
+    """Make Textual decode terminal input that is not UTF-8 as `INVALID` instead of raising UnicodeDecodeError.
 
-    Dropping the byte instead would leave the report incomplete, and its other bytes would count as keys.
+    Latin-1 letters and old-style mouse reports contain such bytes. Dropping the byte would leave a mouse report
+    incomplete, and its other bytes would count as key presses.
     """
     from textual.drivers import linux_driver
 

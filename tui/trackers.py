@@ -115,7 +115,8 @@ class RecentCycles:
         self._seen_at_ns = 0
 
     def of(self, cycles: Sequence[CycleRecord], taken_ns: int) -> tuple[list[CycleRecord], float]:
-        """Return the recent records of `cycles` (oldest first), newest first, and the window's length in seconds."""
+        """Return the cycles that ended within the window, newest first, and the window's length in seconds. `cycles`
+        must be ordered oldest first."""
         if not cycles:
             return [], WINDOW_S
         if cycles[-1].cycle != self._newest:
@@ -198,7 +199,7 @@ class Rates:
 
 
 class SpanFigures:
-    """The span table of the current toggles, and the figures that are computed with it."""
+    """Caches the span timing table and the consensus round statistics for recent cycles under the current toggles."""
 
     def __init__(self) -> None:
         self.table = span_table(())
@@ -213,7 +214,7 @@ class SpanFigures:
         self._measured_ns = 0
 
     def update(self, snapshot: SwarmSnapshot, last_cycle: int, at_once: bool, is_experiment: bool) -> None:
-        """Recompute the figures if they are due; see `ViewBuilder.update`."""
+        """Recompute the statistics if their inputs have changed. If `at_once` is False, do so less often."""
         key, program = (last_cycle, snapshot.toggles, snapshot.loop.spans), snapshot.program
         if program is None:
             is_due = not self._was_due
@@ -296,7 +297,8 @@ class MarkTracker:
     def update(
         self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], faults: Sequence[str], is_experiment: bool
     ) -> tuple[Mark, ...]:
-        """Return the marks, oldest first. An experiment changes the toggles too often to mark each change."""
+        """Add chart marks for new faults, leader changes and toggle changes, and return all marks, oldest first. Toggle
+        changes are not marked during an experiment, which makes too many of them."""
         reachable = {node.node for node in snapshot.nodes if node.reachable}
         for node in snapshot.nodes:
             if node.node in self._reachable - reachable:

@@ -190,7 +190,7 @@ class ViewBuilder:
         heat_of: str = ROOT,
         at_once: bool = True,
     ) -> View:
-        """Return the result of `update`, with the polled data filled in. Kept for compatibility."""
+        """Call `update`, and copy the remaining arguments into the view that it returns. Kept for compatibility."""
         view = self.update(
             snapshot, now_ns, experiments, with_percentiles=with_percentiles, heat_of=heat_of, at_once=at_once
         )
@@ -207,11 +207,11 @@ class ViewBuilder:
         heat_of: str = ROOT,
         at_once: bool = True,
     ) -> View:
-        """Advance the trackers to `snapshot`, and return its view at `now_ns` (Unix time).
+        """Update the running statistics with `snapshot`, and return the view to draw at `now_ns` (Unix time).
 
         `experiments` are those of the session, oldest first. The percentiles, and the heat map of the span `heat_of`,
-        are updated only `with_percentiles`. Unless `at_once`, a swarm's span table is recomputed at every other call,
-        and a program's every 0.5 s.
+        are updated only if `with_percentiles` is set. If `at_once` is False, the span table is recomputed less often:
+        at every other call for a swarm, and every 0.5 s for a profiled program.
         """
         fresh = self._take_new_cycles(snapshot)
         program, spans, distributions = snapshot.program, self._spans, self._distributions

@@ -124,7 +124,7 @@ ASKED_KEPT = 4_096
 
 
 class Decided:
-    """The digests of recently committed contents, and the times at which each peer forwarded one of them again."""
+    """Remembers recently committed submissions by digest, to detect duplicates that peers forward too late."""
 
     __slots__ = ("_again_after_s", "_asked", "_digests")
 
@@ -145,7 +145,8 @@ class Decided:
             self._digests.popitem(last=False)
 
     def is_late(self, sender: int, content: Content, now: float) -> bool:
-        """Return whether `content` is a late duplicate: already committed, and not a deliberate repeat by `sender`."""
+        """Return whether `content`, forwarded by `sender`, is a duplicate of a committed submission. If `sender`
+        forwards it again between 1 and 4 times `again_after_s` later, that counts as a new submission."""
         digest = _digest(content)
         if digest not in self._digests:
             return False

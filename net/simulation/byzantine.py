@@ -107,7 +107,8 @@ class Adversary:
         return replace(message, payload=payload, signature=signer(sender)(said))
 
     def _older_start(self, sender: int, message: Propose, random: Random) -> ConsensusMessage:
-        """Return a first proposal of the view, the same for all nodes, whose parent may precede a finalized block."""
+        """Rewrite a view's first proposal to extend a randomly chosen recent block, which may fork the chain below a
+        finalized block. All recipients get the same rewritten proposal."""
         key = (message.view, message.height)
         if key not in self._starts:
             height, parent = random.choice([*self._blocks[-3:], (message.height - 1, message.parent)])
@@ -118,7 +119,8 @@ class Adversary:
         return self._starts[key]
 
     def _false_switch(self, sender: int, message: Propose, random: Random) -> Propose | None:
-        """Occasionally return a proposal of a forged switch to replace `message`, the same for all nodes; else None."""
+        """Occasionally rewrite `message` to propose a forged switch of consensus mode; otherwise return None. All
+        recipients get the same result."""
         key = (message.view, message.height)
         if key not in self._switches:
             switch = None
@@ -185,7 +187,7 @@ CENSORED = b"censored"
 
 
 class Censor(Adversary):
-    """An adversary that follows the protocol, but silently drops forwards of payloads that start with `CENSORED`."""
+    """An adversary that follows the protocol, but ignores any `Forward` with a payload that starts with `CENSORED`."""
 
     def hears(self, message: ConsensusMessage) -> bool:
         payloads = message.payloads if isinstance(message, Forward) else ()
@@ -196,7 +198,8 @@ class Censor(Adversary):
 
 
 class WitnessAdversary(Adversary):
-    """An adversary for AUTO mode. It attacks only Byzantine consensus and forwards, as Raft tolerates only crashes."""
+    """An adversary for AUTO mode, which runs both Raft and BFT consensus. It tampers only with BFT messages and
+    `Forward` messages, because Raft does not tolerate Byzantine faults."""
 
     def rewrite(self, sender: int, to: int, message: ConsensusMessage, random: Random) -> list[ConsensusMessage]:
         if not isinstance(message, _WITNESSING):

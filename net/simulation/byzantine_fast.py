@@ -63,7 +63,7 @@ class FastAdversary(Adversary):
         return out
 
     def _other_proposal(self, sender: int, to: int, message: Propose) -> ConsensusMessage:
-        """Return `message` for even-numbered nodes, and the matching block of a second chain for odd-numbered ones."""
+        """Equivocate: return `message` if `to` is even, and a proposal on a conflicting chain if `to` is odd."""
         if not to % 2:
             return message
         parent = self._twin_of.get(message.parent, message.parent)
@@ -89,7 +89,8 @@ class FastAdversary(Adversary):
         return [replace(vote, digest=each, signature=self._signed(sender, Phase.FAST, vote, each)) for each in wanted]
 
     def _misreport(self, sender: int, to: int, vote: Vote, draw: float) -> Vote:
-        """Return a NULLIFY that falsely reports no vote, or a vote for any block of the view in either chain."""
+        """Return a NULLIFY vote that misreports the sender's last vote in the view. It claims either that there was no
+        vote, or that the vote was for an arbitrary block proposed in that view."""
         told = (0, GENESIS_DIGEST)
         places = sorted(place for place in self._digests if place[0] == vote.view)
         if places and draw > 0.35:
@@ -103,7 +104,8 @@ class FastAdversary(Adversary):
         return replace(vote, height=height, digest=digest, signature=signer(sender)(said))
 
     def _secret(self, sender: int, to: int, late: bool) -> CertificateNotice | None:
-        """Return a certificate, completed by `sender`'s vote, to reveal only to `to`; with `late`, of an ended view."""
+        """Build a certificate from overheard FAST votes and `sender`'s own, to be revealed only to node `to`. If `late`
+        is set, consider only views that have ended. Return None if no suitable block has enough votes."""
         quorum = byzantine_quorum(self.n)
         latest = max((view for view, _ in self._digests), default=0)
         for (view, height), digests in reversed(self._digests.items()):

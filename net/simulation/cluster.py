@@ -195,7 +195,8 @@ class Cluster(Truth):
                 self._crash(node)
 
     def kill(self, node_id: int, share: float) -> None:
-        """Kill the process after it applies the fraction `share` of its next effects. The page cache survives."""
+        """Arrange for a node's process to die partway through its next batch of effects, after the fraction `share` of
+        them. Unlike with `crash`, records that were written but not synced survive."""
         for node in self._everybody():
             if node.id == node_id and node.replica is not None:
                 node.dies_at = share
@@ -262,7 +263,8 @@ class Cluster(Truth):
 
     @property
     def exiled(self) -> list[int]:
-        """The nodes that are down or may not vote in the newest known epoch, such as voters that lost their disk."""
+        """The ids of the nodes that cannot vote: those that are down, and those that the newest membership does not
+        entitle to vote, for example because they lost their disk."""
         newest = max(
             (node.replica for node in self.nodes if node.replica is not None), key=lambda replica: replica.epoch
         )
@@ -416,11 +418,11 @@ class Cluster(Truth):
         self._check_leader(node)
 
     def _side(self, node_id: int) -> int:
-        """Return which of the two replicas that share one identity (0 or 1) node `node_id` is connected to."""
+        """Return which twin (0 or 1) node `node_id` is connected to. Twins are two replicas with the same identity."""
         return (node_id + self._twin_phase) % 2
 
     def shuffle_twins(self) -> None:
-        """Connect each node to the other of the two replicas that share one identity."""
+        """Swap the twins (two replicas with the same identity): each node is reconnected to the opposite twin."""
         self._twin_phase += 1
 
     def _send(self, node: SimulatedNode, to: int, message: ConsensusMessage, waits_s: float) -> None:

@@ -40,7 +40,7 @@ class Disk:
         self.written = len(self.records)
 
     def sync(self) -> None:
-        """Write all records, and make them durable unless the log believes that they already are."""
+        """Write all records to the simulated page cache and, if the log is `dirty`, make them durable."""
         self.write()
         if self.dirty:
             self.synced, self.dirty = len(self.records), False
@@ -132,9 +132,9 @@ class Truth:
         return [payload for each in self._truth for payload in payloads_of(each.entry)]
 
     def check_fast_vote(self, vote: Vote, n: int) -> None:
-        """Record a FAST vote, and check that no two blocks of one height are committed or could be certified.
+        """Record an honest node's FAST vote, and check that at most one block per height can ever be committed.
 
-        `vote` is an honest node's vote in BFT mode. The check assumes that the Byzantine nodes vote for every block.
+        The check assumes the worst case, in which the Byzantine nodes vote for every block.
         """
         votes = self._fast_votes.setdefault((vote.epoch, vote.height), {})
         voters = votes.setdefault((vote.view, vote.digest), set())

@@ -51,7 +51,7 @@ def malformed(
 
 
 def _altered_chunk(chunk: SnapshotChunk, random: Random) -> SnapshotChunk:
-    """Return `chunk` with its valid certificate, but with corrupt data, offset or total size, which are unsigned."""
+    """Corrupt the data, offset or total size of `chunk`. Its certificate does not sign these, and stays valid."""
     match random.randrange(3):
         case 0:
             return replace(chunk, data=bytes(len(chunk.data)))
@@ -62,7 +62,7 @@ def _altered_chunk(chunk: SnapshotChunk, random: Random) -> SnapshotChunk:
 
 
 def _altered(certificate: Certificate, random: Random) -> Certificate:
-    """Return a valid certificate with an unsigned field altered, or with a bogus signature beyond the quorum."""
+    """Tamper with a valid certificate: change a field that its signatures do not cover, or add a bogus signature."""
     match random.randrange(4):
         case 0:
             return replace(certificate, epoch=random.choice((0, certificate.epoch + 1, 99)))

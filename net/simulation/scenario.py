@@ -422,7 +422,7 @@ class Scenario:
     # -- payloads that a leader leaves out -------------------------------------------------------------------------
 
     def _demand_what_is_censored(self) -> None:
-        """Check that a censored payload is committed although a Byzantine leader omits it and commits others."""
+        """Check censorship resistance: a payload that a Byzantine leader keeps ignoring must still be committed."""
         cluster = self.cluster
         for _ in range(cluster.n):
             leader = cluster.leader
@@ -469,9 +469,10 @@ def shrink(steps: Sequence[Step], fails: Callable[[Sequence[Step]], bool]) -> li
 
 
 def changed_membership(before: Membership, node: int, n: int, voter: bool, toggles: bool) -> Membership:
-    """Return `before` with `node` added if absent, otherwise removed or, with `toggles`, promoted or demoted.
+    """Return the membership `before` with one change to `node`.
 
-    A change that would leave fewer than 3 voters is not made.
+    A non-member is added, as a voter if `voter` is set. A member is removed or, if `toggles` is set, switched between
+    voter and learner. A change that would leave fewer than 3 voters is not made.
     """
     rows = {member.node: member for member in before.members}
     row = rows.pop(node, None)
@@ -485,7 +486,7 @@ def changed_membership(before: Membership, node: int, n: int, voter: bool, toggl
 
 
 def _propose_what_came_back(cluster: Cluster, payloads: list[bytes]) -> None:
-    """Resubmit the `payloads` that were refused while their node was removed, if it is a member again."""
+    """Make each readmitted node propose again those of `payloads` that were refused while it was not a member."""
     for node in cluster.honest:
         if node.replica is not None and node.id in node.replica.nodes:
             given_back = [payload for payload in node.refused if payload in payloads]

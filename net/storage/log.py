@@ -151,7 +151,7 @@ def _has_hole(record: bytes, offset: int) -> bool:
 
 
 def _found_in(rest: bytes) -> Iterator[WholeRecord]:
-    """Yield the intact records found at any offset in `rest`, since a hole may have erased the record boundaries."""
+    """Yield every intact record in `rest`, trying each byte offset because damage may hide the record boundaries."""
     at = 0
     while at + _HEADER.size <= len(rest):
         header = rest[at : at + _HEADER.size]
@@ -372,7 +372,8 @@ class DurableLog:
             os.posix_fallocate(self._fd, self._end, self._room - self._end)
 
     def _write_zeros(self) -> None:
-        """Zero the next preallocated space page by page: one long write would use large pages, which sync slower."""
+        """Fill the next part of the preallocated space with zeros, one page per write. A single long write would make
+        the kernel use large pages, which are slower to sync."""
         page = len(_PAGE)
         self._zeroed = min(self._end + ZEROED_BYTES, self._room) // page * page
         for offset in range(-(-self._end // page) * page, self._zeroed, page):

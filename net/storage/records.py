@@ -61,9 +61,10 @@ class AppendRecord:
 
 @dataclass(frozen=True, slots=True)
 class CommitIndexRecord:
-    """Raft: entries up to `commit_index` are committed. It is not synced, since losing it costs only a later replay.
+    """Raft: records that the entries up to `commit_index` are committed.
 
-    It is written if no `AppendRecord` carries the index, and always before the first record of a new epoch.
+    It is not synced, because losing it costs only a later replay. It is written if no `AppendRecord` carries the index,
+    and always before the first record of a new epoch.
     """
 
     epoch: int
@@ -97,7 +98,8 @@ class VoteRecord:
 
 @dataclass(frozen=True, slots=True)
 class CertificateRecord:
-    """Byzantine: a notarization that this node voted to finalize on, or a finalization that commits."""
+    """BFT consensus: a stored certificate. It is either the notarization that justifies this node's FINALIZE vote, or
+    the finalization that commits a block."""
 
     certificate: Certificate
     witness: bool
@@ -124,7 +126,7 @@ class ViewRecord:
 
 @dataclass(frozen=True, slots=True)
 class NullifyRecord:
-    """Byzantine, fast path: another node's NULLIFY vote, which may justify this node's votes in later views."""
+    """BFT fast path: another node's NULLIFY vote, stored because it may justify this node's votes in later views."""
 
     epoch: int
     witness: bool
@@ -279,7 +281,7 @@ _KIND_OF: Final = {record: kind for kind, (record, _) in _READERS.items()}
 
 @cache
 def _plain_fields(kind: RecordKind) -> list[tuple[str, Any]]:
-    """Return name and accepted type of each field that MessagePack decodes without a converter."""
+    """Return (name, accepted type) for each integer, boolean or bytes field of a record of `kind`."""
     accepted = {"int": int, "bool": int, "bytes": bytes, "int | None": int | None}
     record, _ = _READERS[kind]
     return [(name, accepted[hint]) for name, hint in record.__annotations__.items() if hint in accepted]

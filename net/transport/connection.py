@@ -136,7 +136,7 @@ class LinkConnection(QuicConnection):
         return sum([len(stream.sender._buffer) for stream in self._streams_queue])
 
     def takes_datagram(self, size: int) -> bool:
-        """Return whether a DATAGRAM frame of `size` bytes can be sent: it is allowed, fits, and few are queued."""
+        """Return whether a DATAGRAM frame of `size` bytes is within both sides' size limits and the queue has room."""
         remote_max = self._remote_max_datagram_frame_size
         room = min(self._max_datagram_size - DATAGRAM_OVERHEAD_BYTES, remote_max or 0)
         return size <= room and len(self._datagrams_pending) < DATAGRAMS_WAITING_MAX

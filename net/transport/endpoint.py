@@ -125,10 +125,10 @@ class Endpoint(PeerLinks):
         self.settings = replace(self.settings, codec=kind)
 
     def set_multiplexing(self, on: bool) -> None:
-        """Set how messages are spread over streams.
+        """Turn multiplexing, the use of separate QUIC streams for different kinds of messages, on or off.
 
-        Consensus, opinions and gossip switch at once and may be reordered. Orders, telemetry and control keep their
-        order: they switch when the peer has acknowledged everything that was sent.
+        For consensus, opinions and gossip the change applies at once and may reorder messages. For orders, telemetry
+        and control it waits until the peer has acknowledged everything sent, which preserves their order.
         """
         self.settings = replace(self.settings, multiplexing=on)
 
@@ -237,7 +237,8 @@ class Endpoint(PeerLinks):
         return self._post([peer], message, data, round_id) == 1
 
     def broadcast(self, peer_ids: Iterable[int], message: Message, *, round_id: int = 0) -> None:
-        """Encode a message once and send it to each peer. Drops for absent or slow peers count in their status."""
+        """Encode a message once and send it to each peer. If a peer is disconnected or too slow, its copy is dropped
+        and counted in its `LinkStatus`."""
         peers = [self._peer(peer_id) for peer_id in peer_ids]
         self._post(peers, message, self._encode(message), round_id)
 
@@ -282,7 +283,7 @@ class Endpoint(PeerLinks):
         return sender.send
 
     def mark_dirty(self, link: Link) -> None:
-        """Transmit `link` at the end of this turn of the loop."""
+        """Schedule the pending data of `link` to be sent at the end of this iteration of the event loop."""
         if link.dirty:
             return
         link.dirty = True
@@ -418,9 +419,10 @@ class Endpoint(PeerLinks):
             self.record_activity((HANDLING, decoded, time.perf_counter_ns()))
 
     def deliver_early(self, link: Link, peer_id: int, body: bytes) -> bool:
-        """Deliver a message from 0-RTT data that used `peer_id`'s session ticket; return False unless it is idempotent.
+        """Deliver a message that arrived as 0-RTT data with `peer_id`'s session ticket.
 
-        A response that `on_message` sends goes out at once, before the peer has proved its identity.
+        Return False, delivering nothing, if the message is malformed or not idempotent. A response that `on_message`
+        sends goes out at once, before the peer has proved its identity.
         """
         try:
             message = decode(body)

@@ -41,7 +41,7 @@ _ROUTING_EVENTS: Final = (events.ConnectionIdIssued, events.ConnectionIdRetired)
 
 
 class StreamKind(IntEnum):
-    """The classes of messages that each have an ordered stream of their own when multiplexing is on."""
+    """The category of a message. With multiplexing on, each category is sent on a separate QUIC stream."""
 
     CONSENSUS = 0
     OPINION = 1
@@ -358,7 +358,8 @@ class Link:
             raise FrameError(f"the peer sent an unexpected link frame of type {body[0]}")
 
     def _on_frame_of_acceptor(self, body: bytes) -> None:
-        """Handle a frame from the accepting side before the link is up. Any frame but a PONG brings the link up."""
+        """Handle a frame that the dialling side receives during the handshake. Any frame other than a PONG means that
+        the peer has accepted the link, which is then marked as up."""
         if not self.first_word_at:
             self.first_word_at = self._host.clock()
         if body[0] == LinkFrame.PONG:
@@ -391,7 +392,8 @@ class Link:
         self._host.link_up(self, proof.dialler)
 
     def _on_hello(self, body: bytes) -> None:
-        """Handle a HELLO in 0-RTT data. Without a valid session ticket, ignore it; the dialler resends the message."""
+        """Handle a HELLO frame sent as 0-RTT data, and deliver the message that it carries. The frame is ignored if the
+        dialler has no valid session ticket; the dialler then sends the message again."""
         if self._hello_heard:
             self.close(HandshakeRefusal.SPOKE_BEFORE_PROOF, refused=True)
             return
@@ -480,7 +482,8 @@ class Link:
         quic.send_stream_data(stream_id, data)
 
     def _switch_in_order(self, kind: StreamKind, wanted: bool) -> bool:
-        """Return whether to send `kind` on its own stream. To keep order, this changes only with no data in flight."""
+        """Return whether messages of `kind` currently use a separate stream. A change to `wanted` takes effect only
+        once all sent data is acknowledged, so that it cannot reorder messages."""
         if kind not in self._multiplexed or not self.quic.unacknowledged_bytes():
             self._multiplexed[kind] = wanted
         return self._multiplexed[kind]

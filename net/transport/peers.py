@@ -166,7 +166,7 @@ class PeerLinks:
             self.dial(peer_id)
 
     def links(self, below: int | None = None) -> tuple[LinkStatus, ...]:
-        """Return the link status of every peer, connected or not, sorted by id; with `below`, only of lower ids."""
+        """Return the link status of each peer, connected or not, sorted by id. Ids from `below` up are omitted."""
         return tuple(self._peers[each].status() for each in sorted(self._peers) if below is None or each < below)
 
     def traffic(self, below: int) -> tuple[int, int, int]:
@@ -495,7 +495,8 @@ class Peer:
         return self.messages_sent + self.messages_received, datagrams, in_bytes
 
     def next_backoff_s(self, settings: TransportSettings) -> float:
-        """Return the delay before the next dial, and double it. The first redial after a working link is immediate."""
+        """Return how long to wait before the next dial, and double the wait for the dial after it. The first redial
+        after a working link has closed is immediate."""
         wait_s = self.backoff_s
         self.backoff_s = min(max(settings.redial_min_s, 2 * wait_s), settings.redial_max_s)
         return wait_s

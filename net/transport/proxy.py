@@ -74,13 +74,14 @@ def proxy_for(url: str, environment: Mapping[str, str] = os.environ) -> Proxy | 
 
 
 def _variable(name: str, environment: Mapping[str, str]) -> tuple[str, str]:
-    """Return the name and value of a variable. Lower case wins, even if it is empty."""
+    """Look up the environment variable `name`, or its upper-case form if it is unset. Return (name used, value)."""
     name = name if name in environment else name.upper()
     return name, environment.get(name, "").strip()
 
 
 def _matches(entry: str, host: str, port: int | None) -> bool:
-    """Return whether an entry of NO_PROXY covers a server: `*`, a domain, an address or a network, with any port."""
+    """Return whether a NO_PROXY `entry` matches `host` and `port`. An entry is `*`, or a domain, IP address or network
+    with an optional `:port`."""
     if entry == "*":
         return True
     if found := re.fullmatch(r"(\[.*\]|[^:]*):(\d{1,5})", entry):

@@ -231,7 +231,8 @@ class Qh3Connection(QuicConnection):
         return (due is None or due > at) and not core.get_send_buffer_size()
 
     def get_timer(self) -> float | None:
-        """Return when the next timer is due. Delaying an acknowledgement can delay loss detection by as much."""
+        """Return when the next timer is due. The acknowledgement timer may be postponed by `_ack_hold_s`, which can
+        delay loss detection by the same amount."""
         timer = None if self._core is None else self._core.get_timer()
         if timer is None:
             return None

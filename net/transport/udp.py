@@ -209,7 +209,7 @@ PLAIN: Final = LinkModel()
 
 @dataclass(frozen=True, slots=True)
 class LinkModels:
-    """The link model for every pair of members: `default`, unless `pairs` has one under (lower id, higher id)."""
+    """The emulated delay and loss of all links. `pairs`, keyed by (lower id, higher id), overrides `default`."""
 
     default: LinkModel = PLAIN
     pairs: Mapping[tuple[int, int], LinkModel] = field(default_factory=lambda: MappingProxyType({}))

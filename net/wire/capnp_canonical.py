@@ -242,7 +242,8 @@ def _read_blob(data: bytes, at: int, cursor: int) -> tuple[bytes, int]:
 
 
 def _list_pointer(data: bytes, at: int, cursor: int, code: int) -> tuple[int, int]:
-    """Check that the list pointer at `at` leads to `cursor`, and return the list's element count and start."""
+    """Read the list pointer at offset `at`, and return the list's element count and start offset. Raise NotCanonical
+    unless the list starts at offset `cursor` and has the type bits `code`."""
     word = _WORD.unpack_from(data, at)[0]
     if word & _LIST_MASK != (cursor - at - _WORD_BYTES) >> 1 | code:
         raise NotCanonical

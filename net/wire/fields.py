@@ -130,7 +130,7 @@ def _optional(one: Check) -> Check:
 
 
 def encoder_of(field: FieldType, record: Callable[[type], Check]) -> Check | None:
-    """Return a function that converts `field`'s value to plain lists and scalars, or None if none is needed."""
+    """Return a function that converts `field`'s value to plain lists and scalars; None if it needs no conversion."""
     if field.shape != "record":
         return None
     one = record(field.element)

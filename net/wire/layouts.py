@@ -83,7 +83,7 @@ def layout_dtype(layout: int) -> np.dtype[np.void]:
 
 
 def check_records(layout: int, size_bytes: int) -> None:
-    """Raise WireError unless `size_bytes` is a whole number of rows of `layout` (0: no rows at all)."""
+    """Raise WireError unless `size_bytes` is a multiple of the row size of `layout`. `NO_LAYOUT` requires size 0."""
     if layout == NO_LAYOUT:
         if size_bytes:
             raise WireError("the message carries records without a layout id, so they cannot be decoded")
@@ -140,7 +140,7 @@ def _check_columns(layout: int, dtype: np.dtype[np.void], values: list[tuple[Any
 
 
 def maps_as_records(layout: int, rows: Any) -> bytes:
-    """Return the result of `maps_as_array` as bytes; layout 0 has no rows."""
+    """Pack `rows`, a list of dictionaries, into the bytes of a record array. `NO_LAYOUT` requires an empty list."""
     if layout == NO_LAYOUT:
         if rows != []:
             raise WireError("the message carries records without a layout id, so they cannot be decoded")

@@ -32,7 +32,8 @@ class ExperimentActions(MonitorBase):
     """Runs one experiment at a time, and stores its result in the session."""
 
     def action_experiment(self, key: str = "") -> None:
-        """Open the experiment dialog with `key` (default: the last changed toggle) selected, or stop a running one."""
+        """Stop the running experiment or, if none is running, open the dialog that starts one. The dialog preselects
+        the toggle `key`, or by default the toggle that was changed last."""
         if self._experiments.running is not None:
             self._end_experiment()
         elif self._client.read_only:
@@ -87,8 +88,8 @@ class ExperimentActions(MonitorBase):
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
-        """End the running experiment and keep its significantly faster setting, or apply the last experiment's
-        winner."""
+        """Switch to the setting that an experiment found to be significantly faster. This ends a running experiment
+        early; if none is running, the last experiment's result is used."""
         running, last = self._experiments.running, self._live.experiment
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
             after_warning(self, changed_keys(self._live.snapshot.toggles, faster), partial(self._keep, faster))
@@ -156,7 +157,8 @@ class ExperimentActions(MonitorBase):
 
 
 def _suggested(change: Change | None) -> tuple[str, ...]:
-    """Return the keys for an experiment on the last toggle change. After a preset, suggest the opposite preset."""
+    """Return the keys to preselect in the experiment dialog: that of the toggle that was changed last. If the last
+    change applied a preset, return the key of the other preset."""
     if change is None or len(change.keys) < 2:
         return () if change is None else change.keys
     preset = preset_of(change.after)

@@ -96,7 +96,8 @@ class Asking(MonitorBase):
                 self.redraw()
 
     def _ask_for_chart(self, now_ns: int) -> None:
-        """Poll the prices of the book's instrument. For a past view, request them once, up to that view's step."""
+        """Request the selected instrument's price chart if it is due. The live view polls periodically; a frozen view
+        requests the chart once, ending at that view's market step."""
         wanted, shown = self._book.instrument, self._frozen
         steps, until = self.size.width * self._steps_a_column, None
         if shown is not None:

@@ -46,9 +46,10 @@ class ProfileActions(MonitorBase):
         self.redraw()
 
     def _pair(self) -> tuple[Toggles, Toggles] | None:
-        """Return the last experiment's two settings for an A/B profile, or None for a plain profile.
+        """Return the two toggle settings to compare in an A/B profile, or None to take a single profile.
 
-        An A/B profile needs a two-setting result on the compare screen, and a swarm that this monitor may change.
+        An A/B profile is taken if the compare screen is showing the result of an experiment with two settings, and this
+        monitor is allowed to change the swarm's toggles.
         """
         state = self._live.experiment
         if self.current_mode != CompareScreen.MODE or self._client.read_only or state is None or not self.is_swarm:

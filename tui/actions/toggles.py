@@ -22,7 +22,8 @@ REPORT_POLLS = 40
 
 
 class ToggleActions(TradingActions):
-    """Handles the toggle keys and `C`. Inherits the kill switch for compatibility with release 0.1."""
+    """Handles the toggle keys, and the key that takes or gives up control of the swarm. It derives from
+    `TradingActions` only for compatibility with release 0.1."""
 
     def action_press(self, key: str) -> None:
         if len(self._asked) >= KEYS_WAITING:
@@ -60,7 +61,8 @@ class ToggleActions(TradingActions):
                 self.post_message(KeyAnswered(key, sentence))
 
     async def _next_kernel(self) -> str:
-        """Select the next DTW kernel, and return a status message. For plain Python, ask first and offer to skip it."""
+        """Switch to the next DTW kernel, and return a status message. If that is the slow plain Python kernel, first
+        ask the user whether to use it or skip it."""
         before = self._client.snapshot().toggles
         is_slow = pressed(before, "d").dtw_kernel is DtwKernel.PYTHON
         takes_next: bool | None = await self.push_screen_wait(PlainPythonDialog(may_skip=True)) if is_slow else True

@@ -22,7 +22,7 @@ class TradingActions(MonitorBase):
     """Confirms and sends changes of the trading state, and shows the responses."""
 
     def action_twice(self, state: str, by_key: bool = True) -> None:
-        """Ask for confirmation of the trading `state`, or send it if its confirmation dialog is already open."""
+        """Handle a halt or resume key: the first press opens a confirmation dialog, and the second sends `state`."""
         asking = self.screen
         if isinstance(asking, AgainScreen):
             asking.dismiss()

@@ -37,7 +37,7 @@ WATCH_INTERVAL_S = 0.5
 
 @dataclass(slots=True)
 class _Opening:
-    """How the monitor opens on a swarm."""
+    """The options with which the monitor is opened on a swarm."""
 
     keymap: Mapping[str, str]
     read_only: bool = False
@@ -93,7 +93,7 @@ def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> i
 
 
 def left_elsewhere(name: str, last: SwarmSnapshot) -> str:
-    """Return the exit message for a remote swarm, based on its `last` snapshot."""
+    """Return the message to print after closing the monitor of a remote swarm: its state in the `last` snapshot."""
     if not any(node.reachable for node in last.nodes):
         return f"no node of the swarm at {name} responds any more: check on that machine whether it is running"
     return f"trading continues at {name}" if last.trading == "active" else f"trading is {last.trading} at {name}"
@@ -160,7 +160,7 @@ class WatchedStrategy:
 
 
 def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
-    """Return the watcher for `--watch`, or None without that flag. Raises ConfigError."""
+    """Return a watcher of the strategy files if `--watch` was given, otherwise None. Raises ConfigError."""
     if not getattr(arguments, "watch", False):
         return None
     if arguments.command == "attach":
@@ -203,7 +203,8 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
 def _existing_swarm(
     running: Session | None, arguments: argparse.Namespace, console: Console
 ) -> tuple[Session, _Opening]:
-    """Choose `running` or else the named session, and restart its swarm if that is stopped."""
+    """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
+    local swarm is restarted. Return the session and the options for opening the monitor."""
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
@@ -253,7 +254,7 @@ def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
 
 
 def way_back(session: Session) -> str:
-    """Return the exit message. It names the session unless commands would find it by default."""
+    """Return the message to print after the monitor closes: whether the swarm still runs, and how to get back to it."""
     from core.runtime.session import running_sessions
 
     name, place = session.directory.name, shlex.quote(str(session.directory))
@@ -268,7 +269,7 @@ def way_back(session: Session) -> str:
 
 
 def _goes_on(session: Session) -> bool:
-    """Return whether a running swarm is not being stopped, and so is worth attaching to."""
+    """Return whether the session's swarm will keep running, i.e. is not shutting down. Always True if it is remote."""
     state = session.read_swarm()
     return session.is_remote() or (state is not None and state.run_state is not RunState.STOPPING)
 
@@ -286,7 +287,8 @@ def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
 
 
 async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
-    """Run the monitor. Return whether to stop the swarm (as `--watch` does after a change), and its last snapshot."""
+    """Run the monitor until it exits. Return whether the caller must stop the swarm, and the last snapshot. The swarm
+    must be stopped if the user chose that, or if `--watch` found a changed strategy."""
     from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session

@@ -101,7 +101,7 @@ async def _show(
 
 
 def _has_nothing_to_show(source: ProgramSource) -> bool:
-    """Return whether the program has ended without a cycle. Its output is then printed instead."""
+    """Return whether the profiled program exited without completing a single cycle."""
     return source.program.exit_code is not None and not source.cycles
 
 
@@ -134,7 +134,7 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
 
 
 def _argument(session: Session) -> str:
-    """Return the shortest argument that names the session."""
+    """Return the session's name, or its path if it is outside the sessions folder, quoted for a shell command."""
     return shlex.quote(
         session.directory.name if session.directory.parent == sessions_root() else str(session.directory)
     )

@@ -71,7 +71,7 @@ def sections(mode: str, groups: Groups = KEY_GROUPS, loop: Loop | None = None) -
 
 
 def help_page(mode: str = "monitor", groups: Groups = KEY_GROUPS, loop: Loop | None = None) -> Group:
-    """Lay out the keys in columns, followed by the help for screen `mode` and all the rest."""
+    """Return the whole help page: the key bindings in columns, the help for screen `mode`, then the other sections."""
     *above, tables = groups
     keys = groups[tables]
     third = -(-len(keys) // 3)
@@ -105,7 +105,7 @@ def _title(title: str) -> Text:
 
 @dataclass(frozen=True)
 class _Rows:
-    """Names with their wrapped meanings. Rich's tables take several times as long to lay out."""
+    """A two-column list of terms and their definitions. Replaces Rich's table, which is several times slower."""
 
     rows: Sequence[tuple[str, str]]
     marked: Sequence[str]
@@ -136,7 +136,7 @@ def _columns(groups: Groups) -> Text:
 
 
 class LazyPage(ScrollView, can_focus=True):
-    """Lays out a page only as far as it has been scrolled: the whole manual takes half a second."""
+    """A help page that is laid out on demand as the user scrolls, because laying out all of it takes half a second."""
 
     def __init__(self, page: Group) -> None:
         super().__init__()

@@ -22,7 +22,8 @@ WARNINGS_CHARACTERS_MAX: Final = 600
 
 
 def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[], object]) -> None:
-    """Call `act`, which flips the switches of `keys`; ask first if that would enable an unverified or slow function."""
+    """Call `act`, which flips the toggles named by `keys`. Ask the user first if that would enable a `--try`
+    replacement that has a warning, or the slow plain Python DTW kernel."""
     snapshot = monitor.source.snapshot()
     tries = () if snapshot.program is None or monitor.source.read_only else snapshot.program.tries
     enabled = (each for each in tries if each.key in keys and not snapshot.toggles.is_on(each.key))
@@ -41,7 +42,8 @@ def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[],
 
 
 class NewCodeDialog(ModalScreen[bool]):
-    """Asks whether to enable a `--try` function with unverified or different results. Only `y` confirms."""
+    """Asks for confirmation before enabling a replacement function (`--try`) that is not known to return the same
+    results as the original. Only `y` confirms."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "dismiss(True)", "use it"),
@@ -62,7 +64,8 @@ class NewCodeDialog(ModalScreen[bool]):
 
 
 class PlainPythonDialog(NewCodeDialog):
-    """Asks whether to use the plain Python DTW kernel. Dismissed with True to use it, False to skip it, or None."""
+    """Asks whether to switch to the slow plain Python DTW kernel. The result is True to use it, False to skip it, and
+    None if the user cancels."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("d,enter", "dismiss(False)", "skip it"),

@@ -28,7 +28,7 @@ ASK_AGAIN_S = 1.0
 
 
 class DeniedPanel(TablePanel):
-    """Shows the counts of changed trades, then two lines or more for each denied decision."""
+    """Lists the denied trading decisions, below a summary of how many trades were reduced, refused or left unfilled."""
 
     can_focus = True
     denied: Sequence[DeniedDecision] = ()

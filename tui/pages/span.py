@@ -65,7 +65,7 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
 
 
 def _settings(view: View, name: str) -> list[Row]:
-    """Return one row of span statistics per recent toggle setting. The current setting uses the main screen's table."""
+    """Return a table of the timings of span `name`, with one row for each recently used combination of toggles."""
     cycles, present = view.snapshot.cycles, view.snapshot.toggles
     latest = list(dict.fromkeys((present, *(record.toggles for record in reversed(cycles)))))[:SETTINGS_SHOWN]
     own = own_switches(view.snapshot.nodes)

@@ -29,5 +29,5 @@ KEY_OF_SCREEN = {mode: str(number) for number, mode in enumerate(SCREENS, 1)}
 
 
 def modes_of(is_swarm: bool) -> list[str]:
-    """Return the screens that apply to a swarm or to a program. Each keeps its key."""
+    """Return the names of the screens available for a swarm or, if `is_swarm` is False, for a profiled program."""
     return [screen.MODE for screen in _SCREENS if is_swarm or not screen.NEEDS_SWARM]

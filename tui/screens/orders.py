@@ -51,7 +51,8 @@ class OrdersScreen(PanelScreen):
         yield Horizontal(charts, Vertical(PositionBarsPanel(), LadderPanel(), id="holdings"), id="columns")
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
-        """Keep the view in which the polled prices arrived: a newer snapshot would run ahead of the price chart."""
+        """Draw the screen, but keep showing the previous view until new prices arrive or `HOLD_NS` has passed. Prices
+        are polled separately, so the other panels would otherwise run ahead of the price chart."""
         held = self._held or shown
         is_stale = abs(shown.now_ns - held.now_ns) >= HOLD_NS or shown.snapshot.trading != held.snapshot.trading
         self._held = held = shown if at_once or is_stale or held.chart is None or shown is not live else held

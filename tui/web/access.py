@@ -64,7 +64,8 @@ class Access:
         return not self.is_loopback and (_address(name) is not None or name == socket.gethostname().lower())
 
     def _same_origin(self, host: WebOrigin, listed: list[WebOrigin]) -> list[WebOrigin]:
-        """Return the origins, beyond the proxies' own, of a page that was loaded from `host`."""
+        """Return the `Origin` values to accept for a request to `host`, in addition to the configured proxies. `listed`
+        holds the configured proxies that have the same host name."""
         if any(not proxy.scheme and proxy.port is None for proxy in listed):
             return [host]
         if listed and host.port is None:  # the proxy may have dropped its port, which does not make it port 80

@@ -33,7 +33,8 @@ hold a secret, names code, a file or an address, opens a port, silences alerts o
 
 
 class PageFilter:
-    """Removes the alert command and the secrets of URLs from snapshots, also from those of an older release's swarm."""
+    """Removes secrets, such as the alert command and credentials in URLs, from snapshots shown in a browser. This also
+    covers swarms that run an older release."""
 
     def __init__(self) -> None:
         self._events: tuple[EventRow, ...] = ()

@@ -164,7 +164,7 @@ class MonitorServer(Server):
         return page
 
     def _lack_of_room(self, read_only: bool) -> str:
-        """Return why no further page of this kind can open, or an empty string."""
+        """Return an error message if no more read-only (or control) browser pages may open, else an empty string."""
         kind, limit = ("read-only pages", READ_ONLY_PAGES_MAX) if read_only else ("control pages", CONTROL_PAGES_MAX)
         if sum(each.read_only == read_only for each in self._pages.values()) >= limit:
             return f"{limit} {kind} are already open, which is the limit. Close one and try again."
@@ -198,7 +198,8 @@ class MonitorServer(Server):
             await closing
 
     async def _close_after(self, monitor: MonitorProcess, page: web.WebSocketResponse) -> None:
-        """Close `page` when its monitor exits. Error text can quote settings, so only the server's terminal gets it."""
+        """Close the browser's WebSocket `page` when its monitor process exits. The browser gets only a generic message,
+        because the monitor's error output may reveal settings."""
         code = await monitor.wait()
         sys.stdout.flush()  # textual-serve has written the error text there
         if code == 0:

@@ -65,7 +65,7 @@ class Mode:
 
 
 class StatusLine(Panel):
-    """The tab bar; on the right, what the swarm and the screen are doing; between them, as much context as fits."""
+    """The top line: screen tabs on the left, the current status on the right, and session details if they fit."""
 
     mode = Mode()
 
@@ -166,7 +166,8 @@ def _program_word(view: View, program: ProgramStatus) -> str:
 
 
 def _live(view: View) -> list[Row]:
-    """Return a live market's price age, the share of a step that the last cycle took, and any trouble."""
+    """Return the status line's items for a live market: the age of its prices, the last cycle's duration as a
+    percentage of the step interval, and any missed steps or clock skew."""
     if (market := market_of(view.snapshot)) is None:
         return []
     facts = [_fact("live", age(market.age_ms / 1e3), "warning" if market.problem else "plain")]
@@ -214,8 +215,8 @@ class Banner(Panel):
         super().draw(view)
 
     def _in_full(self, view: View, width: int) -> list[Row]:
-        """Return a program's alerts wrapped in full, or nothing if they need more than `LINES` lines. Truncating them
-        would cut off a final "did you mean" hint."""
+        """Return a profiled program's alerts wrapped over several rows, since truncation would cut off a final hint.
+        Return an empty list for a swarm, or if the alerts need more than `LINES` rows."""
         if view.snapshot.program is None:
             return []
         out: list[Row] = []
@@ -243,7 +244,8 @@ class Banner(Panel):
 
 
 class CaptionsLine(Panel):
-    """The settings and injected faults that affect every figure, and the context if the first line has no room."""
+    """The line that lists the settings and injected faults which affect the measurements. On a narrow terminal it also
+    shows the session details that do not fit in the top line."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         captions = [plain(PLAIN_CAPTIONS.get(caption, caption)) for caption in view.snapshot.captions]
@@ -261,7 +263,7 @@ class CaptionsLine(Panel):
 
 
 class KeyBar(Panel):
-    """The keys that are not toggles, with labels where they fit; for a few seconds, the last key's response."""
+    """The bar that lists the available keys, other than toggles. After a key press it briefly shows the response."""
 
     mode = Mode()
 

@@ -45,9 +45,9 @@ def saved_only(name: str, value: Callable[[Item], Value]) -> DrawnColumn[Item]:
 def table_rows(
     table: Table[Item], columns: Sequence[DrawnColumn[Item]], items: Sequence[Item], height: int
 ) -> list[Row]:
-    """Give `table` these columns, and return a heading and as many of `items` as fit in `height` lines.
+    """Set the columns of `table`, and return a header row followed by as many of `items` as fit in `height` lines.
 
-    A name that is listed twice is sorted and saved at its first position.
+    Columns with the same name count as one for sorting and saving, at the position of the first.
     """
     table.columns = tuple({each.name: Column(each.name, each.value) for each in columns if each.name}.values())
     shown = table.show(items, 1, height - 1)

@@ -98,7 +98,7 @@ class ExperimentPanel(Panel):
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
-    """Draw the order of settings in the experiment's current round (replicate), with the running block highlighted."""
+    """Draw the sequence of settings that the experiment runs in its current round, highlighting the active setting."""
     if state.place is None:
         return []
     visits, runs = state.place.visits, state.place.block
@@ -134,13 +134,14 @@ _NO_SWITCHES: tuple[Row, ...] = (
 
 
 def _under(state: ExperimentState, view: View, width: int) -> list[Row]:
-    """Return rows for the experiment's captions that no longer apply, such as a fault that has ended."""
+    """Return warnings about conditions that held during the experiment but have ended, such as an injected fault."""
     gone = [each for each in state.captions if each not in view.snapshot.captions]
     return [line for each in gone for line in fold((Part(plain(each), "warning"),), width)]
 
 
 def _what_if(projection: Projection, width: int, room: int) -> list[Row]:
-    """Return the projected limit and its assumptions. If those exceed `room` lines, give only their number."""
+    """Return rows that show the largest speed-up to expect and the assumptions behind that estimate. If they need more
+    than `room` lines, the assumptions are only counted."""
     if isnan(projection.ratio) or not projection.assumption:  # the toggle was on, or no limit is known
         return []
     limit = f"at most {projection.ratio:.2f}×" if isfinite(projection.ratio) else "no limit"
@@ -166,7 +167,8 @@ def _progress(state: ExperimentState, view: View, width: int) -> Row:
 
 
 def _found(result: Result, running: bool, words: Sequence[str], width: int) -> list[list[Row]]:
-    """Return one group of rows per contrast, main effects first. For two settings, add the p99 comparison."""
+    """Draw an experiment's result, with one group of rows for each comparison (contrast). An experiment with only two
+    settings also gets a group that compares their p99 cycle times."""
     if len(result.design.cells) == 2:
         main = result.main
         verdict = verdict_parts(main, running)
@@ -279,7 +281,7 @@ def _figure(shown: ShownRatio, name: str) -> float | None:
 
 
 def _first_figure(state: ExperimentState, name: str) -> float | None:
-    """Return the field `name` of the first contrast's ratio, or None without a result."""
+    """Return the attribute `name` of the experiment's first measured ratio, or None if there is no result yet."""
     return None if state.result is None else float(getattr(state.result.contrasts[0].ratio, name))
 
 
@@ -302,7 +304,8 @@ def _depth(tree: SpanTree, name: str) -> int:
 def _span_rows(
     spans: Sequence[SpanResult], tree: SpanTree, words: Sequence[str], width: int, height: int, table: Table[ShownRatio]
 ) -> list[Row]:
-    """Return the header and the span rows. If not all fit, keep those that changed most, unless sorted or filtered."""
+    """Return the table that compares each span's time under both settings. If it exceeds `height`, keep only the spans
+    that changed most, unless the user has sorted or filtered it."""
     table.columns = columns = _columns(words)
     place = {name: at for at, name in enumerate(tree.family(tree.root))} | {UNTIMED: len(tree.depths)}
     spans = sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
@@ -362,7 +365,7 @@ def _span_row(
 
 
 def _interval_cells(bar: int) -> int:
-    """Return the width of the interval column, which includes the verdict if there is room for a bar."""
+    """Return the width of the confidence interval column. It also shows the verdict if `bar` is wide enough to draw."""
     return 15 if bar < _BAR_CELLS_MIN else 22
 
 

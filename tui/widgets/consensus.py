@@ -21,7 +21,8 @@ _ROUTINE = (Duty.LEADING, "following")
 
 
 class ConsensusPanel(TablePanel):
-    """Shows the rounds, one row per node, and the gateway and venue links. A short panel puts all nodes in one row."""
+    """Shows the count of consensus rounds, the state of each node, and the links to the gateway and the venue. Each
+    node has its own row, unless the panel is too short for that."""
 
     def new_table(self) -> Table[NodeStatus]:
         return Table(
@@ -98,7 +99,8 @@ def _proof(snapshot: SwarmSnapshot) -> Row:
 
 
 def _nodes_in_a_row(snapshot: SwarmSnapshot, width: int) -> Row:
-    """Draw a symbol per node, followed by the first problem, or else by the active gateway or the leader."""
+    """Summarise all nodes in one row: a status symbol for each, then a short note. The note names the first problem if
+    there is one; otherwise the active gateway if there are several gateways, or else the leader."""
     marks = [(node.node, *_state(node, snapshot)) for node in snapshot.nodes]
     nodes = [Part(f"{mark}{node} ", style) for node, mark, _, style in marks]
     facts = [Part(f"{node} {word}", style) for node, _, word, style in marks if style in ("error", "warning")]

@@ -165,7 +165,8 @@ class Panel(Widget):
         return ""
 
     def listed(self, view: View) -> int:
-        """Return the count that the panel's height depends on, such as that of nodes. A change triggers a layout."""
+        """Return the number of items, such as nodes, that determines the panel's height. The screen is laid out again
+        when this number changes."""
         return 0
 
     def remark(self) -> str:

@@ -13,7 +13,7 @@ FAULT: Final = "×"
 
 
 class SeekBar(Panel):
-    """A replay's one-row seek bar. A click seeks to the time of that cell, or of the mark in it."""
+    """A replay's seek bar, with marks for toggle changes and faults. A click seeks to that position or mark."""
 
     def __init__(self, recording: Playback) -> None:
         super().__init__()
@@ -44,7 +44,7 @@ class SeekBar(Panel):
         return min(cells - 1, max(0, (at_ns - self._recording.first_ns) * cells // self._length_ns))
 
     def _marked_track(self, cells: int) -> list[Part]:
-        """Return one part per cell. A fault hides the toggle changes in its cell."""
+        """Return the bar's cells, with marks for toggle changes and faults. A cell with both shows the fault."""
         times_ns = (self._recording.first_ns + (2 * at + 1) * self._length_ns // (2 * cells) for at in range(cells))
         track = [Part("─", "muted", f"app.seek_to({at_ns})") for at_ns in times_ns]
         for at_ns, key in self._toggles:

@@ -62,7 +62,7 @@ def all_spans(table: SpanTable) -> list[ShownSpan]:
 
 
 def stage_spans(table: SpanTable) -> list[ShownSpan]:
-    """Return a row for each stage that runs, with all of its nested time."""
+    """Return one row per stage of the cycle, with the time of its nested spans included. Idle stages are omitted."""
     idle, wall_ms = table.idle, table.wall_ms or 1.0
     stages = (row for row in table.rows if row.name in STAGES and row.name not in idle)
     return [ShownSpan(row, row.inclusive_ms, row.inclusive_ms / wall_ms, 0) for row in stages]
@@ -87,7 +87,8 @@ def shown_spans(table: SpanTable, rows: int) -> list[ShownSpan]:
 
 
 def _own_rows(spans: tuple[SpanRow, ...], room: int) -> list[tuple[int, tuple[int, ...]]]:
-    """Return the user's strategy spans as (index, folded indices), folding nested spans if they exceed `room`."""
+    """Choose the rows for the spans of the user's strategy, as (index in `spans`, indices of the spans folded into that
+    row). If there are more than `room` spans, nested spans are folded into their top-level span."""
     places = range(len(NAMES), len(spans) - 1)
     if len(places) <= room:
         return [(k, ()) for k in places]
@@ -101,7 +102,8 @@ def _own_rows(spans: tuple[SpanRow, ...], room: int) -> list[tuple[int, tuple[in
 
 @lru_cache(maxsize=256)
 def _families(rows: int, idle: frozenset[str]) -> tuple[tuple[int, tuple[int, ...]], ...]:
-    """Return the spans that `rows` rows show, each with those folded into it, as indices into `NAMES`."""
+    """Choose the built-in spans to show in `rows` rows, unfolding as many as fit. Return (span, descendants folded into
+    its row) for each row, all as indices into `NAMES`."""
     children = {name: [child for child in inside if child not in idle] for name, inside in _CHILDREN.items()}
     left = rows - 2 - len(children[ROOT])
     opened = {ROOT}
@@ -145,7 +147,8 @@ def _marks(eighths: int, line: int, tick: int, width: int, largest: bool) -> tup
 
 
 class SpansPanel(TablePanel):
-    """The timing table. Unfolded, sorted or filtered, it has a row for every span."""
+    """The table of span timings. Nested spans are folded into their parents unless the user unfolds, sorts or
+    filters."""
 
     is_unfolded = False
 
@@ -204,7 +207,7 @@ class SpansPanel(TablePanel):
 
 
 def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
-    """Draw `share` of `cells` on a track that stands for the whole cycle."""
+    """Draw a bar `cells` wide that is filled to `share`, a fraction of the cycle time."""
     length = min(cells, round(share * cells))
     solid = "▇" * length if length else "▏" * (share > 0.0)
     return [Part(solid, group), Part("·" * (cells - len(solid)), "time-below")]

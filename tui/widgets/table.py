@@ -125,7 +125,7 @@ class Table(Generic[Item]):
         return rows[first:end]
 
     def clear(self) -> None:
-        """Forget the drawn rows. The cursor keeps its key, and finds its row again if that returns."""
+        """Forget the drawn rows but not the selection, so that the selected row is selected again if it reappears."""
         self.rows, self._line_keys = (), {}
 
     def head(self, name: str, text: str) -> Part:
@@ -150,7 +150,7 @@ class Table(Generic[Item]):
         return [line for line, key in self._line_keys.items() if key == self.cursor]
 
     def _begin(self) -> int:
-        """Return the index of the row to show while there is no cursor."""
+        """Return the index of the row that is kept in view while no row is selected: the first or the last."""
         return len(self.rows) - 1 if self._newest_last and not self.sorted_by else 0
 
     def _with_chosen(self, items: Sequence[Item]) -> Sequence[Item]:
@@ -222,7 +222,7 @@ class Table(Generic[Item]):
             self.sorted_by, self.turned = "", False
 
     def sort_next(self, steps: int) -> None:
-        """Sort by the column `steps` further on. The default order lies between the last column and the first."""
+        """Move the sort column `steps` columns to the right, wrapping around through the default order (no column)."""
         names = ["", *(column.name for column in self.columns)]
         at = names.index(self.sorted_by) if self.sorted_by in names else 0
         self.sorted_by, self.turned = names[(at + steps) % len(names)], False

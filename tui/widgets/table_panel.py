@@ -83,7 +83,8 @@ class TablePanel(Panel):
         return self.table.cursor_lines()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Leave enter, home and end to the screen if there is no cursor, and escape if there is nothing to clear."""
+        """Disable keys that have nothing to act on, so that the screen receives them: enter, home and end while no row
+        is selected, and escape while there is no selection, sort or filter to clear."""
         if action in ("edge", "open"):
             return self.table.cursor is not None
         return action != "leave" or self.table.cursor is not None or self.table.is_arranged

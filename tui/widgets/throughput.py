@@ -17,7 +17,7 @@ AXIS_CELLS: Final = 4
 
 
 class ThroughputPanel(Panel):
-    """One column per second, the latest at the right."""
+    """A chart of cycles per second, with one column per second and the latest on the right."""
 
     def heading(self, view: View) -> str:
         return f"Throughput: {rate(view.cycles_per_s)} cycles/s"
@@ -41,14 +41,16 @@ def curve_rows(values: Sequence[float | None], width: int, height: int, style: s
 
 
 def span_times_by_column(cycles: Sequence[CycleRecord], name: str, width: int) -> list[list[float]]:
-    """Group a span's per-cycle times (ms) into at most `width` equal groups; only the first may be smaller."""
+    """Split the time (ms) of span `name` in each cycle into consecutive groups, one per chart column. There are at most
+    `width` groups, all of the same size except that the first may be smaller."""
     times = [span_time_ms(record, name) for record in cycles]
     each = ceil(len(times) / width)
     return [times[max(0, end - each) : end] for end in range(len(times), 0, -each)][::-1]
 
 
 def shade(line: str, above: str, style: str) -> list[Part]:
-    """Style a sparkline's `line`, dimming each cell that has a filled cell `above` it, to emphasise the curve's top."""
+    """Style one `line` of a sparkline so that the curve's top edge stands out. `above` is the line above it; cells with
+    a filled cell above them are dimmed."""
     stretches = groupby(zip(line, above, strict=True), key=lambda cell: cell[1] != " ")
     return [
         Part("".join(mark for mark, _ in cells), f"{style}-below" if below else style) for below, cells in stretches
@@ -56,7 +58,7 @@ def shade(line: str, above: str, style: str) -> list[Part]:
 
 
 def _marks(view: View, width: int) -> list[Part]:
-    """Draw an arrow below each marked second. Its label goes to the right or left, wherever it fits."""
+    """Draw the row below the chart: a labelled arrow at each toggle change, fault or change of leader."""
     cells = [Part(" ")] * width
     running = view.snapshot.taken_ns // 1_000_000_000
     marks = {at: mark for mark in view.marks if (at := min(width - 1, width - (running - mark.second))) >= 0}

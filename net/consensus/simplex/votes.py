@@ -76,7 +76,7 @@ NO_SLOT: Final = Slot(-1, -1)
 
 
 class Nullifications:
-    """NULLIFY votes by view, one per voter: vote (view, height) gives up every height from `height` on in `view`."""
+    """Stores NULLIFY votes by view and voter. Such a vote abandons its view for all blocks at its height and above."""
 
     def __init__(self, quorum: int) -> None:
         self._quorum = quorum
@@ -93,7 +93,8 @@ class Nullifications:
         return list(self._votes.get(view, {}).values())
 
     def add_other(self, vote: Vote, most: int) -> bool:
-        """Store an equivocating voter's extra vote; return False if it is known or the view has `most` extra votes."""
+        """Store a further NULLIFY vote from a voter that has already cast a different one in this view. Return False,
+        storing nothing, if the vote is a duplicate or the view already has `most` such votes."""
         others = self._others.setdefault(vote.view, [])
         if vote in others or len(others) >= most:
             return False
@@ -109,7 +110,7 @@ class Nullifications:
         return sorted(self._votes)
 
     def reports(self) -> list[Vote]:
-        """Return the votes that refer to a block (`net.consensus.simplex.fast_path`)."""
+        """Return the NULLIFY votes that name the block for which their sender last voted (rule F4 of the fast path)."""
         return [vote for view in self._votes for vote in self.every(view) if any(vote.digest)]
 
     def all_of(self, voter: int) -> list[Vote]:

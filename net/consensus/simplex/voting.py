@@ -79,7 +79,8 @@ class BftVoting:
             self._propose_block(*self._next_content(), now)
 
     def _next_content(self) -> Content:
-        """Pop the oldest queued payload, or a batch of the oldest. Payloads certified for AUTO mode are not batched."""
+        """Remove the oldest payloads from the queue, and return them as the content of one block. When this log
+        certifies entries for AUTO mode, each block holds a single payload."""
         state = self._state
         most = 1 if state.witness else self._settings.batch_payloads
         waiting = [state.queue[at] for at in range(min(most, len(state.queue)))]
@@ -154,7 +155,7 @@ class BftVoting:
     # -- voting -------------------------------------------------------------------------------------------------------
 
     def vote_where_possible(self, now: float) -> None:
-        """NOTARIZE-vote the blocks of the current view that the rules allow, lowest first."""
+        """Cast a NOTARIZE vote for each block of the current view that the voting rules allow, lowest height first."""
         state = self._state
         if state.nullified or state.sealed or not state.voting:
             return
@@ -275,7 +276,7 @@ class BftVoting:
         self._count(slot, vote.phase, vote.digest, vote.voter, vote.signature, now)
 
     def _keep_late(self, slot: Slot | None, sender: int, vote: Vote) -> None:
-        """Check a vote that arrived after the quorum for equivocation, which would otherwise go undetected.
+        """Detect equivocation in a vote that arrived after its quorum was complete, and so is not counted.
 
         Only votes sent by the voter itself are kept, and they are verified only if they conflict with another vote.
         """
@@ -317,7 +318,8 @@ class BftVoting:
             self.check_quorums(slot, now)
 
     def check_quorums(self, slot: Slot, now: float) -> None:
-        """Build the certificates for which `slot` has a quorum. The block must be known, since they name its parent."""
+        """Build the notarization and finalization certificates of `slot` once each has a quorum of votes. The block
+        itself must have arrived too, because a certificate names the block's parent."""
         state = self._state
         if slot.notarization is None and (made := state.certificate(slot, Phase.NOTARIZE, slot.notarize)):
             self._relay(made, now)

@@ -351,7 +351,8 @@ class ReadingConnection(LinkConnection):
 
 
 def _measure_round_trip(loss: Any, latest_s: float, delay_s: float, now: float) -> None:
-    """Update the round-trip estimate (RFC 9002 §5.3) like aioquic: a 1 ms floor, and variance from the minimum."""
+    """Update the round-trip time estimate with the sample `latest_s` (RFC 9002 §5.3). As in aioquic, samples count as
+    at least 1 ms, and the variance is measured from the minimum instead of the smoothed value."""
     delay_s = min(delay_s, loss.max_ack_delay)
     adjusted_s = max(latest_s, 0.001)
     loss._rtt_min = min(loss._rtt_min, adjusted_s)

@@ -145,9 +145,9 @@ class SteadyConnection(ReadingConnection):
         return due
 
     def rests_until(self, at: float) -> bool:
-        """Return whether nothing must be sent and no timer can be due before `at`, without computing the timer.
+        """Return True if there is nothing to send and no timer can expire before time `at`.
 
-        The result is also False while data is blocked, because that case goes through aioquic and clears `_plain`.
+        This check is cheap and conservative: for example, it returns False while data is blocked from being sent.
         """
         steady = self._one_rtt
         if steady is None or not self._plain or self._pacing_at is not None:
@@ -344,7 +344,8 @@ def _append(sender: QuicStreamSender, data: bytes) -> bool:
 
 
 def stream_delivered(delivery: QuicDeliveryState, sender: QuicStreamSender, start: int, stop: int, fin: bool) -> None:
-    """Handle the common delivery case, in which the oldest bytes arrived; delegate all others to aioquic."""
+    """Handle the acknowledgement or loss of stream bytes `start` to `stop`. An acknowledgement of the oldest
+    outstanding bytes takes a fast path; everything else goes to aioquic."""
     if (
         delivery is not ACKED
         or start != sender._buffer_start

@@ -44,7 +44,7 @@ class RosterChange(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WitnessedChange(msgspec.Struct, frozen=True, array_like=True):
-    """A change with the signatures of nodes that applied it, by node id."""
+    """A roster change, with the countersignatures of the nodes that saw it committed, keyed by node id."""
 
     change: RosterChange
     witnesses: dict[int, bytes]
@@ -129,7 +129,7 @@ class RosterChain:
         )
 
     def true_witnesses(self, change: RosterChange, witnesses: Mapping[int, bytes]) -> dict[int, bytes]:
-        """Return the valid signatures of current nodes among `witnesses`."""
+        """Return the entries of `witnesses` that are valid countersignatures of `change` by nodes in the roster."""
         said = b"tradetui roster witness" + change.digest
         return {
             node.id: witnesses[node.id]

@@ -20,7 +20,7 @@ LOOKUP_TIMEOUT_S: Final = 2.0
 
 
 class RosterFollower:
-    """Exchanges changes over an endpoint's socket, and applies them to the endpoint."""
+    """Keeps an endpoint's roster up to date by exchanging roster changes with other members over its socket."""
 
     def __init__(self, chain: RosterChain, endpoint: Endpoint, on_change: Callable[[RosterChange], None]) -> None:
         """`on_change` is called after the endpoint has the new roster."""
@@ -39,8 +39,8 @@ class RosterFollower:
     async def run(self, *, asks_first: bool) -> None:
         """Announce this process's roster revision to the members periodically, until cancelled.
 
-        Nothing is sent as long as the roster has never changed. `asks_first` overrides that at the start and whenever
-        no link is up.
+        Nothing is sent while the roster has never changed, with one exception: if `asks_first` is set, the revision is
+        also announced at the start and whenever no link is up.
         """
         endpoint, is_urgent = self._endpoint, asks_first
         while True:

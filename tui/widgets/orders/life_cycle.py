@@ -52,9 +52,9 @@ class LifeCyclePanel(Panel):
 
 
 def changes_rows(snapshot: SwarmSnapshot, width: int, height: int) -> list[Row]:
-    """Count the trades that were cut, vetoed, denied or left unfilled, in at most `height` rows.
+    """Return at most `height` rows that count, by reason, the trades that were cut, vetoed, denied or left unfilled.
 
-    Meanings are left out first if they do not fit, then the last reasons.
+    If they do not fit, the explanations of the reasons are dropped first, and then the last reasons in the list.
     """
     changes = snapshot.changes
     if not changes or height < 1:

@@ -56,9 +56,10 @@ class ChartPanel(Panel):
 
 
 class Window:
-    """The part of a chart that fits in `columns`, with the newest step in the last column.
+    """The visible part of a price chart: as many of the latest market steps as fit in `columns`.
 
-    Columns start at multiples of `steps_a_column`, because otherwise the line would flicker as it scrolls.
+    Each column starts at a step that is a multiple of `steps_a_column`, so that the line does not flicker as it
+    scrolls.
     """
 
     def __init__(self, chart: PriceChart, columns: int, steps_a_column: int) -> None:
@@ -88,7 +89,8 @@ class Window:
 
 
 def dots_from_top(figures: NDArray[np.float64] | float, values: NDArray[np.float64], lines: int) -> NDArray[np.int64]:
-    """Return the distance of `figures` from the top in braille dots, with the range of `values` scaled to `lines`."""
+    """Return the vertical position of each of `figures`, in braille dots from the top of the chart. The chart is
+    `lines` lines high, and spans the minimum to the maximum of `values`."""
     low, high = float(values.min()), float(values.max())
     share = (high - np.asarray(figures)) / (high - low) if high > low else np.full(np.shape(figures), 0.5)
     return np.rint(share * (4 * lines - 1)).astype(np.int64)
@@ -170,7 +172,8 @@ def _beside(label: Part | None) -> tuple[Part, ...]:
 
 
 def _parts(marks: NDArray[np.uint32], styles: NDArray[np.int8]) -> list[Part]:
-    """Convert a line of code points and their indices into `_STYLES` to parts, merging neighbours of equal style."""
+    """Convert one chart line to runs of styled text. `marks` holds each cell's code point, and `styles` holds each
+    cell's index into `_STYLES`."""
     text = marks.astype("<u4").tobytes().decode("utf-32-le")
     ends = [0, *(np.flatnonzero(np.diff(styles)) + 1).tolist(), len(text)]
     return [Part(text[a:b], _STYLES[styles[a]]) for a, b in pairwise(ends)]

@@ -104,8 +104,8 @@ def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArr
 
 
 def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> list[Row]:
-    """Draw `profits` (two values per column) as an area, and `benchmark` (one per column) as dots or off-scale
-    arrows."""
+    """Draw `profits` as an area around a zero line, and `benchmark` as dots, or as arrows where it is off the scale.
+    `profits` has two values per character column, and `benchmark` has one."""
     reach = BENCHMARK_REACH * float(np.nanmax(np.abs(profits), initial=0.0)) or math.inf
     shown = np.append(profits, np.clip(benchmark, -reach, reach))
     high, low = float(np.nanmax(shown, initial=0.0)), -float(np.nanmin(shown, initial=0.0))

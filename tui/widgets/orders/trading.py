@@ -74,7 +74,8 @@ def order_table() -> Table[OrderRow]:
 def order_rows(
     snapshot: SwarmSnapshot, width: int, height: int, table: Table[OrderRow] | None = None, line: int = 0
 ) -> list[Row]:
-    """Return the latest orders, newest first, with a header if there is room. `line` is the first row's panel line."""
+    """Return the table of the latest orders, newest first, with a header if there is room. `line` is the line of the
+    panel at which the table starts."""
     if not snapshot.orders:
         return [(Part("no order yet", "muted"),)]
     heading = height >= 6
@@ -106,7 +107,7 @@ def order_rows(
 
 
 def _reason(order: OrderRow, width: int) -> list[Row]:
-    """Return the order's reason as rows of its own, or none if it fits after the state."""
+    """Return extra rows that show `order.reason` below the order; an empty list if it fits on the order's own row."""
     reason = plain(order.reason)
     if not reason or len(reason) <= width - _ORDER_CELLS:
         return []
@@ -116,7 +117,8 @@ def _reason(order: OrderRow, width: int) -> list[Row]:
 
 
 def _when(orders: Sequence[OrderRow], width: int) -> tuple[list[str], list[str]]:
-    """Return the columns of steps and of market times, each with its heading; a column without room is empty."""
+    """Return the texts of the order table's step column and market time column, each starting with its heading. A
+    column that does not fit in `width` consists of empty strings."""
     none = [""] * (len(orders) + 1)
     steps = ["  step  ", *(f"{order.step:>6,}  " for order in orders)] if width >= 52 else none
     if not orders or not all(order.market_ns for order in orders):
@@ -231,7 +233,8 @@ _ALL_PROFITS = 80
 
 
 def figure_column(heading: str, least: int, figures: Iterable[str]) -> list[str]:
-    """Return `heading` and `figures` right-aligned to a common width: at least `least`, with a leading space."""
+    """Return `heading` and `figures`, right-aligned to one width. That width is at least `least`, and leaves a space
+    before the longest text."""
     texts = [heading, *figures]
     width = max((least, *(len(text) + 1 for text in texts)))
     return [f"{text:>{width}}" for text in texts]
@@ -341,7 +344,8 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 
 
 def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
-    """Return the order counts that fit in `width`: sent, each (count, label) of `ends`, refused, and made smaller."""
+    """Return a row of order totals, with as many of these as fit in `width`: orders sent, the (count, label) pairs in
+    `ends`, trades refused, and trades reduced in size."""
     kinds = totals_by_kind(snapshot.changes)
     stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "made smaller")
     row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))

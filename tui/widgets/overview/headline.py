@@ -93,7 +93,7 @@ def _bars(view: View, width: int) -> list[Row]:
 
 
 def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = False) -> list[Part]:
-    """Divide `cells` among the groups. Each segment ends in a thin gap, and carries its name if it is long enough."""
+    """Draw a stacked bar `cells` wide with one segment per group, labelled with the group's name if that fits."""
     parts, filled, total = [], 0, 0.0
     for group, share in shares.items():
         total += share

@@ -99,7 +99,8 @@ class FlamePanel(Panel):
         return [*head, *lines, *padding, self._details(graph, width), row_of(self._keys(), (more,), width)]
 
     def _levels(self, top: Box, width: int) -> list[list[tuple[int, int, Box]]]:
-        """Place the boxes below `top`. The cursor and its callers get at least one cell."""
+        """Lay out `top` and its callees: one list of (left edge, right edge, box) per call depth, in cells. Boxes too
+        narrow to draw are omitted, except the selected box and its callers."""
         scale, levels, boxes, path = width / max(1, top.total_us), [], [top], _callers(self.cursor)
         while boxes:
             level: list[tuple[int, int, Box]] = []
@@ -151,7 +152,7 @@ class FlamePanel(Panel):
             yield Part(word and f" {word} ", "muted", action)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Leave left, right and escape to the monitor while there is no cursor."""
+        """Disable this panel's left, right and escape keys while no box is selected, so the app receives them."""
         return action not in ("sideways", "leave") or self.cursor is not None
 
     def select(self, box: Box | None) -> None:
@@ -161,7 +162,7 @@ class FlamePanel(Panel):
         self.draw_again()
 
     def select_function(self, name: str) -> bool:
-        """Select the widest box of a function; return whether it has one."""
+        """Select the widest box of function `name`. Return False if the function is not in the graph."""
         boxes = [box for box in self._root.walk() if name in box.names] if self._root else []
         self.select(max(boxes, key=lambda box: box.total_us, default=None))
         return bool(boxes)
@@ -234,7 +235,8 @@ def _change_words(change: float | None) -> str:
 
 
 def _label(box: Box, figure: str, width: int) -> str:
-    """Return the fullest label that fits. A folded chain is named after its innermost function."""
+    """Return the most detailed label for `box` that fits in `width` cells. A box that merges a chain of wrappers is
+    named after the innermost function."""
     name, function, folded = plain(box.names[-1]), _function(box.names[-1]), len(box.names) - 1
     chain = f"{_function(box.names[0])} › " * (folded > 0) + f"{folded - 1} more › " * (folded > 1)
     short = "›" * (folded > 0) + function
@@ -243,7 +245,8 @@ def _label(box: Box, figure: str, width: int) -> str:
 
 
 class HottestPanel(TablePanel):
-    """Lists a flame graph's functions by self time, and marks filter matches or the selected row in the graph."""
+    """Lists a flame graph's functions by self time. The graph highlights the functions that the user selects or
+    searches for in this list."""
 
     def __init__(self, flame: FlamePanel) -> None:
         super().__init__()

@@ -26,7 +26,8 @@ LONG_TAIL = 5.0
 
 
 def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
-    """Return a word of advice and its style. `tail` is p99 / p50 of a span that delays the slow cycles, else 0."""
+    """Return short advice on whether to optimise a span, such as "start here", and the style to show it in. `tail` is
+    the span's p99 / p50 ratio if the span causes the slow cycles, otherwise 0."""
     if largest:
         return "start here", "largest"
     if row.exclusive_share < SMALL_SHARE:

@@ -53,7 +53,8 @@ class SlowestPanel(TablePanel):
 
 
 def running_rows(view: View, width: int) -> list[Row]:
-    """Return a row about the open cycle and its innermost long stage, or no row."""
+    """Return a row that says how long the current cycle and its innermost slow stage have been running. Return an empty
+    list if no cycle has been running for at least `RUNNING_MIN_S`."""
     running = list(running_for(view.snapshot).items())
     if not running:
         return []
@@ -80,7 +81,8 @@ def _breakdown(record: CycleRecord, width: int) -> list[Part]:
 
 
 def curve(cycles: Sequence[CycleRecord], name: str, width: int, height: int) -> tuple[list[Row], str]:
-    """Return a span's time in each cycle, and a caption. A column shows its slowest cycle, so that no peak is lost."""
+    """Return a chart of the time of span `name` in each cycle, and its caption. A column that covers several cycles
+    shows their maximum, so that no peak is lost."""
     if len(cycles) < 2 or width < 1:  # a past view keeps only its last cycle
         return [], ""
     groups = span_times_by_column(cycles, name, width)
@@ -117,7 +119,7 @@ class PacePanel(ThroughputPanel):
 
 
 class StageCurvePanel(HeatPanel):
-    """One stage's time in each cycle. Unlike a heat map by seconds, this suits a loop of any pace."""
+    """Charts the selected stage's time per cycle. Unlike the per-second heat map, this also works for slow loops."""
 
     def heading(self, view: View) -> str:
         return f"{label(view.chosen_span, self.size.width - 16)} per cycle"

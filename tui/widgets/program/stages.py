@@ -27,10 +27,10 @@ NAME_CELLS_MAX: Final = 64
 
 
 def ranked_tree(table: SpanTable, rows: int) -> list[ShownSpan]:
-    """Return the tree in at most `rows` rows, the larger of two siblings first, and `untimed` last.
+    """Return the tree of stages in at most `rows` rows. Siblings are sorted largest first, and `untimed` comes last.
 
-    Half of the rows go to the stages with the most own time, so that a long chain of callers cannot hide them, and the
-    rest to the largest with their nested stages. Any other stage is folded into the nearest ancestor that is shown.
+    Half of the rows go to the stages with the most exclusive time, so that a long chain of callers cannot hide them.
+    The rest go to those with the most inclusive time. Any other stage is folded into its nearest visible ancestor.
     """
     tree, whole = table.tree, shares(table)
     by_name = {row.name: row for row in table.rows}
@@ -72,7 +72,8 @@ def _cycles_words(view: View) -> str:
 
 
 class StagesPanel(SpansPanel):
-    """The tree of stages. With a cursor, a filter or a sort order it has a row for every stage."""
+    """Shows a profiled program's stages as a tree. Stages that do not fit are folded into their parents, unless the
+    user selects a row, filters or sorts."""
 
     def heading(self, view: View) -> str:
         return (

@@ -26,7 +26,7 @@ SHORT_LINES_MAX: Final = 4
 
 
 class Entry(NamedTuple):
-    """One entry of the panel: a switch that the program declared, a `--try` result, or both."""
+    """A row of `SwitchesPanel`: a switch that the profiled program declared, the result of a `--try` check, or both."""
 
     name: str
     switch: OwnSwitch | None
