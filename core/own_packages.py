@@ -44,12 +44,12 @@ def root() -> Path:
 
 
 def needs_launcher() -> bool:
-    """Return whether `python -m` could miss our packages or import others in their place."""
+    """Return whether `python -m core...` could fail to find tradetui's packages, or import others of the same name."""
     return root() == LAUNCHER.parent or any(_has_rival(entry, NAMES) for entry in sys.path)
 
 
 def prefer(names: Sequence[str] = NAMES) -> None:
-    """Put our folder on `sys.path` before every entry that has another package with one of `names`."""
+    """Edit `sys.path` so that importing any of `names` finds tradetui's package, not another of the same name."""
     ours = str(root())
     for index, entry in enumerate(sys.path):
         if entry == ours:
@@ -62,9 +62,10 @@ def prefer(names: Sequence[str] = NAMES) -> None:
 
 @contextmanager
 def borrowed_names() -> Iterator[None]:
-    """Make our packages importable inside the block, and restore the program's own packages afterwards.
+    """Make `import core`, `import kernels` and so on find tradetui's packages inside the `with` block.
 
-    If one of the names is taken, `sys.modules` is swapped during the block, so other threads must not import them.
+    If the program has its own packages with these names, they are swapped out of `sys.modules` until the block ends.
+    Other threads must not import them meanwhile.
     """
     with _borrowing:
         if all(map(_imports_ours, ("core", "kernels", "net"))):

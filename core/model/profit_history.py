@@ -18,7 +18,7 @@ _POINT: Final = np.dtype(("<f2", 3))
 
 @dataclass(frozen=True, slots=True)
 class ProfitHistory:
-    """Profit, buy-and-hold and drawdown from the first market step to `ResultsRow.step`."""
+    """Time series of the profit, the buy-and-hold return and the drawdown, from the first market step to the latest."""
 
     stride: int
     """Market steps between two points."""

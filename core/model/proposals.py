@@ -142,8 +142,9 @@ def bar_rows(steps: NDArray[np.int64], instruments: NDArray[Any], bars: NDArray[
 
 
 def absent_bar(cause: int) -> tuple[int, int, int, int, int]:
-    """Return the `BAR_VALUES` that replace the bar of an instrument that is not traded at a step: no prices, and the
-    negated `core.model.instrument_state.Cause` as the volume.
+    """Return the placeholder `BAR_VALUES` for an instrument that is not traded at a step.
+
+    The prices are 0, and the volume is `-cause`, where `cause` is a `core.model.instrument_state.Cause`.
     """
     return 0, 0, 0, 0, -cause
 

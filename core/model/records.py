@@ -247,7 +247,7 @@ class GatewayRow:
 
 @dataclass(frozen=True, slots=True)
 class CoordinationSample:
-    """The time of `quic_coordination` in the cycles that were sampled under `toggles`."""
+    """A breakdown of the `quic_coordination` span's time, summed over the cycles sampled under `toggles`."""
 
     toggles: Toggles
     cycles: int
@@ -314,7 +314,7 @@ class SwarmSnapshot:
 
     @property
     def changes(self) -> tuple[ChangeCount, ...]:
-        """Counts of cut, denied or unfilled trades by reason. Earlier releases counted only the `denials`."""
+        """Counts of cut, denied or unfilled trades by reason; built from `denials` if the results have no counts."""
         if self.results is not None and (self.results.step >= 0 or self.results.changes):
             return self.results.changes
         changes = TradeChanges()

@@ -69,7 +69,7 @@ class DecimalScale:
 
 
 class _EachItsOwn(DecimalScale):
-    """A placeholder for the shared tick or lot size if instruments differ. Any use raises AttributeError."""
+    """Stands in for a market's common tick or lot size if its instruments have none. Any use raises AttributeError."""
 
     __slots__ = ()
 

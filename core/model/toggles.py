@@ -46,7 +46,7 @@ class DtwKernel(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Toggles:
-    """The setting of every toggle: the keys b s m o x z p c d, and the user's switches t to w."""
+    """The value of every toggle: the optimisations (keys b s m o x z p c d) and the user's switches (keys t to w)."""
 
     batching: bool = False
     serialization: Serialization = Serialization.MSGPACK
@@ -114,7 +114,7 @@ def name_of(key: str, switches: Sequence[OwnSwitch] = ()) -> str:
 
 
 def word_of(toggles: Toggles, key: str, switches: Sequence[OwnSwitch] = ()) -> str:
-    """Return a toggle's value for display: `on`, `off`, its name in settings, or the strategy's label for it."""
+    """Return a toggle's value for display, such as `on`, `capnp`, or the label that a strategy gave that value."""
     value = getattr(toggles, ANY_FIELD_OF_KEY[key])
     if not isinstance(value, bool):
         return str(value)
@@ -220,7 +220,7 @@ def toggle_hint(word: str) -> str:
 
 
 def with_keys(text: str) -> str:
-    """Rewrite a list of toggles in the spelling that every release reads: `consensus=Byzantine` becomes `m=bft`."""
+    """Replace toggle names with keys, which every release understands: `consensus=Byzantine` becomes `m=bft`."""
     parts = []
     for part in text.split(","):
         name, equals, value = part.strip().replace("optimized", "optimised").partition("=")

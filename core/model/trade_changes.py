@@ -103,7 +103,7 @@ class ChangeCount:
         return next((_EXPLANATIONS[key] for key in keys if key in _EXPLANATIONS), ("", ""))
 
     def sentence(self) -> str:
-        """Return `20 cut (position limit): the position was capped …; see position_notional_max`."""
+        """Describe the count, as in `20 cut (position limit): the position was capped …; see position_notional_max`."""
         meaning = f": {self.meaning}" if self.meaning else ""
         setting = f"; see {self.setting}" if self.setting else ""
         return f"{self.count:,} {self.kind} ({self.reason}){meaning}{setting}"
@@ -146,7 +146,7 @@ class TradeChanges:
 
 
 def kind_of_veto(reason: str) -> str:
-    """Return `VETOED` for the name of a `Veto` that comes from a node's own checks, else `DENIED`."""
+    """Classify a `Veto` by its name: `VETOED` if it comes from a node's own checks, otherwise `DENIED`."""
     return VETOED if (VETOED, reason) in _EXPLANATIONS else DENIED
 
 

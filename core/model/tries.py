@@ -57,7 +57,10 @@ class TryResult:
         return "faster" if self.ratio_lo > 1 else "slower" if self.ratio_hi < 1 else "no clear difference"
 
     def total_change(self, ratio: float | None) -> float | None:
-        """Return the relative change of the cycles' total time at `ratio`, by Amdahl's law: -0.25 saves a quarter."""
+        """Return the relative change in total cycle time if the function becomes `ratio` times as fast.
+
+        This is Amdahl's law; -0.25 means a quarter less time. Return None if the ratio or `share` is unknown.
+        """
         return None if ratio is None or self.share is None else self.share * (1 / ratio - 1)
 
     def speed_words(self) -> str:
@@ -105,7 +108,7 @@ class TryResult:
         return [line for line in lines if line]
 
     def advice(self) -> str:
-        """Return how to get more comparisons if the functions seem equal after only a few; otherwise nothing."""
+        """Return advice to compare more calls if only a few were compared and all were equal; otherwise ""."""
         if not self.equal or self.calls >= FEW_CALLS:
             return ""
         return "so few calls can miss a rare difference; run longer, or give --try-calls 500"

@@ -14,7 +14,10 @@ KEPT_PER_CULPRIT: Final = 16
 
 
 class Accusations:
-    """Evidence by culprit. The file has one JSON object per line: time_ns, culprit, reason, proof (hexadecimal)."""
+    """Stores evidence that other nodes misbehaved, by culprit.
+
+    The file has one JSON object per line: time_ns, culprit, reason, proof (hexadecimal).
+    """
 
     def __init__(self, file: Path) -> None:
         """Load the evidence that this node stored before it restarted, skipping damaged lines."""
@@ -50,7 +53,7 @@ class Accusations:
         return tuple(self._found[culprit] for culprit in sorted(self._found))
 
     def _count(self, culprit: int, reason: str, proof: bytes) -> Accusation:
-        """Update the culprit's accusation. It keeps its first reason, unless this evidence is the first proof."""
+        """Count one piece of evidence against `culprit`. Keep the first proven reason, or else the first reason."""
         before = self._found.get(culprit)
         proven = bool(proof)
         if before is None:

@@ -179,8 +179,10 @@ def recover_replica(
     roster: Roster,
     faults: FaultyWire,
 ) -> Replica:
-    """Rebuild this node's replica from its log. The replica validates entries against `state`, except under
-    `Fault.OVERLIMIT`."""
+    """Rebuild this node's replica from its log.
+
+    The replica validates proposed entries against `state`. With the injected `Fault.OVERLIMIT`, it accepts them all.
+    """
     keys = state.membership.voter_keys
     timeout_s = settings.election_timeout_ms / 1e3
 

@@ -22,7 +22,7 @@ class ChartHistory:
         step: Callable[[], int],
         closes: Callable[[], NDArray[np.int64] | None] = lambda: None,
     ) -> None:
-        """`step` returns the step of this node's feed, and `closes` the closes of the last decided step."""
+        """`step()` returns this node's current market step. `closes()` returns the last decided step's closes."""
         self._agreed_closes = closes
         self._data = data
         self._state = state

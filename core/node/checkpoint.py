@@ -25,7 +25,7 @@ from net.storage.files import replace_file
 
 class NodeCheckpoint:
     def __init__(self, state: SwarmState, file: Path, *, durable: bool) -> None:
-        """Store the proofs in `file`. If `durable`, sync it to disk before `take` returns."""
+        """`file` stores the commit certificates of open decisions. If `durable`, `take` syncs it to disk."""
         self._state = state
         self._file = file
         self._durable = durable
@@ -62,7 +62,10 @@ class NodeCheckpoint:
         self.entries_unproven = adopt_proofs(self._state, proofs)
 
     def answer(self, message: Application) -> Application | None:
-        """Handle a peer's message about proofs: return the response to a request, or adopt the proofs in a response."""
+        """Handle a peer's message about the commit certificates of open decisions.
+
+        For a request, return the response. For a response, adopt its certificates and return None.
+        """
         if message.kind == Control.PROOFS_WANTED:
             return Application(Channel.CONTROL, Control.PROOFS, 0, 0, 0, b"", proofs_of(self._state))
         if message.kind == Control.PROOFS and self.entries_unproven:

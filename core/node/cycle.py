@@ -152,8 +152,10 @@ class Cycle:
         return self._finish(step, toggles, started_ns, before, (epoch, term), decided, accepted)
 
     async def _wait_for_books(self, settle: Callable[[int], Awaitable[None]], step: int) -> None:
-        """Wait until the previous step's fills are in the log. Earlier stages need no fills, so they overlap the
-        wait."""
+        """Wait until the previous step's fills are in the log.
+
+        The cycle's earlier stages need no fills, so they run before this wait.
+        """
         if self._state.open_decisions:
             with self._tracer.span("order_execution") as execution, self._tracer.span("order_confirmation") as wait:
                 execution.count = wait.count = 0  # the calls were counted in the cycle that sent the orders
@@ -210,11 +212,11 @@ class Cycle:
         return decided
 
     def _critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
-        """Return which proposals go into separate batches with a Byzantine vote in auto mode, one flag per proposal.
+        """Return a flag per proposal: whether it must go into a separate batch that gets a Byzantine vote.
 
-        If any proposal is critical, all orders that may add exposure are flagged too. An ordinary batch of those orders
-        could come just under the soft limit. A price move could then make the batch critical before it is applied, and
-        all its orders would be denied for lack of a Byzantine certificate.
+        Only the consensus mode `auto` flags proposals. If any is critical, all orders that may add exposure are flagged
+        too. Otherwise their ordinary batch could be just under the soft limit, and a price move could make it critical
+        before it is applied. All its orders would then be denied for lack of a Byzantine certificate.
         """
         if toggles.consensus is not Consensus.AUTO:
             return np.zeros(proposals.size, np.bool_)
@@ -286,7 +288,7 @@ class Cycle:
         )
 
     def _news(self, toggles: Toggles, reports: bool) -> list[bytes]:
-        """Return the payloads that share the next commit: earlier opinions and, if wanted, the gateway's reports."""
+        """Return extra payloads for the next commit: opinions not yet logged and, if `reports`, execution reports."""
         payloads = [] if self._single_round is None else self._single_round.take_unlogged()
         if reports and (reported := self._take_reports()) is not None:
             payloads.append(encode_reports(reported, toggles.serialization))

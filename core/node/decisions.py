@@ -108,7 +108,7 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
 
 
 def _late_opinions(history: History, index: int, part: int) -> tuple[SignedOpinions, ...]:
-    """Return the opinions that a later entry recorded on payload `part` of entry `index`; empty if none has yet."""
+    """Return the opinions on payload `part` of entry `index` that were logged in a later entry, if any."""
     for committed in history.between(index + 1, index + ENTRIES_SEARCHED):
         for payload in payloads_of(committed.entry):
             late = decode(payload) if payload.startswith(bytes([PayloadKind.LATE_OPINIONS])) else None
@@ -143,7 +143,7 @@ def _veto(code: int) -> str:
 
 
 def _words(kind: type[Side | Veto | Reason], code: int) -> str:
-    """Return an enumeration member's name as words, or "number N" for a code of another release or an added agent."""
+    """Return the name of the enumeration member `code` in lower-case words, or "number N" if it is unknown."""
     try:
         return kind(int(code)).name.lower().replace("_", " ")
     except ValueError:

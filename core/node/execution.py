@@ -92,7 +92,7 @@ class OrderFlow:
         on_refused: Callable[[str], None],
         single_round: SingleRound | None = None,
     ) -> None:
-        """`certify` adds this node's signature to an entry whose certificate has no signer, as in Raft."""
+        """`certify` signs an entry's commit certificate if it is unsigned, as Raft's certificates are."""
         self._wire = wire
         self._single_round = single_round
         self._gateway = gateway_id
@@ -191,8 +191,10 @@ class OrderFlow:
 
     @property
     def awaits_journal(self) -> bool:
-        """Whether the gateway has yet to confirm that it journalled the latest orders. The confirmation brings
-        reports."""
+        """Whether the gateway has yet to confirm that it journalled the latest orders.
+
+        The confirmation also carries execution reports.
+        """
         return self._unjournalled is not None and not self._unjournalled.done()
 
     async def journalled(self) -> None:
@@ -224,8 +226,10 @@ class OrderFlow:
         return self._wire.send(self._gateway, ReportsSince(since).message())
 
     def take_reports(self, since: int) -> ReportBatch | None:
-        """Remove and return the queued batch of reports that continues furthest from sequence number `since`, or
-        None."""
+        """Dequeue the batch of execution reports that follows sequence number `since` without a gap, or return None.
+
+        If several batches do, take the one that reaches the highest number.
+        """
         batch = self._continuing(since)
         end = since if batch is None else batch.reports["sequence"][-1]
         later = [each for each in self._reports if batch is not None and each.reports["sequence"][-1] > end]
@@ -242,7 +246,7 @@ class OrderFlow:
         return found
 
     def _last_at_hand(self, since: int) -> int:
-        """Return the number of the last report received without a gap, so that the gateway does not resend it."""
+        """Return the highest execution report number that has been received with no gap after number `since`."""
         batch = self._continuing(since)
         return since if batch is None else int(batch.reports["sequence"][-1])
 
@@ -301,9 +305,9 @@ class OrderFlow:
     def _messages(
         self, decisions: Sequence[OpenDecision], in_flight: int, fence: Fence, since: int | None
     ) -> list[Application]:
-        """Return one EXECUTE per payload of a log entry: the entry's proof and the rows of that payload to send now.
+        """Build the EXECUTE messages for `decisions`, one per log payload, each with its entry's commit certificate.
 
-        Unless `since` is None, the last message also asks for the reports after that number.
+        Unless `since` is None, the last message also requests the execution reports after that number.
         """
         by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
         for decision in decisions:

@@ -137,7 +137,7 @@ def first_fault(node: int, settings: Settings, session: Session) -> Fault:
 
 
 def contrary(opinions: NDArray[np.void]) -> NDArray[np.void]:
-    """Return the opposite of `opinions` (OPINION_DTYPE rows) with full confidence. No peer can prove this lie."""
+    """Invert the side and veto of each opinion (OPINION_DTYPE), as an injected lie that no peer can prove."""
     changed = opinions.copy()
     changed["side"] = -opinions["side"]
     changed["confidence"] = 1.0

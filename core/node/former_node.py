@@ -103,7 +103,10 @@ class Leader(NodeLeader):
 
 
 class FormerNodeMethods:
-    """Released methods of `Node` that delegate to its components. Overriding one does not affect the node."""
+    """Methods that `Node` keeps for compatibility with earlier releases.
+
+    Each delegates to a component. The node does not call them itself, so overriding one has no effect on it.
+    """
 
     _agreement: NodeAgreement
     _checkpoint: NodeCheckpoint

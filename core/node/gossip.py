@@ -199,5 +199,5 @@ class NodeGossip:
 
 
 def _rules_in(last: Any) -> int:
-    """Return the log version in the last field of a liveness report. Release 0.1 sends only a timestamp there."""
+    """Return the log version from a liveness report's last field; `FIRST_RULES` if it has none, as in release 0.1."""
     return last[1] if type(last) is tuple and len(last) == 2 and type(last[1]) is int else FIRST_RULES

@@ -48,7 +48,7 @@ class EntryOrders(NamedTuple):
 
 
 class HistoryFile(NamedTuple):
-    """A history file, which covers the log entries after index `after` up to `last`."""
+    """One file of a node's order history. It covers the log indices in (after, last]."""
 
     after: int
     last: int

@@ -230,10 +230,10 @@ class Leader:
         return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
     async def _end_lap(self) -> None:
-        """Book the fills that closed all positions at the end of the recording, before the recording restarts.
+        """Before a recorded market restarts, commit the fills that closed all positions at its last step.
 
-        At the recording's first prices, unbooked positions would show a false gain or loss, which the limits would act
-        on.
+        Otherwise those positions would be valued at the first step's prices, and the limits would act on a false gain
+        or loss.
         """
         self._cycle.forget_last()
         deadline = time.monotonic() + LAP_END_TIMEOUT_S

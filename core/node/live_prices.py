@@ -159,7 +159,10 @@ class LivePrices(Prices):
     # This node's view of each instrument
 
     def listed_cause(self, instrument: int) -> Cause:
-        """Return why the exchange's listing blocks an instrument, or the reason in the log if that is more recent."""
+        """Return why the exchange lists an instrument as not tradable, or `Cause.NONE`.
+
+        If this node's listing is not up to date, return the cause recorded in the log.
+        """
         listings, logged = self._feed.listings, self._agreed.causes[instrument]
         if listings is not None and listings.knows(instrument):
             return Cause.of_status(listings.obstacles[instrument])
@@ -171,7 +174,10 @@ class LivePrices(Prices):
         return self.listed_cause(instrument) or (Cause.NONE if self._feed.is_ready(step, instrument) else Cause.NO_BAR)
 
     def _causes(self, step: int) -> list[Cause]:
-        """Return why each instrument is not traded at `step`. The result is fixed once this node leads that step."""
+        """Return for each instrument why it is not traded at `step`, or `Cause.NONE` if it is traded.
+
+        The result is frozen once this node, as leader, has begun that step.
+        """
         if self._leading[0] == step:
             return self._leading[1]
         return [self._own_cause(step, instrument) for instrument in self._instruments]
@@ -190,7 +196,7 @@ class LivePrices(Prices):
         return self._market.closing_ms(step) + min(self._market.step_ms // 2, LATE_MS_MAX)
 
     def _is_outage(self, step: int) -> bool:
-        """Return whether no bar is expected, because every instrument is halted or the previous step had none."""
+        """Return whether `step` is expected to have no bars: all instruments are halted, or the last step had none."""
         # Only the clock shows that such a step has ended. Deciding a future step would stop trading until that step.
         is_near = step <= self._agreed.newest_step + max(OUTAGE_STEPS_MIN, OUTAGE_MS // self._market.step_ms)
         had_none = step > self._started_at + 1 and self._feed.punctuality.deadline_ms(step - 1) is None
@@ -213,7 +219,7 @@ class LivePrices(Prices):
     # The leader's side
 
     async def next_step(self) -> int:
-        """Return the newest step that has ended and is undecided, once no more bars are awaited for it.
+        """Wait until an undecided step has ended and no more of its bars are expected; return the newest such step.
 
         A step without any bar is returned only if deciding it changes the state of an instrument.
         """
@@ -231,7 +237,10 @@ class LivePrices(Prices):
                 return step
 
     async def _without_own_bars(self, step: int) -> bool:
-        """Request the step's bars from the peers, adopt those that f + 1 share, and return whether the step is due."""
+        """Request the bars of `step` from the peers, and adopt those on which f + 1 agree.
+
+        Return whether the step can then be decided.
+        """
         first = max(0, step + 1 - BARS_KEPT, int(self._state.decided_step.max()) + 1)
         self._told, self._asked_about = {}, step
         message = Application(Channel.OPINION, OpinionKind.BARS_WANTED, 0, step, 0, b"", _WANTED.pack(min(first, step)))
@@ -324,8 +333,10 @@ class LivePrices(Prices):
         return self._rows(min(first, step), step)
 
     def _rows(self, first: int, last: int) -> NDArray[np.void]:
-        """Return the known bars of steps `first` to `last`, with a placeholder for each instrument not traded at
-        `last`."""
+        """Return the known bars of steps `first` to `last`.
+
+        An instrument that is not traded at `last` gets a placeholder (`absent_bar`) for that step.
+        """
         row, count = self._bars.first, len(self._instruments)
         self._feed.carry(last)
         table = self._bars.table(row + first, row + last + 1)
@@ -416,8 +427,10 @@ class LivePrices(Prices):
         return own
 
     def _same_places(self, asked: NDArray[np.void], step: int) -> NDArray[np.void]:
-        """Return this node's version of each bar in `asked`. If it lacks a bar of an earlier step, copy that from
-        `asked`."""
+        """Return this node's version of each bar in `asked`.
+
+        A bar from before `step` that this node lacks is copied from `asked`.
+        """
         row, first = self._bars.first, int(asked["step"].min())
         self._feed.carry(step)
         places = asked["step"] - first, asked["instrument"]
@@ -431,7 +444,10 @@ class LivePrices(Prices):
         return own
 
     def _judged_cause(self, step: int, instrument: int, proposed: int) -> Cause:
-        """Return this node's reason for not trading an instrument, given the `Cause` that the leader has `proposed`."""
+        """Return why this node would not trade an instrument at `step`, or `Cause.NONE`.
+
+        `proposed` is the leader's cause. Its NO_BAR is accepted if the leader did not have to wait for the bar.
+        """
         own, punctuality = self._own_cause(step, instrument), self._feed.punctuality
         if own == proposed:
             return own

@@ -82,7 +82,7 @@ class Node(FormerNodeMethods):
     """Builds and runs the components of one node. `run_node_process` controls its life cycle."""
 
     def __init__(self, node: int, session: Session, listen: str | None = None, *, compiles: bool = False) -> None:
-        """If `compiles`, this node compiles the kernels itself."""
+        """If `compiles` is set, this node compiles any missing kernels in the background."""
         self._node = node
         self._compiles = compiles
         self._settings = settings = session.settings(to_run=True)
@@ -365,7 +365,10 @@ class Node(FormerNodeMethods):
             self._telemetry.add_cycle(record)
 
     async def start(self) -> None:
-        """Bind the socket and join consensus. On a host's first start, `take_part_when_confirmed` joins instead."""
+        """Bind the socket and join consensus.
+
+        On a host's first start, the node does not join until `take_part_when_confirmed` is called.
+        """
         await self._trader.start()
         if isinstance(self._prices, LivePrices):
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
@@ -377,7 +380,10 @@ class Node(FormerNodeMethods):
             self._take_part()
 
     async def take_part_when_confirmed(self) -> None:
-        """Join consensus once the other nodes confirm a first start. Raises SessionError if this node lost its disk."""
+        """Join consensus once the other nodes confirm that this node has never run before.
+
+        Raises SessionError if it has, which means that it lost its disk.
+        """
         if not self._members.disks.is_confirmed:
             await self._members.confirm_first_start()
             self._take_part()

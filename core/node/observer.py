@@ -80,7 +80,7 @@ class _Trading(LogFollower):
 
 @dataclass(frozen=True, slots=True)
 class _LogApplier:
-    """Applies entries and snapshots to the state, notifies the followers in order, and writes the event log."""
+    """Applies entries and snapshots to the state, notifies each `LogFollower` in order, and writes the event log."""
 
     state: SwarmState
     checkpoints: NodeCheckpoint
@@ -170,7 +170,7 @@ class ConsensusObserver:
         results: NodeResults | None = None,
         gateways: GatewayLinks | None = None,
     ) -> None:
-        """`certify` adds this node's signature to an entry whose certificate has no signer, as in Raft."""
+        """`certify` signs an entry's commit certificate if it is unsigned, as Raft's certificates are."""
         self._node = node
         self._state = state
         self._replica = replica
@@ -250,10 +250,10 @@ class ConsensusObserver:
         self.tell_members()
 
     def dial_everybody(self) -> None:
-        """Dial every node in the roster, because all members that this node knows may have been replaced.
+        """Dial every node in the roster, because all the members that this node knows may have been replaced.
 
-        Of two nodes, the one with the lower id dials (`net.transport.endpoint`), so this node cannot wait to be
-        dialled.
+        Normally only the node with the lower id dials (`net.transport.endpoint`), so waiting to be dialled is not
+        enough.
         """
         for entry in self._endpoint.roster.of_role("node"):
             if entry.id != self._node and entry.address is not None:

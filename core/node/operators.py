@@ -141,7 +141,7 @@ class LoopProfiler:
             self._profiling, self._last_slowed = False, self._state.cycles_done + 1
 
     async def take(self, seconds: float) -> dict[str, object]:
-        """Sample, and return rendered `files` in place of the samples, as monitors of earlier releases expect."""
+        """Like `sample`, but return rendered `files` instead of `samples`, for monitors of earlier releases."""
         sampled = await self.sample(seconds)
         return {"files": await render_in_child(sampled["samples"]), "decisions": sampled["decisions"]}
 

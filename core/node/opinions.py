@@ -57,7 +57,7 @@ class OpinionKind(IntEnum):
 
 
 class OtherBarsError(RuntimeError):
-    """At least f + 1 peers, and so an honest one, returned the same bars, which differ from the leader's.
+    """At least f + 1 peers agree on bars that differ from the leader's. At least one of these peers is honest.
 
     `bars` holds their version of the bars in the request, BAR_DTYPE.
     """
@@ -261,7 +261,7 @@ class Opinions:
             self._wire.broadcast((sender,), Application(*head, *answer), round_id=message.request_id)
 
     def _answer(self, message: Application, own_bars: NDArray[np.void] | None) -> tuple[bytes, bytes] | None:
-        """Return the records and the body of the response to a request, or None to send no response."""
+        """Judge a request, and return the response as (encoded opinions, signed body), or None to send nothing."""
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         if set(proposals["step"].tolist()) != {message.step} or (bars is None) != (own_bars is None):
             return None
@@ -286,8 +286,10 @@ class Opinions:
         return answer
 
     def _recalled(self, message: Application) -> tuple[bytes, bytes]:
-        """Return this node's earlier response to these proposals, or a veto if it is forgotten and may have been
-        one."""
+        """Return the response that this node gave to these proposals earlier.
+
+        If it is forgotten, veto all proposals, because the forgotten response may have been a veto.
+        """
         proposals, bars = np.frombuffer(message.records, PROPOSAL_DTYPE), bars_in(message)
         deadline_ms = _split(message)[1]
         key = _key(message.records, bars, deadline_ms)
@@ -331,7 +333,7 @@ def _with(message: Application, kind: int, body: bytes) -> Application:
 
 
 def unwrapped(message: Application) -> tuple[int, Application]:
-    """Return the log index that a REQUEST_AFTER names, and the plain request."""
+    """Split a REQUEST_AFTER message into the log index to wait for and the plain REQUEST inside it."""
     index = int.from_bytes(message.body[: _INDEX.size], "little")
     return index, _with(message, OpinionKind.REQUEST, message.body[_INDEX.size :])
 

@@ -50,8 +50,10 @@ class Prices:
         return proposals
 
     def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
-        """Drop the instruments that are not traded at `step` from `cuts`, a mask per instrument of what cut its
-        order."""
+        """Return `cuts` without the instruments that are not traded at `step`.
+
+        `cuts` maps each instrument to a bit mask of the reasons why its order was reduced.
+        """
         return cuts
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
@@ -63,7 +65,10 @@ class Prices:
         return True
 
     def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> Awaitable[_Result]:
-        """Await the decisions of `step`. A live market raises StepMissedError `grace_s` after the next step ends."""
+        """Await `deciding`, which decides `step`.
+
+        On a live market, raise StepMissedError if it is still running `grace_s` after the end of the next step.
+        """
         return deciding
 
     def ask(
@@ -76,11 +81,14 @@ class Prices:
         after_index: int,
         is_first: bool,
     ) -> Awaitable[tuple[SignedOpinions, ...]]:
-        """Gather opinions with `Opinions.ask`. `is_first` marks the first request of the step."""
+        """Gather the peers' opinions on `proposals`. `is_first` is true for the first request of the step."""
         return opinions.ask(step, proposals, bars, deadline_ms, after_index)
 
     def overruled(self, rows: NDArray[np.void]) -> bool:
-        """Adopt the bars that f + 1 peers returned, and return whether a price differed. A recording raises instead."""
+        """Adopt the bars on which f + 1 peers agree, and return whether any price differed from this node's.
+
+        With recorded prices this raises RuntimeError, because the nodes must have been given different files.
+        """
         text = "the other nodes agree on different prices than this node's recording: give every node the same file"
         raise RuntimeError(text) from None
 
@@ -107,10 +115,10 @@ class Prices:
 
 
 class RecordedPrices(Prices):
-    """The prices of a recording.
+    """Prices from a recorded market.
 
-    The limit prices serve as market prices, so bars are logged only if a strategy sets its own limit prices, or if its
-    stops may need the closes.
+    The proposals' limit prices normally show the market prices, so no bars are logged. Bars are logged if a strategy
+    sets its own limit prices, or if its stops may need the closes.
     """
 
     def __init__(self, state: SwarmState, trader: Trader, *, has_strategy: bool) -> None:

@@ -78,7 +78,10 @@ class _Streak:
 
 
 class ResignationPolicy(LogFollower):
-    """Decides when this node resigns as leader. It runs on every node, so a new leader knows who was vetoed before."""
+    """Decides when this node resigns as leader.
+
+    It runs on followers too, so that a new leader knows which earlier leaders had their orders vetoed.
+    """
 
     def __init__(self, node: int) -> None:
         self._node = node

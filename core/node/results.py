@@ -47,7 +47,7 @@ CHECKPOINTS_KEPT: Final = 3
 
 
 class _Step(msgspec.Struct):
-    """A market step whose orders may not all have ended."""
+    """The closing prices and fills of one market step, kept until all of the step's orders have ended."""
 
     number: int
     closes: list[int]
@@ -59,8 +59,10 @@ class _Step(msgspec.Struct):
 
 
 class _Curve(msgspec.Struct):
-    """The equity curve: the drawdown over the steps whose orders have all ended, and the later steps. Money in
-    quanta."""
+    """The equity curve, in quanta.
+
+    A step whose orders have all ended is settled and goes into `drawdown`. Later steps wait in `steps`.
+    """
 
     cash: int
     positions: list[int]
@@ -94,7 +96,7 @@ class NodeResults(LogFollower):
     """The results of trading as one node has seen them in the log."""
 
     def __init__(self, data: MarketData, state: SwarmState, file: Path) -> None:
-        """`state` is the state before the first entry. `file` holds the results at the last checkpoints."""
+        """`state` must not have applied any entry yet. The results are saved to `file` at each checkpoint."""
         self._data, self._state, self._file = data, state, file
         portfolio = state.portfolio
         self._curve = _Curve(portfolio.cash, portfolio.positions.tolist(), first_closes=[0] * portfolio.instruments)
@@ -157,7 +159,7 @@ class NodeResults(LogFollower):
             step.lots[fill.instrument] = step.lots.get(fill.instrument, 0) + fill.side * fill.quantity
 
     def _settle(self) -> None:
-        """Move the steps whose orders have all ended into the drawdown."""
+        """Remove the oldest steps whose orders have all ended, and add their equity to the drawdown and history."""
         curve = self._curve
         oldest = next(iter(self._state.open_decisions.values()), None)
         while len(curve.steps) > 1:
@@ -198,7 +200,7 @@ class NodeResults(LogFollower):
         return ProfitHistory(sampler.stride, packed, benchmark, *times_ns, step.number // data.layout.steps_per_lap)
 
     def _unsettled(self) -> list[float]:
-        """Return the equity at the steps that may have open orders, from the fills that are known so far."""
+        """Return the provisional equity at each step that may still have open orders, using the fills so far."""
         curve = self._curve
         cash, positions, equity = curve.cash, list(curve.positions), list[float]()
         for step in curve.steps:

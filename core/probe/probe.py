@@ -28,7 +28,7 @@ __all__ = ["cycle", "span", "switch"]
 
 
 class Mark:
-    """What `span` and `cycle` return: a context manager and a decorator. One mark may be in use many times at once."""
+    """The context manager and decorator that `span` and `cycle` return. It may be nested and used concurrently."""
 
     def __enter__(self) -> None:
         pass
@@ -41,7 +41,7 @@ class Mark:
 
 
 class Switch:
-    """What `switch` returns: true while its key in the monitor is on. It never changes within a cycle."""
+    """The flag that `switch` returns. It is true while turned on in the monitor, and never changes within a cycle."""
 
     def __init__(self, name: str) -> None:
         self.name = name

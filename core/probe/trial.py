@@ -97,7 +97,7 @@ class Sampler:
         self._drawn = self.countdown
 
     def take(self, now_ns: int, has_room: bool) -> bool:
-        """Return whether to compare the current call, at which `countdown` reached 0, and start the next countdown."""
+        """Return whether to compare the current call, and restart `countdown`. Call it when `countdown` reaches 0."""
         self._earn(now_ns)
         taken = has_room and self._credit_ns > (-ALLOWANCE_NS if self._taken < OVERDRAFT_CALLS else 0)
         self._taken += taken
@@ -109,7 +109,7 @@ class Sampler:
         self._credit_ns -= time_ns
 
     def tick(self, now_ns: int) -> None:
-        """Draw a new countdown if the current one has run for over a second, because calls have become rarer."""
+        """Redraw `countdown` if it has been running for over a second, which means that calls have become rarer."""
         if now_ns - self._drawn_at_ns > 1e9 and self.countdown < self._drawn:
             self._earn(now_ns)
             self._draw(now_ns, 0.5 if self._credit_ns >= BURST_NS else 1.0)
@@ -163,7 +163,10 @@ class Copy:
 
 
 class Trial:
-    """One `--try OLD=NEW`. The probe calls `due`, `fork` and `returned` around the old function, and `poll` often."""
+    """Compares a function with its replacement, for one `--try OLD=NEW` option.
+
+    The probe calls `due`, `fork` and `returned` around each call of the old function, and calls `poll` regularly.
+    """
 
     def __init__(
         self, old_name: str, new_name: str, tolerance: float = 0.0, first_calls: int = 0, limits_delay: bool = True
@@ -183,7 +186,7 @@ class Trial:
         _trials.append(self)
 
     def due(self) -> bool:
-        """Count a call of the old function, and return whether to pass it to `fork`."""
+        """Count a call of the old function, and return whether it is sampled. If so, the caller must call `fork`."""
         sampler = self._sampler
         sampler.countdown -= 1
         return sampler.countdown <= 0
@@ -221,7 +224,7 @@ class Trial:
             self._lock.release()
 
     def returned(self, copy: Copy | None, raised: bool = False) -> None:
-        """Record that the program's own call has ended, which lets its copy start."""
+        """Record that the real call of the old function has ended, so that the forked `copy` may start comparing."""
         if copy is not None:
             copy.real_call = ((monotonic_ns() - copy.forked_ns) / 1e9, raised)
 
@@ -252,7 +255,7 @@ class Trial:
         return reports
 
     def close(self, reason: str = "the monitor went away before the comparison had finished") -> None:
-        """End all copies. Later calls are sampled again."""
+        """End all forked copies, and report their calls as not compared. The trial keeps sampling later calls."""
         with self._lock:
             for copy in self._copies:
                 copy.close()
@@ -260,7 +263,10 @@ class Trial:
             self._copies, self._running = [], None
 
     def _wait_for_room(self, began_ns: int) -> bool:
-        """Return whether this call is among the first calls, which are all compared; if so, wait for queue space."""
+        """Wait until another copy may be forked, if this is one of the first calls, which are all compared.
+
+        Return False if the call is a later one, or if the wait was given up.
+        """
         while self._results + len(self._copies) < self._first_calls:
             running, now_ns = self._running, monotonic_ns()
             delay_ns = now_ns - began_ns + sum(trial._delay_ns for trial in _trials)
@@ -368,7 +374,7 @@ def finish(trials: Sequence[Trial]) -> None:
 
 
 def _copies_max() -> int:
-    """Return how many copies may wait. In the worst case, each grows to the size of the program."""
+    """Return how many forked copies may exist at once, assuming that each grows to the size of the program."""
     size_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
     return max(1, min(COPIES_MAX, _MEMORY_BYTES // 4 // max(size_bytes, 1)))
 
@@ -396,7 +402,7 @@ def _fork_quietly(isolation: Isolation) -> int:
 
 
 def _reap(child: int) -> None:
-    """Wait for the short-lived `child`, and keep its SIGCHLD from the program's handler."""
+    """Reap the short-lived process `child` without triggering the program's SIGCHLD handler."""
     with contextlib.suppress(ChildProcessError):
         waitpid(child, 0)
     if sys.platform == "linux" and callable(signal.getsignal(signal.SIGCHLD)):
@@ -426,7 +432,7 @@ def _after_fork_in_child() -> None:
 
 
 def _uncover_the_programs_modules() -> None:
-    """Unload each module that this file imported and that shadows one of the program's, such as its `signal.py`."""
+    """Unload the modules imported by this file whose names the program also uses, such as for its own `signal.py`."""
     names = list(sys.modules)
     folder = os.path.dirname(os.path.realpath(sys.argv[0])) if os.path.isfile(sys.argv[0]) else os.getcwd()
     for name in names[names.index(__name__) + 1 :]:

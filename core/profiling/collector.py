@@ -188,8 +188,10 @@ class Collector:
         return bool(messages)
 
     def _record(self, keeper: RecordingKeeper) -> None:
-        """Pass all recent cycles to the recorder, not only new ones, because each snapshot replaces an unwritten
-        one."""
+        """Offer the recorder a snapshot with all recent cycles and events.
+
+        Only the new ones would not do: a snapshot replaces any earlier one that is still waiting to be written.
+        """
         events, self._events_offset = self.session.read_events(self._events_offset)
         self._events.extend(events)
         keeper.offer(replace(self.snapshot(), cycles=tuple(self._recent), events=tuple(self._events)), ())

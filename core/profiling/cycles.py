@@ -91,9 +91,9 @@ class CycleBuilder:
     def build(
         self, cycle: messages.Cycle, spans: Mapping[int, messages.Span], number: int
     ) -> tuple[CycleRecord, NDArray[np.int64]]:
-        """Return the cycle's record, and one row per call: span, parent, depth, start and end.
+        """Return the cycle's record, and an array with one row per call: span, parent, depth, start and end.
 
-        Overlapping cycles end out of order, so the record may get a higher number than `number` to keep numbers rising.
+        Record numbers always rise. Overlapping cycles end out of order, so a record's number may exceed `number`.
         """
         calls, folded = self._in_tree(cycle, spans)
         size = len(self.tree)
@@ -124,8 +124,10 @@ class CycleBuilder:
     def _in_tree(
         self, cycle: messages.Cycle, spans: Mapping[int, messages.Span]
     ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Return `cycle.intervals` and `cycle.folded` with span ids replaced by tree indices; add new spans to the
-        tree."""
+        """Return `cycle.intervals` and `cycle.folded` with tree indices in place of the probe's span ids.
+
+        Spans that are not in the tree yet are added to it.
+        """
         rows = np.concatenate((cycle.intervals, cycle.folded))
         entry = self.index_of(spans[cycle.span])
         edges = sorted(set(map(tuple, rows[:, 2::-1].tolist())))  # depth, parent, span: callers come first
@@ -196,9 +198,10 @@ def _times_ns(calls: NDArray[np.int64], size: int) -> tuple[NDArray[np.int64], N
 def _summed_times_ns(
     calls: NDArray[np.int64], folded: NDArray[np.int64], size: int, wall_ns: int
 ) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return each span's exclusive and inclusive time if some calls have only a duration (`folded`).
+    """Return each span's exclusive and inclusive time, computed from the durations of its calls.
 
-    Concurrent times are scaled down to fit into `wall_ns`.
+    This is needed if there are `folded` calls, which have no start or end. Times are reduced to fit into `wall_ns`,
+    which concurrent calls could exceed.
     """
     rows = np.concatenate((calls, folded))
     durations = np.concatenate((calls[:, 4] - calls[:, 3], folded[:, 4]))

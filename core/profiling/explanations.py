@@ -61,7 +61,7 @@ def _interpreter(script: Path) -> list[str]:
 
 
 def name_errors(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
-    """Return a sentence for each function that a flag names and the probe cannot time."""
+    """Return an error message for each function named on the command line that is missing or cannot be timed."""
     errors, flags = [], plan.flags
     for span in spans:
         if span.name in flags and span.state in (State.MISSING, State.REFUSED):

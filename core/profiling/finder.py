@@ -58,7 +58,7 @@ class Candidate:
 
 @dataclass(slots=True)
 class _Seen:
-    """The sample totals of one function. `callers` and `callees` skip over functions that cannot be timed."""
+    """The stack sample totals of one function. `callers` and `callees` hold the nearest ones that can be timed."""
 
     frame: Frame
     depth: int
@@ -69,7 +69,7 @@ class _Seen:
 
 
 def _all_of(function: _Seen, seen: dict[str, _Seen]) -> list[_Seen]:
-    """Return the callers that are mere wrappers of `function`, except the cycle."""
+    """Return the callers that spend nearly all their time in `function`. The cycle function is never included."""
     callers = ((seen[name], ns) for name, ns in function.callers.items())
     return [caller for caller, ns in callers if ns >= FORWARDS * caller.ns and caller.depth > 0]
 

@@ -90,7 +90,7 @@ class Cycle:
 
 @dataclass(frozen=True, slots=True)
 class Cycles:
-    """New cycles, and totals since the program started. Nothing is counted while no collector is connected."""
+    """A probe's message with newly finished cycles, and counters that run only while a collector is connected."""
 
     cycles: tuple[Cycle, ...]
     total: int
@@ -138,7 +138,7 @@ class Stack:
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """`count` stack samples that represent `ns` of time. Once a cycle has begun, only cycles are sampled."""
+    """A probe's message with `count` stack samples over `ns` ns. Once a cycle has begun, only cycles are sampled."""
 
     stacks: tuple[Stack, ...]
     count: int

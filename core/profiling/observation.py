@@ -53,7 +53,7 @@ class _Process:
 
 @dataclass(slots=True)
 class _Trial:
-    """The results of one `--try`, and the time of the old function and of the cycles in which it was in use."""
+    """The results of one `--try`, with the totals needed to compute the old function's share of the cycle time."""
 
     tally: TryTally
     first_calls: int = 0
@@ -87,14 +87,17 @@ class _Trial:
 
 @dataclass(slots=True)
 class _LateStage:
-    """A stage that was found after the first cycle. If it is large, the statistics omit the cycles before it."""
+    """Tracks the share of cycle time of a stage that was discovered after the first cycle.
+
+    If the share is large, the statistics omit the cycles from before the discovery.
+    """
 
     first_cycle: int
     stage_ms: float = 0.0
     wall_ms: float = 0.0
 
     def is_large_with(self, record: CycleRecord, name: str) -> bool:
-        """Count a cycle, and return whether the stage has had a large share since it was found."""
+        """Add `record` to the totals, and return whether stage `name` exceeds `LARGE_SHARE` of the cycle time."""
         if record.cycle >= self.first_cycle:
             self.wall_ms += record.wall_ms
             self.stage_ms += record.inclusive_ms.item(record.tree.index[name]) if name in record.tree else 0.0
@@ -160,7 +163,7 @@ class Observation:
         return []
 
     def steer(self, now_s: float) -> None:
-        """Send each probe the commands that its `Finder` has produced."""
+        """Send each probe its pending commands, which say which functions to start or stop timing."""
         for process in self._processes.values():
             if not self.cycles or process is self._main:
                 for command in process.finder.commands(now_s):
@@ -173,7 +176,10 @@ class Observation:
             self._main.program.set_switches(mask_of(self.toggles))
 
     def _likelihood(self, process: _Process) -> tuple[int, int]:
-        """Rank a process as the user's likely target: first by the named functions it has, then by its sampled time."""
+        """Return a sort key for how likely `process` is the one that the user wants to profile.
+
+        The functions named on the command line that it contains count first, then its sampled time.
+        """
         flags = self._plan.flags
         named = [span for span in process.program.spans.values() if span.name in flags]
         known = sum(2 if span.state in (State.TIMED, State.REFUSED) else bool(span.near) for span in named)
@@ -329,7 +335,7 @@ class Observation:
         return cycle_trace.SwarmTrace(tuple(timeline(*each) for each in (*slowest, *self._traced)))
 
     def summary(self) -> Summary:
-        """Return the figures of the whole run. A function that a flag names is listed even if it never ran."""
+        """Return the whole run's statistics. A function named on the command line is listed even if it never ran."""
         if self._builder is None or self._main is None:
             return Summary(1, 0.0, {})
         flags = self._plan.flags

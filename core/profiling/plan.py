@@ -19,7 +19,7 @@ from core.runtime.masking import mask_command
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
-    """The cycles and stages of a known program. A name that another version of the program lacks is ignored."""
+    """Names the cycle and stage functions of a known program. Functions that its version lacks are ignored."""
 
     name: str
     cycles: tuple[str, ...]
@@ -56,7 +56,7 @@ class Plan:
 
     @property
     def flags(self) -> dict[str, str]:
-        """The functions that must exist, each with the flag that named it."""
+        """Maps each function named on the command line to its option: `--cycle`, `--span` or `--try`."""
         named = {old: "--try" for old, _ in self.tries} | dict.fromkeys(self.spans, "--span")
         return named | ({self.cycle: "--cycle"} if self.cycle else {})
 
@@ -69,7 +69,7 @@ class Plan:
         return Path(mask_command([[*module, *scripts, words[0]][0]])).name
 
     def probe_config(self) -> Config:
-        """Return the probe's configuration. Stages come from `spans`, or else from recipes and sampling."""
+        """Return the probe's configuration. If `spans` names no stages, they come from recipes and stack sampling."""
         used = [recipe for recipe in recipes() if not self.cycle or self.cycle in recipe.cycles]
         cycles = (self.cycle,) if self.cycle else tuple(name for recipe in used for name in recipe.cycles)
         return Config(

@@ -37,13 +37,13 @@ class SampleTotals:
                 totals[frames] += stack.weight_ns
 
     def stacks(self) -> Stacks:
-        """Return a copy of the samples inside cycles, or of the whole program while there are none."""
+        """Return a copy of the samples taken inside cycles or, if there are none, of all other samples."""
         return dict(self.inside or self.outside)
 
     def outside_stages(self, stages: Collection[str]) -> Counter[str]:
-        """Return the sampled ns in cycles that none of `stages` covers, by the function that the cycle called.
+        """Return the sampled cycle time outside all `stages`, in ns, keyed by the function that the cycle called.
 
-        The name is empty for the cycle's own lines, which include its comprehensions and its calls of compiled code.
+        The key is "" for the cycle's own lines, which include its comprehensions and its calls of compiled code.
         """
         totals: Counter[str] = Counter()
         for frames, ns in self.inside.items():

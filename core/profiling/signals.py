@@ -32,7 +32,10 @@ while request := os.read(0, 1):
 
 
 class SignalRelay:
-    """Forwards signals to the child. Create it before the child starts, so that no signal ends this process first."""
+    """Forwards this process's signals to the profiled child process.
+
+    Create it before starting the child. Otherwise a signal in between would end only this process.
+    """
 
     def __init__(self, child_pid: Callable[[], int | None]) -> None:
         """`child_pid` returns None once the child has ended."""

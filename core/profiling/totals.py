@@ -38,7 +38,7 @@ class _Period:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The statistics of a whole run. `spans` has, by span name, the same fields as the output of `run --json`."""
+    """The statistics of a whole run. `spans` maps each span's name to the fields that `run --json` prints for it."""
 
     first_cycle: int
     untimed_ms: float
@@ -82,7 +82,7 @@ class Totals:
             self._sample[at] = record.cycle, record.inclusive_ms
 
     def add_background(self, background_ms: NDArray[np.float64]) -> None:
-        """Add each span's time outside cycles that is not part of any cycle record."""
+        """Add the time that each span ran outside cycles, if no cycle record has included that time yet."""
         self._periods[-1].sums[_BACKGROUND, : len(background_ms)] += background_ms
 
     def summary(self, tree: SpanTree, changes: Collection[int]) -> Summary:

@@ -72,9 +72,9 @@ class WebSocketConnection(asyncio.Protocol):
         also: str = "",
         *more: str,
     ) -> None:
-        """A server accepts `path`, and any path at or below `also` and `more`. Other paths get a 404 response.
+        """A server accepts exactly `path`, and also any path at or below the prefixes given in `also` and `more`.
 
-        `last_heard_s` is the `time.monotonic` time of the last read.
+        Other paths get a 404 response. The attribute `last_heard_s` is the `time.monotonic` time of the last read.
         """
         self._protocol = protocol
         self._handler = handler

@@ -21,7 +21,7 @@ SETTINGS_KEPT: Final = 16
 
 
 class CoordinationSampler:
-    """Samples the parts of coordination time, and keeps running totals for each combination of toggles."""
+    """Splits the coordination time of sampled cycles into transport, work and waiting; keeps totals by toggles."""
 
     def __init__(self, recent_trace: Callable[[int], Awaitable[SwarmTrace]]) -> None:
         """`recent_trace(ns)` fetches what the nodes did in the last `ns` nanoseconds."""

@@ -70,7 +70,7 @@ def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
 
 
 def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
-    """Build cycle records from whole columns. Going through a dictionary per row takes 150 ms for 2,000 cycles."""
+    """Build cycle records from the table's columns. This avoids a dictionary per row, which takes 75 µs per cycle."""
     count = len(columns["cycle"])
     lacking = np.zeros(count)  # recordings of older releases lack the newest columns
     scalars = [columns.get(name, lacking.astype(np.int64)).tolist() for name in SCALARS]
@@ -113,7 +113,7 @@ def write_tree(database: duckdb.DuckDBPyConnection, tree: SpanTree) -> None:
 
 
 def read_tree(database: duckdb.DuckDBPyConnection) -> SpanTree:
-    """Return the stored spans, or the swarm's if there are none. Raises ValueError if they are not a valid tree."""
+    """Return the recording's span tree, or `SWARM_SPANS` if it stores none. Raises ValueError for an invalid tree."""
     if not database.execute("FROM system.main.duckdb_tables() WHERE table_name = ?", (SPANS_TABLE,)).fetchall():
         return SWARM_SPANS
     rows = database.execute(f"SELECT * EXCLUDE (span) FROM {SPANS_TABLE} ORDER BY span LIMIT {SPANS_MAX + 1}")

@@ -132,7 +132,7 @@ class Recorder:
         return [record for record in cycles if record.cycle > self._past_cycle and record.cycle not in self._cycles]
 
     def _new_events(self, events: tuple[EventRow, ...]) -> list[EventRow]:
-        """Return the events that are neither in the previous snapshot nor recorded. Members resend events on attach."""
+        """Return the events not seen before. Members resend old events whenever a recorder connects to them."""
         fresh = [event for event in events if event not in self._events]
         self._events = frozenset(events)
         if not fresh:

@@ -91,7 +91,10 @@ class _Shown:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """One snapshot to record, with its new cycles, events and orders. The lists inside `state` are not stored."""
+    """One snapshot to record, with the cycles, events and orders that are new since the previous one.
+
+    These three fields are stored in place of the lists of the same names in `state`.
+    """
 
     state: SwarmSnapshot
     cycles: tuple[CycleRecord, ...] = ()
@@ -329,7 +332,7 @@ class SessionRecording:
         return min(int(first), int(cycle)), int(last)
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:
-        """Return time (Unix ns) and captions of the state current at `since_ns` and of each later one, in order."""
+        """Return (Unix ns, captions) for each recorded state, starting with the state in effect at `since_ns`."""
         found = self._db.execute(
             "SELECT taken_ns, state FROM states WHERE taken_ns >="
             " coalesce((SELECT max(taken_ns) FROM states WHERE taken_ns <= ?), 0) ORDER BY taken_ns",
@@ -338,7 +341,7 @@ class SessionRecording:
         return [(int(taken_ns), tuple(map(mask_text, msgpack.unpackb(state)["captions"]))) for taken_ns, state in found]
 
     def toggle_changes(self) -> list[tuple[int, Toggles, Toggles]]:
-        """Return each change of the toggles: the end of its first cycle (Unix ns), the old and the new toggles."""
+        """Return (Unix ns, old, new) for each toggle change. The time is the end of the first cycle after it."""
         found = self._db.execute(
             f"SELECT {_ENDED_NS}, lag(toggles) OVER (ORDER BY cycle) AS old, toggles FROM cycles"
             " QUALIFY old != toggles ORDER BY cycle"

@@ -60,7 +60,7 @@ class Replay:
         self.seek(self._recording.end_of_cycle_ns(cycle))
 
     def toggle_marks(self) -> list[tuple[int, str]]:
-        """Return the Unix time of each change of the toggles, and the key that makes it; "" if no single key does."""
+        """Return (Unix ns, key) for each toggle change. `key` is the one key press that causes it, or else ""."""
         try:
             changes = self._recording.toggle_changes()
         except ValueError:  # toggles of a later release: `snapshot` reports them when they are reached
@@ -149,7 +149,7 @@ class Replay:
 
 
 def write_csv(replay: Replay, cycle: int | None, path: Path) -> None:
-    """Write the table of spans, like the key `e`, as of the end of `cycle` (None: the end of the recording)."""
+    """Write the span statistics at the end of `cycle` as CSV, like the monitor's key `e`. None means the last cycle."""
     if cycle is None:
         replay.seek(replay.last_ns)
     else:

@@ -182,7 +182,10 @@ FILE_STRATEGY_SPANS_MAX = 256
 
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
-    """A profile's exclusive times. `own_ms` has a row per cycle and a column per span; column 0 is the wall time."""
+    """A profile's exclusive times in ms.
+
+    `own_ms` has a row per cycle and a column per span, except that column 0 is the cycle's wall time.
+    """
 
     name: str
     toggles: Toggles
@@ -226,7 +229,10 @@ def common_stages(
 def side_by_side(
     before: ProfileSeries, after: ProfileSeries
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], tuple[str, ...]]:
-    """Return both tables with the same columns, and the names of the user strategies' spans among them."""
+    """Return both profiles' time tables with matching columns, and the names of the user strategies' columns.
+
+    A strategy span that only one profile has is filled with zeros in the other.
+    """
     names = tuple(dict.fromkeys((*before.own_names, *after.own_names)))
     tables = []
     for side in (before, after):
@@ -237,7 +243,7 @@ def side_by_side(
 
 
 def strategy_times(cycles: Sequence[CycleRecord]) -> tuple[NDArray[np.float64], tuple[str, ...]]:
-    """Return `own_times` with an extra column for each span of the user's strategy, and those spans' names."""
+    """Return the `own_times` table plus a column per span of the user's strategy, and those columns' names."""
     names = own_span_names(cycles)
     own_ms = own_span_times(cycles, names)[:, :, 2]
     table = own_times(cycles)

@@ -197,8 +197,7 @@ class CaptionHistory:
         return found
 
     def told(self, cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
-        """Return the captions active during `cycles`. A caption that covered only some cycles gets their count
-        appended."""
+        """Return the captions active during `cycles`, adding `(in 3 of 10 cycles)` to those active in only some."""
         whole = len(cycles)
         return tuple(
             caption if count == whole else f"{caption} (in {count:,} of {whole:,} cycles)"

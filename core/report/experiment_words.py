@@ -18,9 +18,9 @@ SEPARATED = 1.5
 
 
 def reach_of(ratios: Iterable[PairedRatio]) -> float:
-    """Return the axis limit for `ratios`.
+    """Return the upper limit of a logarithmic axis that fits all `ratios`.
 
-    The limit ignores the confidence intervals and changes only by doubling, so that the intervals can be seen to
+    The limit ignores the confidence intervals and only ever doubles. A steady axis lets the user watch the intervals
     narrow.
     """
     furthest = max((max(each.ratio, 1.0 / each.ratio) for each in ratios), default=1.0)
@@ -52,7 +52,7 @@ def interval_line(ratio: PairedRatio, width: int, reach: float) -> str:
 
 
 def setting_words(cells: Sequence[Toggles], switches: Sequence[OwnSwitch] = ()) -> tuple[str, ...]:
-    """Return a short label for each setting of an experiment: words such as `off` and `on` for two, else numbers."""
+    """Label each setting of an experiment. Two settings get words such as `off` and `on`; more are numbered."""
     if len(cells) != 2:
         return tuple(str(number) for number in range(1, len(cells) + 1))
     first, second = cells

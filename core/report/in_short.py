@@ -46,7 +46,7 @@ def headline(evidence: Evidence) -> str:
 
 
 def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], tuple[Toggles, float], dict[str, Any]]:
-    """Return (toggles, median cycle time in ms) for an experiment's off side and on side, and their comparison."""
+    """Return an A/B experiment as (off, on, comparison). `off` and `on` are (toggles, median cycle time in ms)."""
     told = stored_from_off_to_on(values)
     first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in told["cells"])
     return first, second, told["contrasts"][0]
@@ -99,7 +99,7 @@ def _experiment(values: Mapping[str, Any], evidence: Evidence) -> str:
 
 
 def _presets(first: Toggles, second: Toggles) -> str:
-    """Return `all on` or `all off` if that preset turns `first` into `second`, and "" otherwise."""
+    """Return the name of the preset that changes `first` into `second`: `all on`, `all off`, or "" if neither."""
     for name, preset in (("all on", OPTIMISED), ("all off", BASELINE)):
         if with_preset(first, preset) == second != first:
             return name
@@ -133,7 +133,7 @@ def _figure(ratio: float) -> str:
 
 
 def _under(captions: Collection[str]) -> str:
-    """Return a clause that names any injected delay, fault or overload, since these affect every figure."""
+    """Return a clause, to append to a result, that names any injected delay, fault or overload in `captions`."""
     found = [each for each in captions if is_injected(each)]
     overload = "".join(f", on an {each}" for each in CaptionKind.OVERLOAD.among(captions))
     return (f", with {listed(found)}" if found else "") + overload

@@ -106,7 +106,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
 
 
 def _undecided(records: list[bytes], decided_index: int) -> dict[tuple[int, int], tuple[Entry, ...]]:
-    """Return the entries above `decided_index`, keyed by epoch and index, after applying later overwrites."""
+    """Replay the log's `records`, and return the entries left above `decided_index`, keyed by (epoch, index)."""
     found: dict[tuple[int, int], tuple[Entry, ...]] = {}
     for record in map(decode_record, records):
         if isinstance(record, AppendRecord):

@@ -48,7 +48,10 @@ toggles have no estimate; users can give one with `--days x=2`."""
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """An interleaved experiment's ratio of cycle times, first / second, with its 95 % interval; medians in ms."""
+    """An A/B experiment's result: the first setting's cycle time over the second's, with a 95 % interval.
+
+    `first_ms` and `second_ms` are the median cycle times.
+    """
 
     ratio: float
     low: float
@@ -130,7 +133,10 @@ def measured_contrasts(evidence: Evidence) -> tuple[MeasuredContrast, ...]:
 
 
 def optimisations(evidence: Evidence, profile: Profile, days: Mapping[str, float]) -> tuple[Optimisation, ...]:
-    """Evaluate each toggle that is off in the profile, then all together. `days` overrides estimates by toggle key."""
+    """Estimate the gain from each toggle that is off in the profile, and from all of them together.
+
+    `days` overrides the estimated days of work, by toggle key.
+    """
     off = [key for key, name in FIELD_OF_KEY.items() if key != "d" and _is_off(evidence.toggles, name)]
     own = [each.key for each in own_switches(evidence.end.nodes) if _is_off(evidence.toggles, SWITCH_OF_KEY[each.key])]
     single = [_one(evidence, profile, (key,), days) for key in (*off, *own)]
@@ -185,7 +191,10 @@ def _work(keys: tuple[str, ...], days: Mapping[str, float]) -> tuple[float | Non
 def _change(
     toggles: Toggles, keys: tuple[str, ...], found: Mapping[str, Any] | None, switches: Sequence[OwnSwitch]
 ) -> str:
-    """Describe a toggle's change as `before → after`: the experiment's, or else what pressing its key would do."""
+    """Describe a toggle's change as `before → after`.
+
+    `after` is the value in the experiment `found` or, without an experiment, the value after one key press.
+    """
     if len(keys) > 1:
         return " ".join(keys)
     after = from_dict(found["cells"][1]["toggles"]) if found is not None else pressed(toggles, keys[0])
@@ -193,9 +202,10 @@ def _change(
 
 
 def _experiment(evidence: Evidence, keys: tuple[str, ...]) -> Mapping[str, Any] | None:
-    """Return the last completed A/B experiment, run in either direction, whose off side is the profile's setting.
+    """Return the last completed A/B experiment that measured turning on `keys`, starting from the profile's toggles.
 
-    It must change only the toggle `keys[0]` or, for several keys, exactly what the all-on preset (key 9) changes.
+    It may have run in either direction. For one key, it must change only that toggle. For several keys, it must change
+    exactly what the all-on preset (key 9) changes.
     """
     base = evidence.toggles.as_dict()
     # Key 9 also changes toggles that are already on, such as Raft to auto.
@@ -230,7 +240,7 @@ def _measured(values: Mapping[str, Any]) -> Measured:
 
 
 def _why(values: Mapping[str, Any], measured: Measured, keys: tuple[str, ...], evidence: Evidence) -> str:
-    """Name the spans whose median exclusive time in the experiment differs most from the projection.
+    """Explain why the measured speed-up differs from the projected one, by naming the spans that deviate most.
 
     Return "" if the projected ratio is within `DIFFERENCE_MAX` of the measured one.
     """

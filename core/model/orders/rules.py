@@ -34,7 +34,7 @@ class InstrumentRules:
     """Why the venue accepts no orders for the instrument; empty while it accepts them."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError for a number that is negative, or so long that arithmetic on it would block a node."""
+        """Raise ValueError for a negative number, or one with so many digits that arithmetic would stall a node."""
         for number in (self.tick_size, self.lot_size, self.quantity_min, self.value_min):
             is_short = len(number.as_tuple().digits) <= _DIGITS_MAX and abs(number.adjusted()) <= _EXPONENT_MAX
             if not (number.is_finite() and is_short and number >= 0):
@@ -78,7 +78,7 @@ def grid_of(rules: InstrumentRules, spec: MarketSpec, instrument: int) -> OrderG
 
 
 def has_finer_prices(rules: InstrumentRules, spec: MarketSpec, instrument: int) -> bool:
-    """Return whether the venue has prices between the session's ticks."""
+    """Return whether the venue allows prices that are not a multiple of the session's tick size."""
     return bool(Fraction(rules.tick_size) % Fraction(str(spec.tick_sizes[instrument])))
 
 

@@ -48,7 +48,7 @@ class Appointer:
         self._serving.pop(candidacy.gateway, None)
 
     def serves(self, gateway: int, generation: int, venue: VenueState) -> None:
-        """Record that a gateway acts as `generation`. `venue` is UNKNOWN during its first attempt to connect."""
+        """Record that `gateway` is serving as `generation`. `venue` is UNKNOWN while it first connects to the venue."""
         self._serving[gateway] = generation, venue
         self._offers.pop(gateway, None)
 
@@ -58,7 +58,7 @@ class Appointer:
         self._serving.pop(gateway, None)
 
     def venue(self, current: Generation) -> VenueState:
-        """Return the venue state of the appointed generation; UNKNOWN if it is unreachable or has not started."""
+        """Return the venue state that the appointed gateway reported; UNKNOWN if it is unreachable or not serving."""
         generation, venue = self._serving.get(current.gateway, (-1, VenueState.UNKNOWN))
         return venue if generation == current.number else VenueState.UNKNOWN
 

@@ -69,7 +69,7 @@ class GatewayLinks(LogFollower):
         return self._state.generations.current.gateway
 
     def reaches_gateway(self) -> bool:
-        """Return whether this node reaches the appointed gateway, or a gateway that it would appoint as leader."""
+        """Return whether this node could trade as leader: it reaches the appointed gateway or a possible successor."""
         return self._appointer.reaches_gateway(self._known, time.monotonic())
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
@@ -79,7 +79,10 @@ class GatewayLinks(LogFollower):
         self._follow_log(None)
 
     def _follow_log(self, epoch: int | None) -> None:
-        """Act on a new appointment. `epoch` is that of the entry just applied, or None after a snapshot."""
+        """Switch to the gateway that the log has appointed, if it changed.
+
+        `epoch` is the epoch of the entry just applied, or None after a snapshot.
+        """
         self._rules.follow_log()
         current = self._state.generations.current
         if current is self._known:
@@ -144,7 +147,7 @@ class GatewayLinks(LogFollower):
             relaying.cancel()
 
     async def _appoint_forever(self) -> None:
-        """Notify the standbys when they are needed, and appoint a gateway while this node leads."""
+        """Tell the standby gateways when one must take over. While this node leads, also commit the appointment."""
         while True:
             has_standby = any(gateway != self.active for gateway in self._state.generations.keys)
             is_watching = has_standby or self._appointer.has_offers

@@ -48,7 +48,7 @@ class RulesRelay:
         return update if update is not None and self._state.venue_rules.is_news(update, current) else None
 
     async def run(self) -> None:
-        """Commit each update, until cancelled. A follower polls until it is committed, in case it becomes leader."""
+        """Commit each update of the order rules, until cancelled. A follower retries too, as it may become leader."""
         while True:
             await self._wake.wait()
             self._wake.clear()

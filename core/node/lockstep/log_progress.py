@@ -21,7 +21,7 @@ class LogProgress:
         self._waiting: deque[tuple[int, float, Callable[[], None]]] = deque(maxlen=WAITING_MAX)
 
     def advanced(self) -> None:
-        """Call after an entry was applied or a snapshot restored."""
+        """Wake the waiting tasks and run the due callbacks. Call it after each applied entry or restored snapshot."""
         self._advanced.set()
         for _ in range(len(self._waiting)):
             index, until_s, act = waiter = self._waiting.popleft()
@@ -33,7 +33,8 @@ class LogProgress:
     def when_reached(self, index: int, timeout_s: float, act: Callable[[], None]) -> None:
         """Call `act` when entry `index` is applied, unless that takes longer than `timeout_s`. `act` must not raise.
 
-        Unlike a task, `act` runs in the same iteration of the event loop, so its messages share a packet with the vote.
+        `act` runs in the event loop iteration that applies the entry, which a task would not. Its messages can
+        therefore share a packet with this node's consensus vote.
         """
         if self._state.applied_index >= index:
             act()

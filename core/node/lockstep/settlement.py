@@ -45,8 +45,10 @@ class Settlement:
         return any(name not in in_doubt and name not in self._abandoned for name in self._state.open_decisions)
 
     def _pending(self, step: int) -> list[str]:
-        """Return the ids of the orders to wait for. An order of unknown outcome blocks only its instrument, so skip
-        it."""
+        """Return the ids of the open orders from before `step` that are worth waiting for.
+
+        Orders of unknown outcome are skipped, because each blocks only its own instrument.
+        """
         skipped = self._abandoned.union(self._state.generations.in_doubt)
         return [name for name, each in self._state.open_decisions.items() if each.step < step and name not in skipped]
 

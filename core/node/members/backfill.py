@@ -78,7 +78,7 @@ def read_excerpt(folder: Path, after: int, last: int) -> Excerpt:
 
 
 def agreed_excerpt(excerpts: Collection[Excerpt], after: int, needed: int) -> Excerpt | None:
-    """Return the longest range from `after` on for which `needed` of the excerpts hold the same rows."""
+    """Return the longest excerpt starting at `after` on which at least `needed` of `excerpts` agree, or None."""
     for last in sorted({each.last for each in excerpts}, reverse=True):
         parts = [each.until(last) for each in excerpts if each.after == after and each.last >= last]
         for part in parts:
@@ -177,7 +177,10 @@ class HistoryBackfill:
             after = starts[needed - 1]
 
     async def _ask(self, after: int, last: int, needed: int) -> list[Excerpt]:
-        """Request a range from the voters and return their valid excerpts. Return early once `needed` are equal."""
+        """Request the history of entries (after, last] from the voters, and return their valid excerpts.
+
+        Stop waiting as soon as `needed` excerpts are identical.
+        """
         self._request_id += 1
         self._responses = asyncio.Queue()
         body = msgspec.msgpack.encode((after, last))

@@ -33,7 +33,7 @@ def lost_disk(name: str) -> SessionError:
 
 
 class DiskRegister:
-    """Exchanges and stores the random ids of the nodes' data folders, by which a node that lost its log is detected."""
+    """Detects a node that lost its log: each data folder gets a random id, which the other nodes remember."""
 
     def __init__(self, folder: Path, endpoint: Endpoint) -> None:
         self._folder, self._endpoint = folder / "disks", endpoint

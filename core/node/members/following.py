@@ -42,8 +42,10 @@ class NodeMembers:
         endpoint.roster_may_lag = self._is_spread or chain.revision > 0
 
     def claim_log(self, log: DurableLog, marker: Path) -> bool:
-        """Return whether this node has lost its log (see `claim_incarnation`). Raises SessionError if it must
-        rejoin."""
+        """Write this disk's id into `log` if it is empty, and return whether the node has lost an earlier log.
+
+        Raises SessionError if the node must join the swarm again. See `claim_incarnation`.
+        """
         if self._is_spread:
             is_empty = not log.read_all()
             if is_empty and marker.exists() and self._session.is_joined:
@@ -77,7 +79,7 @@ class NodeMembers:
         await self.disks.confirm(self._name, self._other_nodes)
 
     def _other_nodes(self) -> list[int]:
-        """Return the other nodes' ids, without the spare nodes in the first roster of a single-machine session."""
+        """Return the ids of the other nodes in the roster, except a single-machine session's unused spare nodes."""
         chain, count = self._chain, self._session.settings().nodes
         spare = {entry.public_key for entry in chain.first if entry.id >= count}
         nodes = chain.roster.of_role("node")
@@ -96,6 +98,6 @@ class NodeMembers:
         vouchers.update((entry.id, entry.public_key) for entry in self._chain.roster.of_role("operator"))
 
     def _dial(self) -> None:
-        """Dial all nodes and gateways in the roster. A lagging log might name only nodes that have left."""
+        """Dial all nodes and gateways in the roster, because the members in this node's log may all have left."""
         for peer in (*self._other_nodes(), *(entry.id for entry in self._chain.roster.of_role("gateway"))):
             self._endpoint.dial(peer)

@@ -44,7 +44,7 @@ class BarCheck:
             self._arrived.set()
 
     async def is_confirmed(self, step: int) -> bool:
-        """Return whether a quorum has the same bars at `step`; always False if the previous step is undecided."""
+        """Return whether a quorum confirms this node's bars of `step`; always False if the step before is undecided."""
         if int(self._state.decided_step.min()) != step - 1:
             return False
         needed, own = self._state.opinion_quorum - 1, (step, self._digest(step))

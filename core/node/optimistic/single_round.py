@@ -72,7 +72,7 @@ class SingleRound:
         self._approved_ms = deadline_ms - time.monotonic() * 1e3
 
     def is_on(self, toggles: Toggles) -> bool:
-        """Return whether the toggles allow single rounds and the log has appointed a gateway."""
+        """Return whether single-round execution is enabled: the toggles allow it, and a gateway is appointed."""
         has_generation = self._state.generations.current.number > 0
         return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
 
@@ -109,10 +109,10 @@ class SingleRound:
             self.approve(batch.deadline_ms)
 
     def _learn(self, vetoes: list[int]) -> None:
-        """Fall back to two rounds while vetoes are likely to repeat.
+        """Decide from a batch's veto codes whether to fall back to two rounds, because vetoes are likely to repeat.
 
-        Vetoes cost more in a single round: a vetoed order reserves its exposure for a cycle or two. The entries also
-        lack the vetoes from which the other nodes would see that the leader should resign.
+        Vetoes cost more in a single round: a vetoed order reserves its exposure for a cycle or two. Also, single-round
+        entries record no vetoes, so the other nodes cannot see that the leader should resign.
         """
         if vetoes:
             self._is_optimistic = 0 in vetoes and set(vetoes) <= {0, Veto.MEMORY.value}
@@ -148,7 +148,7 @@ class SingleRound:
         await self.complete(sendable)
 
     async def complete(self, decisions: Iterable[OpenDecision]) -> None:
-        """Gather the opinions on any of `decisions` whose opinions are neither in the log entry nor kept here."""
+        """Request the peers' opinions again for those `decisions` that have none, in their log entry or in memory."""
         for place, decision in _by_place(decisions).items():
             if place not in self._gathered and not (batch := decision.batch()).opinions:
                 verifier = Verifier(self._state.membership.voter_keys)
@@ -156,7 +156,7 @@ class SingleRound:
                 self._keep(LateOpinions(*place, opinions, is_recalled=True))
 
     def opinions_on(self, index: int, part: int) -> bytes | None:
-        """Return the encoded opinions that the gateway needs with the certificate; None if the entry contains them."""
+        """Return the encoded opinions on payload `part` of entry `index`; None if the entry itself contains them."""
         return self._gathered.get((index, part))
 
     def take_unlogged(self) -> list[bytes]:
@@ -180,5 +180,8 @@ class SingleRound:
 
 
 def _by_place(decisions: Iterable[OpenDecision]) -> dict[tuple[int, int], OpenDecision]:
-    """Return one decision per batch, keyed by log index and payload number. Skip generation 0, which has opinions."""
+    """Return one decision per batch, keyed by log index and payload number.
+
+    Decisions of gateway generation 0 are skipped, because their log entries always contain the opinions.
+    """
     return {(each.committed.entry.index, each.part): each for each in decisions if each.generation}

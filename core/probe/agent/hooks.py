@@ -87,7 +87,7 @@ def _stub_code(code: CodeType, hook: Hook) -> CodeType:
 
 
 class Hook:
-    """Passes the calls of one function to `call`, while the function's code is replaced with `stub`."""
+    """Intercepts one function: while `stub` replaces the function's code, every call goes to the attribute `call`."""
 
     hide_frames = staticmethod(hide_frames)
 

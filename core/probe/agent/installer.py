@@ -108,7 +108,7 @@ class Installer:
             self.give_up_waiting()
 
     def resolve(self, span: Span) -> None:
-        """Install timing on the function that `span` names, wherever it is defined so far, or record why that fails."""
+        """Look up the function that `span` names and instrument it. If it cannot appear later, mark it as missing."""
         module, _, path = span.name.partition(":")
         head, *rest = path.split(".")
         places = [*self.modules, vars_of(sys.modules.get("__main__"))]
@@ -193,7 +193,7 @@ class Installer:
             hook.exchange(recorder.wants(span))
 
     def _note_framework(self, cycle: Span) -> None:
-        """Treat the cycle function's package as a framework if it is installed, or if a recipe names stages in it."""
+        """Mark the cycle function's package as a framework if it is an installed package, or has configured stages."""
         package = cycle.name.partition(":")[0].partition(".")[0]
         named = self._config["spans"] + self._config["overrides"]
         is_installed = cycle.file.startswith(STDLIB) or "-packages" + os.sep in cycle.file
@@ -209,7 +209,7 @@ class Installer:
     # Functions that nobody has named
 
     def time(self, target: Any, role: Role) -> None:
-        """Time a function, unless it is timed already or has been removed as a stage."""
+        """Start timing the function `target`, unless it is already timed or was dropped as a stage earlier."""
         layers, hooks = layers_of(target), self._recorder.hooks
         if any(hooks[layer].span.state is State.TIMED for layer in layers if layer in hooks):
             return
@@ -219,7 +219,7 @@ class Installer:
             self._install(span, target)
 
     def _time_callees(self, function: FunctionType, args: tuple[Any, ...]) -> None:
-        """Time what the cycle function seems to call, so that even its first cycle has stages."""
+        """Guess from its code which functions the cycle calls, and time them, so that the first cycle has stages."""
         hooks = self._recorder.hooks
 
         def own_callees(caller: Any, arguments: tuple[Any, ...]) -> dict[str, tuple[Any, Any]]:
@@ -269,7 +269,10 @@ class Installer:
 
 
 class _Watcher:
-    """Traces a module's top-level lines until its functions are defined, so that their first call is timed too."""
+    """Traces a module during its import, to instrument its functions as soon as they are defined.
+
+    This times even a call that the module's top-level code makes.
+    """
 
     def __init__(self, installer: Installer, recorder: Recorder) -> None:
         self._installer = installer

@@ -80,7 +80,10 @@ class Link:
             return False
 
     def exchange(self) -> list[Any]:
-        """Send what fits and return the commands that have arrived. Raise OSError if the listener is gone."""
+        """Send as much queued data as the socket accepts, and return the commands that have arrived.
+
+        Raises OSError if the listener is gone.
+        """
         if not self.is_ours():
             raise ConnectionError
         try:
@@ -119,7 +122,10 @@ class Reporter:
         self._was_open = False
 
     def report(self, last: bool = False) -> None:
-        """Queue everything new. Cycles and calls are collected first, so that their spans and nodes are known."""
+        """Queue everything that has not been sent yet.
+
+        Cycles and calls are read before spans and nodes, so that every span and node that they refer to is included.
+        """
         link, recorder, sampler = self.link, self._recorder, self._sampler
         cycles = [recorder.finished.popleft() for _ in range(len(recorder.finished))]
         if len(link.unsent) > UNSENT_BYTES_MAX:  # The listener is stopped or slow.

@@ -83,7 +83,7 @@ def _cells(function: FunctionType) -> Namespace:
 
 
 def refusal_of(target: Any, layers: list[FunctionType]) -> str:
-    """Return why `target`, whose functions are `layers`, cannot be timed; "" if it can."""
+    """Return why `target` cannot be timed, or "" if it can. `layers` is the result of `layers_of(target)`."""
     if issubclass(type(target), type):
         return "it is a class; name one of its methods"
     if not layers:
@@ -95,7 +95,10 @@ def refusal_of(target: Any, layers: list[FunctionType]) -> str:
 
 
 def module_names(namespace: Namespace) -> list[str]:
-    """Return the names by which a module can be referred to. The last is displayed: `bot` for `python bot.py`."""
+    """Return all names under which the user may refer to a module.
+
+    The last name is the one to display, such as `bot` for the main module of `python bot.py`.
+    """
     names = [str(namespace.get("__name__"))]
     if names == ["__main__"]:
         file = str(namespace.get("__file__"))

@@ -35,7 +35,10 @@ SWITCHES_MAX = 4
 
 
 class Recorder:
-    """The spans and cycles of this process. Python 3.11 reads attributes fastest while there are fewer than 30."""
+    """Records the spans and cycles of the profiled process.
+
+    Keep its attributes below 30: Python 3.11 reads them more slowly from there on.
+    """
 
     def __init__(self) -> None:
         self.pid = 0
@@ -101,7 +104,7 @@ class Recorder:
         return self.spans.setdefault(name, Span(len(self.spans), name, role))
 
     def wants(self, span: Span) -> bool:
-        """Return whether the span's functions should have the probe's code now."""
+        """Return whether the span's functions should be instrumented at the moment."""
         always = span.role in (Role.CYCLE, Role.INTERNAL) or bool(span.trials)
         return span.state is State.TIMED and (self.active if always else self.timing)
 
@@ -118,7 +121,7 @@ class Recorder:
     # Calls
 
     def position(self, call: Call) -> Node:
-        """Return the node of the running code, which is inside `call`."""
+        """Return the call-tree node at which the current thread is running. `call` is the enclosing call."""
         if call.thread == thread_id():
             return call.top
         handed_over = self.workers.get(thread_id())
@@ -151,7 +154,10 @@ class Recorder:
             self.add_up(cycle, call.node, call.start, end)
 
     def add_up(self, cycle: Cycle, node: Node, start: int, end: int) -> None:
-        """Count a call for which its cycle has no room, or which ended outside a cycle."""
+        """Add a call's duration to running totals, without storing its start and end.
+
+        This is used if the cycle's list of intervals is full, or if the call ended outside a cycle.
+        """
         span = node.span
         if cycle.is_open and cycle.is_timed:
             totals = cycle.folded.setdefault(node, [0, 0])
@@ -191,7 +197,7 @@ class Recorder:
         return self.resting_thread == thread_id()
 
     def switch_mask(self) -> int:
-        """Return the mask of switches, which is fixed for the length of a cycle."""
+        """Return the on/off switches as a bit mask. The mask does not change during a cycle."""
         cycle = get_call().cycle
         if cycle.is_open:
             return cycle.switches
@@ -267,7 +273,7 @@ class Recorder:
         self._burst, self._period_first, self._period_began = BURST_CYCLES, self.begun, now
 
     def end_overdue_rest(self, now: int) -> None:
-        """Begin the next burst at once if the loop has slowed down since the pause was planned."""
+        """Resume timing early if the loop has slowed down. A fast loop is timed in bursts, with a rest between them."""
         if self.rest > 0 and now - self._period_began > 3e9 * BURST_CYCLES / TIMED_PER_S:
             self.rest = 0
 

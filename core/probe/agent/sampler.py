@@ -104,7 +104,10 @@ class Sampler:
             totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
 
     def _time_first_callee(self, stack: tuple[int, ...]) -> None:
-        """Time the user's function that the cycle calls in `stack`; a short program ends before the collector asks."""
+        """Start timing the outermost user function below the cycle in `stack`.
+
+        This does not wait for the collector's command, because a short program would end before it arrives.
+        """
         rows = (self.rows[index] for index in stack[1:])
         name = next((row[0] for row in rows if row[3] == "own" and row[4]), "")
         if name in self.targets and name not in self._installer.shared and not name.endswith("__"):
@@ -113,7 +116,7 @@ class Sampler:
                 self._installer.time(self.targets[name], Role.FOUND)
 
     def _stacks(self) -> Iterator[tuple[bool, tuple[int, ...], bool]]:
-        """Yield for each thread and task: whether it works for a cycle, its stack, and whether it is busy itself."""
+        """Yield (works for a cycle, stack, is busy) for each thread and waiting asyncio task."""
         cycles, threads = list(self._recorder.open), sys._current_frames()
         del threads[thread_id()]
         marked = {cycle.frame for cycle in cycles}
@@ -186,7 +189,7 @@ class Sampler:
         return code, index
 
     def _timeable(self, code: CodeType, namespace: Namespace) -> str:
-        """Return the name of the function that has `code`, or "" if it is a closure or cannot be timed."""
+        """Return the name of the function whose code object is `code`; "" if it is a closure or cannot be timed."""
         for name, target in () if code.co_name.startswith("<") else members_of(namespace):
             layers = layers_of(target) if name.endswith(code.co_name) else []
             if layers and layers[-1].__code__ is code and not refusal_of(target, layers):

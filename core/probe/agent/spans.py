@@ -59,7 +59,7 @@ class Span:
 
 
 class Node:
-    """A position in the call tree: `span`, reached through the spans of `parent`."""
+    """A node of the call tree: `span`, as called through the chain of spans that ends at `parent`."""
 
     __slots__ = ("children", "index", "parent", "path", "span")
 
@@ -72,10 +72,13 @@ class Node:
 
 
 class Call:
-    """A span or cycle in progress, held in a context variable. `previous` is the enclosing call, None after the end.
+    """A span or cycle in progress, held in a context variable.
 
-    Setting the variable is the largest cost of a span. Plain functions and blocks cannot interleave with other tasks,
-    so on this call's thread they get no `Call`: they move `top` down the tree from `node` and push onto `starts`.
+    `previous` is the enclosing call, or None once this call has ended.
+
+    Setting the variable is the largest cost of a span, so synchronous functions and blocks on this call's thread get no
+    `Call` of their own. They cannot interleave with other tasks, so it is enough that they set `top` to their call-tree
+    node and push their start time onto `starts`.
     """
 
     __slots__ = ("cycle", "node", "previous", "span", "start", "starts", "thread", "top")
@@ -99,7 +102,10 @@ class Call:
 
 
 class Cycle:
-    """One pass of the loop. `room` is the maximum length of `intervals`, and 0 unless the cycle is open and timed."""
+    """One pass of the program's loop.
+
+    `room` is the maximum length of `intervals`. It is 0 unless the cycle is open and being timed.
+    """
 
     number = 0
     switches = 0

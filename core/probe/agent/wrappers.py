@@ -152,7 +152,7 @@ def _async_cycle(function: Function, hook: Hook, recorder: Recorder) -> Function
 
 
 def _switched(hook: Hook, recorder: Recorder) -> Function:
-    """Return a function that runs the `--try` replacement whose switch is on, and otherwise the original."""
+    """Return a function that calls a `--try` replacement if its switch is on, and the original otherwise."""
     old, indices = hook.clone, hook.span.trials
     deciding: ContextVar[bool] = ContextVar("tradetui_try", default=False)
 
@@ -188,7 +188,7 @@ def _switched(hook: Hook, recorder: Recorder) -> Function:
 
 
 def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
-    """Wrap `function` so that a sample of its calls first fork the process, to compare it with its replacement."""
+    """Wrap `function` so that sampled calls fork the process. The fork compares it with its `--try` replacement."""
     span, mask = hook.span, sum(1 << index for index in hook.span.trials)
 
     def compared(*args: Any, **kwargs: Any) -> Any:

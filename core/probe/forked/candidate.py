@@ -43,7 +43,10 @@ def load_candidate(name: str, old_name: str, old: Callable[..., Any]) -> Callabl
 
 
 def load_in_copy(name: str, old_name: str, old: Callable[..., Any]) -> Callable[..., Any]:
-    """Load the new function in a forked copy. If the import fails and has loaded numba, retry without cache writes."""
+    """Load the new function in a forked copy of the program.
+
+    If that imports numba and fails, retry with numba's cache read-only, because the copy may not write files.
+    """
     had_numba = "numba" in sys.modules
     try:
         return load_candidate(name, old_name, old)

@@ -70,7 +70,7 @@ class Checkpoint:
         return changed
 
     def restore_again(self) -> None:
-        """Restore only what `restore` has found changed, which is fast and leaves the processor's caches warm."""
+        """Restore only the objects that an earlier `restore` found changed. This is fast and keeps CPU caches warm."""
         for saved in self._changed.values():
             saved.restore()
 
@@ -193,7 +193,10 @@ class Checkpoint:
             yield read(name)
 
     def _save_lru_cache(self, function: Any) -> None:
-        """Save the cache's keys, so that a restore removes only later entries and the real call's hits remain."""
+        """Save the keys of an `lru_cache`, so that a restore removes only the entries added later.
+
+        Clearing the whole cache would turn the real call's hits into misses.
+        """
         tables = [each for each in gc.get_referents(function) if type(each) is dict and each is not function.__dict__]
         table = tables[-1]
         if len(table) == function.cache_info().currsize:

@@ -298,7 +298,10 @@ class _Supervised:
         return CallOutcome(*self.receive(OVERHEAD_LIMIT_S))
 
     def repeated(self) -> Any:
-        """Return the repeated calls' times and results, and whether the new function keeps state; None on failure."""
+        """Wait for the worker to repeat the calls for timing, or return None if it fails.
+
+        Return the calls' times, their results, and whether the new function keeps state between calls.
+        """
         with contextlib.suppress(_Stop):
             return self.receive(4 * self._comparison.turn.limit_s)
         return None

@@ -80,7 +80,10 @@ class Isolation:
         self._buffers: list[Any] = []
 
     def enter(self) -> None:
-        """Replace the descriptors and install the audit hook. Slower guards come later, as the program waits here."""
+        """Begin isolating the forked child: replace its inherited file descriptors and install the audit hook.
+
+        The program is blocked meanwhile, so the slower guards are installed by other methods later.
+        """
         gc.disable()  # A collection would run finalizers of the program's objects.
         try:
             signal.signal(signal.SIGALRM, signal.SIG_DFL)
@@ -104,7 +107,7 @@ class Isolation:
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
     def restrict(self) -> None:
-        """Forbid file writes, writes to shared memory, and the functions that raise no audit event."""
+        """Forbid writes to files and shared memory, and disable the risky functions that the audit hook cannot see."""
         sys.dont_write_bytecode = True
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
@@ -134,7 +137,7 @@ class Isolation:
                     self._buffers.append(each)
 
     def before_call(self) -> None:
-        """Prepare a call: drain the `traps`, rewind the files, and hide existing objects from the garbage collector."""
+        """Prepare for the next call: clear the record of descriptor use, rewind the files, and run `gc.freeze`."""
         for descriptor in self.traps:
             with contextlib.suppress(BlockingIOError):
                 while os.read(descriptor, 65536):

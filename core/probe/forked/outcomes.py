@@ -32,7 +32,7 @@ class CallOutcome(NamedTuple):
 def outcome_of(
     old: Callable[..., Any], arguments: Iterable[tuple[str, Any]], result: Any, exception: str
 ) -> CallOutcome:
-    """Return the outcome of a call of the old or the new function. `old` determines which globals are included."""
+    """Describe what a call left behind: its result or exception, its arguments, and the globals that `old` uses."""
     outcome = CallOutcome(exception, describe_result(result), {}, {})
     for name, value in arguments:
         outcome.arguments[f"argument {name}"] = describe(value, ARGUMENT_NODES_MAX)
@@ -67,7 +67,10 @@ def compare_globals(old: CallOutcome, new: CallOutcome, tolerance: float) -> lis
 
 
 def drift(outcomes: tuple[CallOutcome, CallOutcome], results: list[Description], tolerance: float) -> set[str]:
-    """Return the paths, such as `result[0]`, at which repeated calls' `results` differ from the first calls'."""
+    """Return the paths, such as `result[0]`, at which a function's result changed when it was called again.
+
+    `outcomes` are the first calls of the old and the new function, and `results` come from their repeated calls.
+    """
     pairs = zip(outcomes, results)
     return set().union(*(paths(islice(findings(a.result, b, "result", tolerance), FINDINGS_MAX)) for a, b in pairs))
 
@@ -77,7 +80,7 @@ def paths(found: Iterable[Finding]) -> set[str]:
 
 
 def is_lazy(found: list[Finding]) -> bool:
-    """Return whether a result holds an object, such as an iterator, whose work may not have been done."""
+    """Return whether `found` shows a result that may be evaluated lazily, such as an iterator."""
     return any(each.kind == OPAQUE and _root(each) == "result" for each in found)
 
 

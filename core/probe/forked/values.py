@@ -46,7 +46,7 @@ _RESOURCES = {
 
 
 class Finding(NamedTuple):
-    """A place where two descriptions differ, or where they cannot be compared."""
+    """A part in which two compared values differ, or which cannot be compared."""
 
     kind: str
     """`difference`, `opaque` or `cut`."""
@@ -77,7 +77,7 @@ def without_addresses(text: str) -> str:
 
 
 def describe(value: Any, nodes_max: int, is_result: bool = False) -> Description:
-    """Convert `value` to at most about `nodes_max` nodes that another process can compare.
+    """Convert `value` to a description that another process can compare, cut off at about `nodes_max` nodes.
 
     With `is_result`, an iterator is marked as not comparable, because its work has not been done yet.
     """

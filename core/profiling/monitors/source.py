@@ -150,7 +150,10 @@ class ProgramSource:
         return SwarmTrace(msgspec.convert(await self._request(Action.TRACE), tuple[CycleTrace, ...]))
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
-        """Write a profile export and return its folder. A read-only monitor or an ended program gives no samples."""
+        """Export the profile and return its folder.
+
+        The export has no stack samples if this monitor is read-only or the program has ended.
+        """
         before = self.snapshot()
         files: dict[str, bytes] = await self._request(Action.SAMPLE, seconds=seconds) if self.may_stop else {}
         if not self._listening.done():

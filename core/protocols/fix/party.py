@@ -47,7 +47,7 @@ class Counterparty:
         return [(553, keys.api_key), (95, len(signature)), (96, signature)]
 
     def with_fields(self, pairs: Pairs, of: Set[int] | None = None) -> Pairs:
-        """Return `pairs` plus the `order_fields` that it lacks, restricted to the tags in `of` if that is given."""
+        """Return `pairs` plus the configured `order_fields` that it lacks. If `of` is given, add only those tags."""
         taken = {tag for tag, _ in pairs}
         more = [(tag, value) for tag, value in self.order_fields if tag not in taken and (of is None or tag in of)]
         return [*pairs, *more]

@@ -276,7 +276,7 @@ class FixSession:
             self._store.received(sequence + 1)
 
     def _leave(self, reason: str, now: float) -> list[Effect]:
-        """Send a Logout for the peer's error. If logged on, wait briefly so that the peer can read the reason."""
+        """Send a Logout because the peer made an error. If logged on, delay the disconnect so that it can be read."""
         logout = self._admin(LOGOUT, [(58, reason)], now)
         if not self.is_logged_on:
             return [logout, *self._end(reason)]
@@ -340,7 +340,10 @@ class FixSession:
         return effects
 
     def _reset(self, now: float, is_answered: bool) -> None:
-        """Reset both sequence numbers to 1. If `is_answered`, the Logon that we already sent counts as number 1."""
+        """Reset both sequence numbers to 1.
+
+        `is_answered` means that the peer reset them in response to our Logon, which then counts as our message 1.
+        """
         self._store.reset()
         self._early.clear()
         self._gap_until = self._held = 0

@@ -76,11 +76,11 @@ class MessageStore:
         self._reserved = number
 
     def rest(self) -> None:
-        """Give up the unused reserved numbers, so that the store can be reopened without a gap."""
+        """Release the outgoing sequence numbers that are reserved but unused, so that a restart leaves no gap."""
         self._reserve(self.next_out)
 
     def received(self, next_in: int) -> None:
-        """Mark all messages below `next_in` as processed. Until `keep_received`, a restart requests them again."""
+        """Mark all messages below `next_in` as processed, in memory only. `keep_received` persists the mark."""
         self.next_in = next_in
 
     def keep_received(self) -> None:

@@ -57,7 +57,7 @@ def alert_id(kind: str, entry: Entry) -> str:
 
 
 class AlertLedger:
-    """One recorder's copy of the queue."""
+    """One recorder's copy of the alert queue, which holds the latest alert of each kind."""
 
     def __init__(self, now_s: float) -> None:
         # Numbers start at the time in milliseconds, so that a recorder that lost its file reuses no id.
@@ -75,7 +75,7 @@ class AlertLedger:
         return LedgerState(self._first_number, dict(self._entries), sorted(self._standing))
 
     def tick(self, standing: Collection[str]) -> None:
-        """Advance the expiry counters by one check. `standing` holds the kinds whose cause persists."""
+        """Mark the alert kinds in `standing` as active, and age the other active kinds. Call it once per check."""
         self._elsewhere = {kind: looks - 1 for kind, looks in self._elsewhere.items() if looks > 1}
         self._standing = {kind: looks - 1 for kind, looks in self._standing.items() if looks > 1}
         self._standing |= {kind: RECENT_LOOKS for kind in standing if kind in self._seen}
@@ -94,7 +94,10 @@ class AlertLedger:
         self._trim()
 
     def merge(self, other: LedgerState, recent_looks: int = 0) -> None:
-        """Merge another recorder's queue. Treat its active alerts as active for `recent_looks` more checks."""
+        """Merge another recorder's alert queue into this one.
+
+        Its active alerts count as active for the next `recent_looks` calls of `tick`, so `add` does not duplicate them.
+        """
         self._first_number = max(self._first_number, other.first_number)
         if recent_looks:
             self._elsewhere |= {kind: recent_looks for kind in other.standing if kind in other.entries}
@@ -110,7 +113,7 @@ class AlertLedger:
         self._trim()
 
     def _is_later(self, kind: str, ours: Entry, theirs: Entry) -> bool:
-        """Return whether our undelivered alert is a later occurrence than `theirs`, but was numbered independently."""
+        """Return whether our undelivered alert is a newer occurrence than `theirs`, even if its number is no higher."""
         is_own = bool(ours.text) and self._seen.get(kind) == ours.number and kind not in self._elsewhere
         return is_own and ours.raised_s > theirs.raised_s + SAME_OCCURRENCE_S
 

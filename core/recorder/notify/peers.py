@@ -72,7 +72,7 @@ class RecorderPeers:
         return not self.is_listening and all((self._turn, self._identity.id) < each for each in living)
 
     def pass_turn(self) -> None:
-        """Let another recorder send; this one may be cut off from the webhook."""
+        """Hand the sending of alerts to another recorder, because this one may be unable to reach the webhook."""
         self._turn = 1 + max([self._turn, *(peer.turn or 0 for peer in self._peers.values())])
 
     def tick(self, *, is_linked: bool) -> list[Alert]:
@@ -127,7 +127,7 @@ class RecorderPeers:
         ledger.merge(note.ledger, RECENT_LOOKS if is_fresh else 0)
 
     def _allowed(self) -> dict[int, RosterEntry]:
-        """Return the members that may act as recorders: all monitors if the roster names no dedicated recorder."""
+        """Return the roster's recorders by id or, if it has none, all of its monitors."""
         monitors = [entry for entry in self._roster() if entry.role in MONITOR_ROLES]
         return {entry.id: entry for entry in [each for each in monitors if _is_recorder(each)] or monitors}
 

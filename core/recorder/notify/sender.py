@@ -78,8 +78,10 @@ class Allowance:
         self._last: Alert | None = None
 
     def take(self, found: Sequence[Alert], now_s: float) -> list[Message]:
-        """Return the alerts that the rate limit allows now, including the last suppressed alert if there is room
-        again."""
+        """Return the alerts in `found` that the rate limit allows now, and suppress the rest.
+
+        The last suppressed alert is returned by a later call, once the limit allows it.
+        """
         messages = []
         for alert in found:
             if self.is_full(now_s):
@@ -150,7 +152,7 @@ class Alerter:
         self.tell(found)
 
     def tell(self, found: Iterable[Alert]) -> None:
-        """Queue alerts without waiting for their cause to persist."""
+        """Queue the given alerts for sending, bypassing the checks of `AlertWatch`."""
         self._held.extend(found if self._target else ())
         if self._is_closing or self.peers is None or not self.peers.is_listening:
             while self._held:
@@ -230,7 +232,7 @@ class Alerter:
         self.ledger.merge(state, 2 * RECENT_LOOKS if age_s < SAME_OCCURRENCE_S else 0)
 
     async def _save_forever(self) -> None:
-        """Store the queue when it changes, and refresh the file's age while a condition persists."""
+        """Save the queue whenever it changes. While an alert is active, also save it periodically to keep it fresh."""
         failure, saved_s, is_last = "", 0.0, False
         while self._file is not None and not is_last:
             await self._look.wait()

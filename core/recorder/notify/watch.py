@@ -140,7 +140,7 @@ class AlertWatch:
         return [Alert(Severity.WARNING, text, "refused orders")]
 
     def _without_repeats(self, snapshot: SwarmSnapshot, fresh: list[OrderRow]) -> list[OrderRow]:
-        """Return the refusals whose cause is new. A lasting cause must not use up the alerts allowed per minute."""
+        """Drop the refused orders whose cause was seen recently, so that one cause cannot exhaust the alert limit."""
         if not fresh:
             return []
         since = self._looks - REPEAT_LOOKS - 10 * _step_s(snapshot)

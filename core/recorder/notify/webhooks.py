@@ -56,7 +56,7 @@ def _defused(text: str) -> str:
 
 
 def format_of(url: str, chosen: str = "auto") -> str:
-    """Return the value of `alert_format` to use for `url`."""
+    """Return the alert format `chosen` or, if that is "auto", the format of the service that `url` points to."""
     parts = urlsplit(url)
     if chosen != "auto":
         return chosen
@@ -66,7 +66,10 @@ def format_of(url: str, chosen: str = "auto") -> str:
 
 
 def alert_request(url: str, body: dict[str, object], chosen: str = "auto") -> urllib.request.Request:
-    """Build the request that shows the alert `body` at `url`. Raises ValueError."""
+    """Build the POST request that sends the alert `body` to the webhook `url`, in that service's format.
+
+    Raises ValueError for an invalid URL.
+    """
     form, text = format_of(url, chosen), f"{body['text']} (id {body['id']})"
     values: dict[str, object]
     if form == "ntfy":

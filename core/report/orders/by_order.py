@@ -35,7 +35,7 @@ class Decided(msgspec.Struct, array_like=True, tag=0, gc=False):
 
 
 class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
-    """An order's row in the journal with index `source` in `OrderSources.journals`."""
+    """An order as a gateway's journal records it. `source` is that journal's index in `OrderSources.journals`."""
 
     source: int
     terms: Terms
@@ -107,7 +107,7 @@ class FactsByOrder:
         return self._db.execute("SELECT *, COUNT(*) FROM trades GROUP BY instrument, id HAVING COUNT(*) > 1")
 
     def orders(self) -> Iterator[tuple[str, list[Fact]]]:
-        """Yield each client order id with its facts, in the order in which they were added."""
+        """Yield each client order id with the records added for it, oldest first."""
         decode = msgspec.msgpack.Decoder(Fact).decode
         for name, rows in groupby(self._db.execute("SELECT * FROM facts ORDER BY name, rowid"), itemgetter(0)):
             yield name, [decode(fact) for _, fact in rows]

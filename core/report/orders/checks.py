@@ -105,9 +105,10 @@ class OrderChecks:
     def _as_known(
         self, decision: Decided | None, rows: dict[int, Journalled], reported: Reported | None
     ) -> Reported | None:
-        """Return the swarm's own record of the order; None if it is missing from the journal that must hold it.
+        """Return the swarm's own record of the order, or None if the journal that should hold it does not.
 
-        The record is the journal's row if one journal handled the order from start to end, and otherwise its reports.
+        If one gateway's journal covers the order from start to end, the record is that journal's row. Otherwise it is
+        built from the order's execution reports.
         """
         journals = self._sources.journals
         source = max(rows, default=NODES) if reported is None else reported.sources[0]
