@@ -267,7 +267,10 @@ class RulesSource(Protocol):
         """Fetch the order rules again. Raises ConnectorError; the previous rules then stay in force."""
 
     def allow_unlisted(self) -> None:
-        """Treat a symbol that the venue does not know as delisted, not as a sign of the wrong venue."""
+        """From now on, treat a symbol that the venue does not know as delisted.
+
+        Until this is called, an unknown symbol is taken to mean that the session is connected to the wrong venue.
+        """
 
 
 @runtime_checkable

@@ -89,7 +89,7 @@ class DoubtWatch:
         return self.settles_at_ms(request) if request.deadline_ms and self.venue_enforces_deadlines else None
 
     def counts(self) -> tuple[int, int]:
-        """Return how many orders have an unknown outcome, and how many of those cannot expire without an operator."""
+        """Return two counts: orders whose outcome is unknown, and those of them that never expire by themselves."""
         orders = self.orders()
         return len(orders), sum(self.gives_up_at_ms(order.request) is None for order in orders)
 
@@ -160,7 +160,10 @@ class DoubtWatch:
             self._on_end()
 
     async def _check(self, name: str) -> float:
-        """Query the order once, and expire it if it is overdue and not found. Return the longest useful pause, in s."""
+        """Query the order once, and expire it if the venue does not know it and it can no longer arrive.
+
+        Return the maximum number of seconds to wait before the next query.
+        """
         order = self._in_doubt(name)
         if order is None or not self._sender.is_connected():
             return PAUSE_S_MAX

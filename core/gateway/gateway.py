@@ -344,7 +344,7 @@ class Gateway(Generic[CertificateT]):
         return self._ledger.reports_since(sequence, limit)
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Return (instrument, log index, step) of each instrument's newest order with a Byzantine certificate."""
+        """Return (instrument, log index, step) of the newest Byzantine-certified order in each instrument."""
         return self._journal.decided_steps()
 
     @property
@@ -402,7 +402,10 @@ class Gateway(Generic[CertificateT]):
             self._link.reconcile_soon()
 
     def _orders(self, requests: Sequence[OrderRequest]) -> list[Order]:
-        """Return each request's existing or new order, without staging it. Raises InvalidOrder or OtherTerms."""
+        """Return the stored order for each request, or a new order if there is none. The ledger is not changed.
+
+        Raises InvalidOrder or OtherTerms.
+        """
         found: dict[str, Order] = {}
         names = [request.client_order_id for request in requests]
         for name, request, stored in zip(names, requests, self._ledger.get_all(names), strict=True):

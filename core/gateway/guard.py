@@ -122,13 +122,13 @@ class OrderGuard:
         self._electorates.append(Electorate(epoch, Verifier(membership.voter_keys), len(membership.voters)))
 
     def _electorate(self, epoch: int) -> Electorate:
-        """Return the voters of `epoch`, or the current voters once that epoch's grace period has ended."""
+        """Return the voters of `epoch`. Replaced voters expire after `MEMBERS_GRACE_S`; the current ones then apply."""
         now_s = time.monotonic()
         of_then = [each for each in self._electorates if each.epoch <= epoch and each.until_s > now_s]
         return of_then[-1] if of_then else self._electorates[-1]
 
     def verifiers(self, epoch: int) -> list[Verifier]:
-        """Return the verifiers for opinions on an entry of `epoch`: [that epoch's voters, the current voters]."""
+        """Return two signature verifiers for the nodes' opinions: for the voters of `epoch`, and the current voters."""
         return [self._electorate(epoch).verifier, self._electorates[-1].verifier]
 
     def set_limits(self, limits: Limits) -> None:
@@ -237,9 +237,10 @@ class OrderGuard:
         return [wanted[position] for position in positions]
 
     def check(self, committed: Committed, requests: list[OrderRequest], part: int = 0) -> dict[str, str]:
-        """Return the reason by client order id for each order that vetoes, limits or the trading state forbid.
+        """Check orders against the vetoes, the limits and the trading state.
 
-        Raises GuardError if the state machine denied one of the orders, which no honest leader would request.
+        Return {client order id: reason} for the orders that must not be sent. Raises GuardError if the state machine
+        denied one of the orders, which no honest leader would request.
         """
         decisions = self._decisions(self.payload(committed, part))
         self._refuse_denied(committed.entry.index, part, decisions, requests)

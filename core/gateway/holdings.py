@@ -27,7 +27,7 @@ def in_steps(amount: Decimal, scale: DecimalScale) -> Decimal:
 
 
 def whole_lots(before: Decimal, quantity: Decimal, lot: DecimalScale) -> int:
-    """Return how many whole lots a trade of `quantity` completes, if `before` of its order was already filled."""
+    """Return how many whole lots an order gains when its filled quantity grows from `before` by `quantity`."""
     return int((before + quantity) / lot.step) - int(before / lot.step)
 
 
@@ -59,22 +59,25 @@ class Holdings:
 
     @property
     def rests(self) -> tuple[str, ...]:
-        """The fractions as text for the journal: first the cash's, then each instrument's, with any deferred cash."""
+        """The unreported fractions, as text for the journal: one item for the cash, then one per instrument.
+
+        If cash is deferred to an instrument's next fill, that amount follows the instrument's fraction after a space.
+        """
         waiting = {at + 1: f" {quanta}" for at, quanta in self._waiting_quanta.items()}
         return tuple(f"{self._rests.get(at, 0)}{waiting.get(at, '')}" for at in range(len(self)))
 
     @property
     def untold_quanta(self) -> int:
-        """Whole quanta of cash that are not reported yet, because they come from trades of less than a lot."""
+        """Cash, in whole units (quanta), that is not reported yet because it comes from trades of less than a lot."""
         return math.floor(self._rests.get(0, 0)) + self.waiting_quanta
 
     @property
     def waiting_quanta(self) -> int:
-        """The unreported cash, in quanta, that is deferred to the instruments' next fills."""
+        """Cash, in the session's units (quanta), that will be reported with the instruments' next fills."""
         return sum(self._waiting_quanta.values())
 
     def adopt(self, rests: Sequence[Decimal]) -> None:
-        """Replace the fractions with those that the venue reports. Cash deferred to a next fill is kept."""
+        """Replace the unreported fractions of cash and lots with the venue's. Cash deferred to a later fill is kept."""
         self._rests = {at + 1: Decimal() for at in self._waiting_quanta} | dict(enumerate(rests))
 
     def lots_lost(self, account: Balances, earlier: EarlierBooks) -> dict[int, int]:

@@ -43,7 +43,10 @@ class TradingGate:
     """The trading state that the gateway enforces, kept in a file across restarts."""
 
     def __init__(self, keys: Mapping[int, bytes], gateway_id: int, file: Path) -> None:
-        """`keys` are the authorised signers. `file` stores the last applied change; a damaged file means HALTED."""
+        """Restore the trading state from `file`, which stores the last applied change. If it is damaged, start HALTED.
+
+        `keys` are the public keys that may sign a change.
+        """
         self._keys = keys
         self._gateway_id = gateway_id
         self._file = file
@@ -99,9 +102,10 @@ class TradingGate:
             self._keep(change)
 
     def withdraw_own_halt(self) -> bool:
-        """Undo this gateway's own uncommitted halt after a failover: the swarm ignores a replaced gateway's halt.
+        """Undo a halt that this gateway issued itself and that is not committed yet. Call this after a failover.
 
-        Return whether the state changed. Raises OSError if the state cannot be stored.
+        The swarm ignores the halt of a replaced gateway. Return whether the state changed. Raises OSError if the state
+        cannot be stored.
         """
         before, self._before_own_halt = self._before_own_halt, None
         if before is None:
@@ -162,7 +166,10 @@ class TradingGate:
         self.pressed_ns = max(change.pressed_ns, self.pressed_ns)
 
     def _keep(self, change: TradingChange) -> None:
-        """Store a change under the latest applied timestamp. A changed timestamp invalidates the stored signature."""
+        """Write `change` to the file, with its timestamp replaced by that of the newest applied change.
+
+        If the two timestamps differ, the stored signature is not valid.
+        """
         data = encode_trading(replace(change, pressed_ns=self.pressed_ns))
         replace_file(self._file, with_checksum(data), durable=True)
 
@@ -183,9 +190,10 @@ class LimitsGate:
     """The limits that the gateway enforces. A signed change applies once the swarm has committed it."""
 
     def __init__(self, operators: Mapping[int, bytes], first: Limits, file: Path) -> None:
-        """`operators` may change the limits. `file` stores the last applied change; without one, `first` applies.
+        """Load the last applied change of the limits from `file`; use the limits `first` if the file does not exist.
 
-        Raises ValueError if the file is damaged, because the stored limits may have been tighter.
+        `operators` holds the public keys that may sign a change. Raises ValueError if the file is damaged, because the
+        stored limits may have been tighter.
         """
         self._operators = operators
         self._file = file
@@ -201,7 +209,10 @@ class LimitsGate:
             self.limits, self._signed_ns = change.limits, change.signed_ns
 
     def confirmed(self, limits: Limits) -> None:
-        """Replace this host's configured limits with those that the voters signed, unless a change was applied."""
+        """Use the `limits` that the voters signed instead of those configured on this host.
+
+        Do nothing if an operator's change of the limits has already been applied.
+        """
         if not self._signed_ns:
             self.limits = limits
 
@@ -239,8 +250,10 @@ class GatewayMembers:
         rules: int = FIRST_RULES,
         warrants: Warrants | None = None,
     ) -> None:
-        """`first`, `mode` and `rules` describe the first epoch. `file` stores the last adopted state; a damaged file is
-        ignored, because the nodes report the state again."""
+        """Load the last adopted membership from `file`, or else start at epoch 1 with `first`, `mode` and `rules`.
+
+        `rules` is the log version. A damaged file is ignored, because the nodes report the membership again.
+        """
         self._file = file
         self.membership, self.modes, self.rules = self._read() or (first, {1: mode}, {1: rules})
         """The current membership, and the mode and log version of each known epoch."""

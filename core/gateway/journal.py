@@ -133,7 +133,10 @@ class OrderJournal:
             )
 
     def _convert(self) -> str | None:
-        """Convert an empty or older journal in one transaction. Return the format found; "2" has been converted."""
+        """Bring an empty or older journal to the current format in one transaction.
+
+        Return the format number from before the last conversion step: "2" if the journal was converted.
+        """
         self._db.execute("BEGIN IMMEDIATE")
         with self._db:
             if not rows.has_checksums(self._db):
@@ -222,7 +225,7 @@ class OrderJournal:
         return None if row is None else rows.order_of(row, row[TRADE_IDS])
 
     def orders(self, client_order_ids: Sequence[str]) -> dict[str, Order]:
-        """Return, by id, the requested orders that the journal holds. New ids cost at most one query in all."""
+        """Return the orders with these ids, by id, omitting unknown ones. If all are unknown, one query suffices."""
         with self._mutex:
             is_any_known = not self._entries.keys().isdisjoint(client_order_ids)
             if not is_any_known and not self._search_archive(lambda archive: archive.holds_any(client_order_ids)):
@@ -255,7 +258,7 @@ class OrderJournal:
         return epoch, term
 
     def decided_steps(self) -> list[tuple[int, int, int]]:
-        """Return (instrument, log index, step) of each instrument's newest order with a Byzantine certificate."""
+        """Return (instrument, log index, step) of the newest Byzantine-certified order in each instrument."""
         return self._select("decided")
 
     def baseline(self) -> Balances | None:

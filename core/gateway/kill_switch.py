@@ -101,14 +101,20 @@ class KillSwitch:
         self.obey()
 
     def detach(self, *, is_replaced: bool) -> None:
-        """Let go of the gateway when this process becomes a standby. The trading state is still tracked."""
+        """Stop controlling the gateway, because this process becomes a standby. The trading state is still tracked.
+
+        If another gateway has taken over (`is_replaced`), this gateway's own uncommitted halt is withdrawn.
+        """
         self.close()
         self._gateway, self._link_loss, self._was_connected = None, None, False
         if is_replaced:
             self._take(self._gate.withdraw_own_halt)
 
     def on_operator(self, sender: int, message: Application) -> None:
-        """Handle an operator's change and respond. A stricter state applies at once; any other waits for its commit."""
+        """Handle an operator's request to change the trading state, and respond.
+
+        A change to a stricter state applies at once. Any other change applies only once the swarm has committed it.
+        """
         try:
             change = decode_trading(bytes(unpack(message.body)["change"]))
             if change.signer != member_id(sender):
@@ -170,7 +176,10 @@ class KillSwitch:
             self._refused(sender, error)
 
     def remind(self, leader: int, *others: int) -> None:
-        """Ask these nodes to commit a change that so far applies only here, for example because there was no quorum."""
+        """Ask these nodes again to commit a change of the trading state that only this gateway has applied so far.
+
+        The earlier request may have failed, for example for lack of a quorum.
+        """
         change, now_s = self._gate.uncommitted, time.monotonic()
         if change is not None and now_s - self._taken_s >= REMIND_AFTER_S:
             self._taken_s = now_s
@@ -207,7 +216,10 @@ class KillSwitch:
         self._feed.event(Severity.ERROR, f"refused an operator command from node {sender}: {error}")
 
     def _take(self, word: Callable[[], bool]) -> None:
-        """Run the update `word`, then enforce the trading state even if saving it failed. Raises ValueError."""
+        """Call `word`, which changes the trading state, then enforce that state even if it could not be saved.
+
+        A ValueError from `word` is passed on.
+        """
         self._taken_s = time.monotonic()
         try:
             word()
@@ -260,7 +272,7 @@ class KillSwitch:
             self._link_loss = loop.call_later(self._link_loss_s, self.pull, reason)
 
     def pull(self, reason: str) -> None:
-        """Halt trading with the gateway's own signature. Only an operator can resume."""
+        """Halt trading on the gateway's own initiative, and ask the nodes to commit it. Only operators can resume."""
         # The halt must be newer than every applied change, even if the clock was set back, or the swarm would ignore
         # it.
         pressed_ns = max(time.time_ns(), self._gate.pressed_ns + 1)

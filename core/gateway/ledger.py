@@ -102,7 +102,7 @@ class OrderLedger:
         self._journal.write(baseline=baseline, rests=self._holdings.rests)
 
     def lots_lost(self, venue: Balances, earlier: EarlierBooks) -> dict[int, int]:
-        """Return, by instrument, the lots that went unreported with a lost journal. Call this before `adopt`."""
+        """Return, by instrument, the lots that were never reported because a journal was lost. Call before `adopt`."""
         return self._holdings.lots_lost(venue, earlier)
 
     def transfer(self, instrument: int, lots: int, cash_quanta: int) -> None:
@@ -181,7 +181,10 @@ class OrderLedger:
         return None
 
     def _book(self, order: Order, trade: VenueTrade, venue_order_id: int, is_counted: bool) -> Order:
-        """Stage and report a trade that is new to the order, and return the order. Raises RefusedTransition."""
+        """Add a new trade to the order, stage its execution report, and return the order. Raises RefusedTransition.
+
+        If the replicated log has already booked the trade (`is_counted`), the report has 0 lots and no fee.
+        """
         request, trade_id = order.request, trade.trade_id
         lots, fee = (0, 0) if is_counted else (trade.quantity_lots, trade.fee_quanta)
         if trade.settlement is None:
@@ -200,7 +203,10 @@ class OrderLedger:
         return after
 
     def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
-        """Add the fills that the log has already booked to the order, and report each with 0 lots."""
+        """Return the order updated with `counted`, the fills that the replicated log has already booked.
+
+        Each of these fills is reported with 0 lots, so that it is not booked twice.
+        """
         for trade_id, (lots, price_ticks) in counted.items():
             if lots and (after := fill(order, trade_id, lots, price_ticks, 0, update.venue_order_id)) is not None:
                 order = after
@@ -279,7 +285,7 @@ class OrderLedger:
 
 
 def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | None:
-    """Return the order with a trade at an external exchange added. The caller adds the fee."""
+    """Apply a trade from an external exchange to the order, and return the result. The caller adds the fee."""
     if trade.quantity_lots:
         return fill(order, trade.trade_id, trade.quantity_lots, trade.price_ticks, 0, venue_order_id)
     # The trade is less than a lot; a later trade completes the lot.
@@ -288,7 +294,10 @@ def _filled(order: Order, trade: VenueTrade, venue_order_id: int) -> Order | Non
 
 
 def _untold(order: Order, update: VenueUpdate) -> tuple[VenueTrade, ...]:
-    """Return the newly filled quantity as one trade, for a venue that reports only totals; empty if there is none."""
+    """Build one trade from the increase in an order's filled quantity, for venues that do not list single trades.
+
+    Return an empty tuple if the quantity has not increased, or if the update has no total value.
+    """
     lots = update.cumulative_quantity - order.cumulative_quantity
     if update.value_quanta is None or lots <= 0:
         return ()

@@ -148,7 +148,10 @@ class VenueLink:
         self._placement.updated(update)
 
     def drained(self) -> None:
-        """Journal the updates of one socket read, after a delay if orders are queued. On failure they stay staged."""
+        """Write the staged order updates to the journal; if that fails, they stay staged.
+
+        While orders are waiting to be sent, the write is delayed by `COMMIT_DELAY_S`.
+        """
         if not self._placement.has_queued:
             self._commit()
         elif self._commit_timer is None:

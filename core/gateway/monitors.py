@@ -96,7 +96,7 @@ class MonitorFeed:
         self._totals["sent"] += 1
 
     def clear_orders(self) -> None:
-        """Forget all orders, before a newly activated gateway restores those of its journal."""
+        """Forget all orders. A newly active gateway calls this before it restores the orders from its journal."""
         self._sent.clear()
         self._rows.clear()
         self._changes = TradeChanges()

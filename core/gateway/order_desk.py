@@ -184,7 +184,7 @@ class OrderDesk:
         self._refuse(sender, request.ids, error)
 
     def _send_new(self, sender: int, asked: Execute) -> None:
-        """Check, journal and send the new orders of a request. Known orders keep their outcome."""
+        """Check, journal and send the orders of a request, skipping those that were already sent or denied."""
         proof = decode(asked.proof)
         if not isinstance(proof, CommittedEntries) or len(proof.entries) != 1:
             raise GuardError("invalid order request: it must carry exactly one committed log entry as proof")
@@ -288,7 +288,10 @@ class OrderDesk:
         self._outcomes += [(node, report.client_order_id, report.state) for node in nodes]
 
     def _tell_outcomes(self) -> None:
-        """Send each node the outcomes of one read from the venue, in at most one PLACED and one CLOSED message."""
+        """Send the collected order outcomes to the nodes that requested the orders.
+
+        Each node gets at most one PLACED and one CLOSED message.
+        """
         outcomes, self._outcomes = self._outcomes, []
         for node in {node for node, _, _ in outcomes}:
             mine = {name: state for asked, name, state in outcomes if asked == node}
@@ -318,7 +321,7 @@ class OrderDesk:
 
 
 def ids_in(values: object) -> list[str]:
-    """Return the order ids of an unpacked `Execute` whose other fields may be malformed; empty if it has no ids."""
+    """Extract the order ids from a possibly malformed `Execute` message; return an empty list if it has none."""
     ids = values.get("ids") if isinstance(values, dict) else None
     return list(map(str, ids)) if isinstance(ids, list) else []
 

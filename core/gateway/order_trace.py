@@ -127,7 +127,7 @@ UNREADABLE: Final = (
 
 
 class VenueTimes:
-    """Fetches order timings from the session's own venue. It uses REST, so that orders are not delayed."""
+    """Fetches order timings from the session's own venue, over a separate REST connection so as not to delay orders."""
 
     def __init__(
         self,

@@ -29,7 +29,7 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
 def veto_denials(
     batch: DecisionBatch, requests: Iterable[OrderRequest], opinions: bytes, electorates: Sequence[Verifier]
 ) -> dict[str, str]:
-    """Return the reason by client order id for each request that the nodes' signed `opinions` veto.
+    """Return {client order id: reason} for the requests that the nodes have vetoed in their signed `opinions`.
 
     This is for single-round execution, where the opinions arrive after the commit. Raises ValueError if they are
     missing or forged; no order of the entry may then be sent.
@@ -54,7 +54,7 @@ def doubt_denials(requests: Iterable[OrderRequest], open_orders: Iterable[Order]
 
 
 def continues_log(handover: Handover, last_writer: bytes, last_sequence: int) -> bool:
-    """Return whether a journal holds the log's execution reports, followed only by reports that the log lacks.
+    """Return whether a journal can be reused: its execution reports must begin with all those in the replicated log.
 
     `last_writer` is the nonce of the gateway appointment that last wrote to the journal. If another gateway was active
     since, the log uses the same sequence numbers for different reports. A journal that ends before the log's last

@@ -137,7 +137,10 @@ class Placement:
         self._outbox.put(encoded, in_flight)
 
     def advance(self, step: int) -> asyncio.Future[int]:
-        """Advance a replaying venue once all queued orders are sent, so that each trades at its own step's prices."""
+        """Move a venue that replays a recording to market step `step`.
+
+        The orders already queued are sent first, so that they trade at the prices of their own step.
+        """
         moved: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._outbox.then(partial(self._advance, step, moved), moved.cancel)
         return moved
@@ -322,7 +325,7 @@ class Placement:
         self._outbox.answered(name)
 
     def settle_known(self) -> None:
-        """After a reconnect and its reconciliation, complete the outcomes that callers are still waiting for."""
+        """Give waiting callers the outcomes of their orders. Call this after reconnecting and reconciling."""
         self._settled += [name for name in self._waiters if self.known(name).state not in BEING_ANSWERED]
         self._settled += [order.request.client_order_id for order in self.doubts.orders()]
         self.doubts.wake()
@@ -452,7 +455,7 @@ class Outbox:
             self._send(order)
 
     def drop_queued(self) -> list[EncodedOrder]:
-        """Remove and return the queued orders, and run the queued barriers. Orders in flight are unaffected."""
+        """Remove and return the queued orders, and run the actions queued with `then`. Sent orders are unaffected."""
         unsent, turns = self._take_queue()
         for turn in turns:
             turn.act()

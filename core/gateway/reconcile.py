@@ -156,7 +156,10 @@ class Reconciler:
         return [] if self._doubts is None else self._doubts.orders()
 
     def _watch(self, order: Order) -> bool:
-        """Hand an order to `DoubtWatch` unless a short wait can settle it. Return whether it was handed over."""
+        """Have `DoubtWatch` keep querying an unacknowledged order in the background. Return whether it does so.
+
+        It declines an order whose outcome will be certain after a short wait.
+        """
         if self._doubts is None or not self._doubts.adopt(self._current(order)):
             return False
         self._commit()
@@ -167,8 +170,9 @@ class Reconciler:
         return self._ledger.get(order.request.client_order_id) or order
 
     async def resolve(self, order: Order, signed_until_ms: int) -> None:
-        """Query an order and journal the result, or keep querying it in the background. Raises ConnectorError.
+        """Find out from the venue what became of an order, and journal the result. Raises ConnectorError.
 
+        If the venue does not know the order, it is either watched in the background, or expired once it cannot arrive.
         `signed_until_ms` is the latest time at which this process can have signed the order, on the gateway's clock.
         """
         try:
@@ -266,7 +270,10 @@ class Reconciler:
         return await answered
 
     async def _known_trades(self) -> list[int]:
-        """Return each instrument's newest examined trade id. Trades from before this journal count as examined."""
+        """Return, for each instrument, the id of the newest trade that reconciliation need not look at again.
+
+        That includes the account's trades from before this journal was created.
+        """
         count, seen = len(self._instruments), self._journal.seen_trades()
         known = [max(self._journal.last_trade_id(i), seen.get(i, 0)) for i in range(count)]
         fresh = [i for i in range(count) if not known[i] and i not in seen]
@@ -308,7 +315,10 @@ class Reconciler:
             self._take_trade(current.request.client_order_id, found)
 
     def _take_trade(self, name: str, found: AccountTrade) -> None:
-        """Book a late trade of an order that the venue no longer knows, and whose lookup thus shows no trades."""
+        """Book a trade that was found in the account's history, for an order that the venue has forgotten.
+
+        Querying such an order would not reveal the trade.
+        """
         order, trade = self._ledger.get(name), found.trade
         if order is None or cause_of(order.reason) is not Cause.FORGOTTEN or trade.trade_id in order.trade_ids:
             return
@@ -329,7 +339,10 @@ class Reconciler:
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
 
     async def _take_baseline(self, known: Sequence[int], under_way: Callable[[], frozenset[str]] | None) -> None:
-        """Record the starting balances for later comparisons. While trading, this needs a moment without fills."""
+        """Record the account's starting balances, against which later balances are reconciled.
+
+        If orders or fills keep arriving during the query, nothing is recorded this time.
+        """
         count = len(self._instruments)
         if not isinstance(self._connector, AccountHistory):
             await self._missed_trades(known, under_way)
@@ -352,7 +365,7 @@ class Reconciler:
             return
 
     def _adopt_first(self, venue: Balances) -> None:
-        """Record the starting balances, and report any whole lots that went unreported with an earlier journal."""
+        """Record the starting balances, and report whole lots that were missed because an earlier journal was lost."""
         lost = {} if self.earlier_books is None else self._ledger.lots_lost(venue, self.earlier_books)
         self._ledger.adopt(venue)
         for at, lots in lost.items():
@@ -386,7 +399,10 @@ class Reconciler:
             self._suspected = None
 
     def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
-        """Record a balance comparison, and return whether its result has lasted too long to be caused by lag."""
+        """Return whether earlier checks found the same `found`, for long enough to rule out lagging venue balances.
+
+        A new value is remembered for the next call.
+        """
         if found != self._suspected:
             self._suspected, self._suspected_since_s = found, time.monotonic()
             return False

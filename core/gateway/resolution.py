@@ -119,7 +119,10 @@ class Resolutions(MonitorAnswers):
         return f"closed with {fill}, as typed; position and cash are corrected by a transfer"
 
     def _typed_fill(self, order: Order, resolution: Resolution) -> tuple[int, int]:
-        """Return what the operator's figures add to the position (lots) and the cash (quanta). Raises ValueError."""
+        """Return the change in position (lots) and cash (quanta) from a fill that an operator entered by hand.
+
+        Raises ValueError if the entered quantity, price or fee is invalid.
+        """
         request, scale = order.request, self._scale
         lot, tick = scale.lots[request.instrument], scale.ticks[request.instrument]
         lots = _amount("--filled", resolution.filled) / lot.step

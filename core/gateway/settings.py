@@ -47,7 +47,7 @@ class GatewaySettings:
         return time.time_ns() // 1_000_000 if self.clock is None else self.clock.now_ms()
 
     def skew_refusal(self, skew_ms: float) -> str:
-        """Return the error message for a venue whose clock is `skew_ms` ahead of `now_ms`, too far to trade."""
+        """Return the error message for a venue's clock that is too far off for trading: `skew_ms` ahead of `now_ms`."""
         if self.clock is not None and self.clock.is_known:
             return f"venue's clock is {skew_ms:.0f} ms off the market's; the venue must be the exchange of the prices"
         return f"venue's clock is {skew_ms:.0f} ms off this machine's clock; synchronise this machine's clock"

@@ -46,9 +46,10 @@ def is_by_time(trade_id: int) -> bool:
 
 
 def first_number_after(trade_id: int) -> int:
-    """Return the lowest number that a trade after `trade_id` can have.
+    """Return the lowest trade number that a trade after `trade_id` can have.
 
-    Numbers from `number_by_time` are unordered within a millisecond, so for them this is that millisecond's first.
+    Numbers from `number_by_time` are unordered within a millisecond, so the result for such an id is the lowest number
+    of the same millisecond.
     """
     return trade_id >> _HASH_BITS << _HASH_BITS if is_by_time(trade_id) else trade_id + 1
 

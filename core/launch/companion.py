@@ -17,8 +17,10 @@ from core.runtime.session import Session
 
 @contextlib.contextmanager
 def recorder_beside(name: str, session: Session) -> Iterator[None]:
-    """Run a recorder during the block, next to process `name`, if `on_alert` is set and this host has one observer
-    key."""
+    """Run a recorder during the block, so that a node or gateway started by hand in a multi-host swarm sends alerts.
+
+    This happens only if `on_alert` is set, this host has exactly one observer key, and no recorder runs yet.
+    """
     with contextlib.ExitStack() as stack:
         if name.startswith(("node", "gateway")) and not (is_service() or session.is_joined) and session.is_spread():
             _start(session, stack)

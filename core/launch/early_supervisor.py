@@ -43,9 +43,10 @@ _waiting: EarlySupervisor | None = None
 
 
 def launch(session: str | None, *, owned: bool) -> None:
-    """Start a supervisor for the named session, or for a new unnamed one. Do nothing if the session already exists.
+    """Start a supervisor before its session is created. `session` is the session's name, or None if it has none.
 
-    A failure here is not reported, because `start_swarm` then starts a supervisor itself and reports its failure.
+    Do nothing if the session already exists. A failure here is not reported, because `start_swarm` then starts a
+    supervisor itself and reports its failure.
     """
     global _waiting
     with contextlib.suppress(OSError, RuntimeError):
@@ -77,7 +78,7 @@ def may_be_running() -> bool:
 
 
 def planned_directory() -> Path | None:
-    """Return the directory in which the waiting supervisor expects a session that the user did not name."""
+    """Return the session directory that `launch` chose; None if the user named the session or no supervisor waits."""
     return None if _waiting is None or _waiting.is_named else _waiting.directory
 
 

@@ -58,7 +58,7 @@ class ForkedProcess:
 
 
 class Forking:
-    """The supervisor's connection to the helper process that forks."""
+    """The supervisor's connection to a helper process, which starts the swarm's processes by forking itself."""
 
     def __init__(self, pid: int, channel: socket.socket) -> None:
         self.pid = pid

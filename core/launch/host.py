@@ -24,8 +24,10 @@ def host_processes(session: Session, settings: Settings) -> tuple[str, ...]:
 
 
 def own_address(session: Session, name: str) -> str | None:
-    """Return the `--listen` value for process `name` of a manually configured multi-host swarm; None for other
-    swarms."""
+    """Return the roster address on which process `name` should listen.
+
+    Return None if it has none, or if the swarm is not a manually configured multi-host swarm.
+    """
     if session.is_joined or not session.is_spread():
         return None
     entry = next((entry for entry in session.roster() if entry.name == name), None)

@@ -50,11 +50,13 @@ def run_process(
     recording_mb_max: int | None = None,
     health: str | None = None,
 ) -> None:
-    """Run `venue`, `gateway`, `gateway-K`, `recorder` or `node-K` until SIGTERM (or SIGINT, or, when owned, until
-    standard input closes). On a joined host, `node`, `gateway` and `recorder` mean its own member of that role.
+    """Run the process `name`: `venue`, `gateway`, `gateway-K`, `recorder` or `node-K`.
 
-    `listen` is what the user asked for; see `core.runtime.endpoints.listen_address`, which raises SessionError. A
-    recorder keeps to `recording_mb_max` where it is given, else to the session's. `health` is the address of
+    It stops on SIGTERM or SIGINT and, if `owned`, when standard input closes. On a host added with `tradetui join`, the
+    names `node`, `gateway` and `recorder` mean that host's member with this role.
+
+    `listen` is the address that the user requested; see `core.runtime.endpoints.listen_address`, which raises
+    SessionError. `recording_mb_max` overrides the session's size limit for a recorder. `health` is the address of
     `/healthz` and `/readyz`.
     """
     write_plain_errors()
@@ -98,10 +100,10 @@ async def _run(
 
 @contextlib.asynccontextmanager
 async def _stoppable(name: str, session: Session, stopping: asyncio.Event, *, owned: bool) -> AsyncIterator[None]:
-    """Set `stopping` when an operator stops the swarm from another host, and exit with `EXIT_STOPPED` after the block.
+    """Let an operator on another host stop this process: set `stopping`, and exit with `EXIT_STOPPED` after the block.
 
-    A supervisor would restart the process, so a supervised process passes the order on to it. The embedded venue has
-    no link to operators: its gateway leaves a file for it.
+    A supervised process stops its supervisor instead, which would otherwise restart it. Operators cannot reach the
+    embedded venue, so the gateway writes a file that makes the venue stop.
     """
     ordered = asyncio.Event()
     order_file = session.directory / "venue" / "stop"
@@ -136,7 +138,10 @@ async def _stoppable(name: str, session: Session, stopping: asyncio.Event, *, ow
 
 
 async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> str | None:
-    """Return the member that a joined host runs under the name of a role; None if it stops before it is admitted."""
+    """Resolve a role such as `node` to this host's member name, if the host was added with `tradetui join`.
+
+    Wait until an operator admits the member, and return None if stopped first. Other names are returned unchanged.
+    """
     if not session.is_joined or name not in ("node", "gateway", "recorder"):
         return name
 
@@ -155,7 +160,10 @@ async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> 
 async def _while_member(
     work: Awaitable[None], session: Session, name: str, listen: str | None, stopping: asyncio.Event
 ) -> None:
-    """Run `work`, which ends when `stopping` is set. Raises as `stop_when_displaced`."""
+    """Await `work`, and set `stopping` to end it if the member `name` is revoked or moved to another address.
+
+    Raises SessionError after a revocation, and ConnectionError after a move.
+    """
     if name == "venue":
         await work
         return

@@ -24,7 +24,7 @@ from core.runtime.session import Session
 
 
 def main() -> None:
-    """Run the supervisor. In each process that is forked from it, run that process's member instead."""
+    """Run the supervisor. Forked processes also continue here, and run their node, gateway, venue or recorder."""
     write_plain_errors()
     directory = Path(sys.argv[1])
     begun = _begin() if _may_fork() else None

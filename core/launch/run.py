@@ -75,7 +75,7 @@ class CycleGoal:
         return len(snapshot.cycles) >= self.records
 
     def look(self, snapshot: SwarmSnapshot) -> int:
-        """Return the number of cycles to trade. It grows when records are permanently missing."""
+        """Return how many cycles the swarm must trade in all, adding one for each cycle whose record was lost."""
         now, had = self._clock(), len(snapshot.cycles)
         rests = any(node.node == snapshot.leader and node.activity == done(self.cycles) for node in snapshot.nodes)
         if had != self._had or not rests:
@@ -89,7 +89,7 @@ class CycleGoal:
 
 
 class MarketTrouble:
-    """Finds outages of a live market and refused requests, once per episode, as the recorder's alerts do."""
+    """Produces warnings about a live market's outages and refused requests. Each incident is reported once."""
 
     def __init__(self) -> None:
         from core.recorder.notify.watch import AlertWatch  # Imported late, so that it does not delay the swarm's start.

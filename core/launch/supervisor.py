@@ -99,8 +99,10 @@ class Child:
             await asyncio.wait({self.reader}, timeout=LAST_WORD_S)
 
     def idle_s(self, forking: int) -> float:
-        """Return the seconds since the process last used the CPU. Until it exists, watch the fork helper, pid
-        `forking`."""
+        """Return the seconds since the process last used the CPU.
+
+        If the process does not exist yet, the helper that forks it is measured instead; `forking` is the helper's pid.
+        """
         used_s = -1.0
         with contextlib.suppress(OSError):
             used_s = processor_s(self.process.pid if self.process else forking)
@@ -143,7 +145,7 @@ class Supervisor:
         self._stopping.set()
 
     def look_again(self) -> None:
-        """Start the wanted nodes that are not running, including failed ones, and stop the unwanted nodes."""
+        """Start this host's configured nodes that are missing or have failed, and stop any other nodes."""
         if not self._ready or self._stopping.is_set():
             return
         wanted = {name for name in host_processes(self._session, self._settings) if name.startswith("node")}
@@ -244,7 +246,7 @@ class Supervisor:
             await is_set_within(late[0].ready, PROGRESS_INTERVAL_S)
 
     def _is_spared(self, child: Child, group: list[Child]) -> bool:
-        """Return whether the start continues without `child`, because the other members can trade or send alerts."""
+        """Return whether `child` has failed but the swarm may start without it, as others can trade or send alerts."""
         if not child.failure:
             return False
         if self._is_spread:
@@ -334,7 +336,8 @@ class Supervisor:
     async def _fork(self, child: Child, log: BinaryIO) -> ForkedProcess | None:
         """Fork the process, or return None if it must be started as a new interpreter.
 
-        A restart never forks: the process would be back before a transient fault clears or a monitor shows the outage.
+        Restarts do not fork, because that is too fast: a transient fault could not clear, nor a monitor show the
+        outage.
         """
         if self._forking is None or child.restarts:
             return None
@@ -388,7 +391,10 @@ class Supervisor:
         self._say(self._failure or "stopped")
 
     async def _until_back(self, child: Child, timeout_s: float) -> None:
-        """Wait for a starting process, unless the swarm is being stopped during its own start."""
+        """During shutdown, wait up to `timeout_s` for `child` to become ready if it is starting or restarting.
+
+        If the swarm never finished starting, wait only for a recorder that has a failure to report.
+        """
         reports_failure = child.name == "recorder" and bool(self._failure)
         is_starting = child.name in self._watchers and child.state in ("restarting", "starting")
         if is_starting and (self._ready or reports_failure):

@@ -123,20 +123,22 @@ _KEYS = frozenset(("cycles", "replicates", "seed", "settings", "factors"))
 
 @dataclass(frozen=True, slots=True)
 class Factor:
-    """A toggle's key or a setting's name, with its levels. Effects are relative to the first level."""
+    """A toggle or setting that a sweep varies, and the values (levels) to try. The first level is the baseline."""
 
     name: str
     levels: tuple[Any, ...]
 
     @property
     def labels(self) -> list[Any]:
-        """The levels as they are shown and stored, without secrets."""
+        """The factor's values for display and storage, with secrets masked."""
         return [_label(self.name, level) for level in self.levels]
 
 
 def _label(name: str, value: Any) -> Any:
-    """Mask a setting's secrets. A 16-bit hash is appended: enough to tell values apart, too short to confirm a
-    guess."""
+    """Return a setting's value with its secrets masked.
+
+    A masked value gets a 16-bit hash appended: enough to tell values apart, but too short to confirm a guess.
+    """
     shown = shown_value(name, value)
     return value if shown == value else f"{shown} ({hashlib.sha256(str(value).encode()).hexdigest()[:4]})"
 
@@ -258,7 +260,10 @@ def flags_of(spec: SweepSpec, cell: tuple[int, ...]) -> dict[str, Any]:
 
 
 def runs_of(spec: SweepSpec) -> tuple[Run, ...]:
-    """Return all runs, by replicate. Each replicate is shuffled, so that drift favours no combination of levels."""
+    """Return all runs of a sweep: every combination of factor levels, once per replicate.
+
+    The order within each replicate is random, so that a gradual change in the machine's speed favours no combination.
+    """
     random = np.random.default_rng(spec.seed)
     cells = spec.cells()
     return tuple(

@@ -105,7 +105,10 @@ def unit_text(directory: Path, process: str, command: Sequence[str], user: int, 
 
 
 def _swarm(directory: Path) -> str:
-    """Return the session's name in characters that unit names allow; a digest keeps changed names distinct."""
+    """Return the session's name in a form that systemd allows in unit names.
+
+    If the name had to be altered, a hash of the original is appended to keep it unique.
+    """
     name = re.sub(r"[^A-Za-z0-9_-]", "_", directory.name)[:64]
     return name if name == directory.name else f"{name}-{hashlib.sha256(os.fsencode(directory.name)).hexdigest()[:8]}"
 

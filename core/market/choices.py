@@ -107,7 +107,7 @@ STARTING_CASH: Final = 1_000_000.0
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Requirements for tick sizes, lot sizes and length that are fixed before the data is read."""
+    """The caller's requirements for the market data to be loaded: tick sizes, lot sizes and minimum length."""
 
     cash: float = STARTING_CASH
     lots: Mapping[str, float] | None = None

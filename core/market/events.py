@@ -80,7 +80,10 @@ class PanelEvents:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Trades:
-    """One instrument's trades in file order. `ends[row]` is the number of trades up to that row's end, at least 1."""
+    """One instrument's trades in file order.
+
+    `ends[row]` is the cumulative number of trades at the end of the recording's time step `row`; it is at least 1.
+    """
 
     price: NDArray[np.int64]
     lots: NDArray[np.int64]

@@ -21,7 +21,10 @@ class Instrument:
 
 @dataclass(frozen=True, slots=True)
 class Instruments:
-    """A session's instruments and units. The session stores them, so that no later release derives different ones."""
+    """A session's symbols with their tick and lot sizes.
+
+    The session stores them, because a later version of tradetui might derive different sizes from the same data.
+    """
 
     symbols: tuple[str, ...]
     """The index of a symbol here identifies its instrument in positions, orders and the log."""
@@ -110,7 +113,10 @@ def _product(tick_size: float, lot_size: float) -> float:
 
 
 def _complete(units: Instruments | MarketSpec, count: int) -> None:
-    """Derive the per-instrument tick and lot sizes from the shared ones, or the reverse (NaN if the sizes differ)."""
+    """Fill in `tick_sizes` and `lot_sizes` from the common `tick_size` and `lot_size`, or the other way round.
+
+    A common size is NaN if the instruments' sizes differ.
+    """
     for one, each in (("tick_size", "tick_sizes"), ("lot_size", "lot_sizes")):
         shared = getattr(units, one)
         sizes = (shared,) * count if shared > 0 else getattr(units, each)

@@ -115,7 +115,10 @@ class SymbolRules:
         )
 
     def fitted(self, side: int, quantity: Decimal, price: Decimal | None) -> tuple[Decimal, Decimal | None]:
-        """Fit an order to the rules without raising its quantity or worsening its price (None: a market order)."""
+        """Return (quantity, price) adjusted to the order rules. The quantity never grows, and the price never worsens.
+
+        `price` is None for a market order.
+        """
         if price is not None:
             price = self.nearest_price(side, price)
         return self.largest_quantity(quantity, price), price

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 
 class Cut(IntEnum):
-    """A rule that reduced a target position or an order. The 5 % margin that targets keep to a limit counts as that
-    limit.
+    """A rule that reduced a target position or an order.
 
-    The log stores these codes as bits of a 16-bit mask: never renumber them.
+    Targets stay 5 % below each limit; a reduction caused by that margin is attributed to the limit itself. The log
+    stores these codes as bits of a 16-bit mask: never renumber them.
     """
 
     POSITION_LIMIT = 1
@@ -38,7 +38,7 @@ class Cut(IntEnum):
 
 
 class TradeCut(NamedTuple):
-    """One rule that applied to one instrument at one step. Several rules can apply to the same decision."""
+    """Records that the rule `cut` reduced an instrument's target position or order. A decision may have several."""
 
     instrument: int
     cut: Cut

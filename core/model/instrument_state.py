@@ -43,7 +43,7 @@ class Cause(IntEnum):
 
     @classmethod
     def of_status(cls, obstacle: str) -> Cause:
-        """Return the cause for a `Listing.obstacle`: the exchange's status, or empty if the instrument trades."""
+        """Convert an exchange's status for a symbol (`Listing.obstacle`) to a cause. An empty status gives NONE."""
         return _STATUSES.get(obstacle, cls.INACTIVE) if obstacle else cls.NONE
 
 

@@ -141,7 +141,7 @@ SWARM_SPANS: Final = SpanTree(tuple(Span(name, PARENT.get(name, ""), MEANING[nam
 
 @dataclass(frozen=True, slots=True)
 class Loop:
-    """What the screens, experiments and reports need to know about a source of cycles."""
+    """Describes the loop that is being profiled (the swarm's or a user program's): its spans and toggles."""
 
     name: str
     """A short label, such as `freqtrade` or `bot.py`."""
@@ -153,7 +153,7 @@ class Loop:
 
     @property
     def keys(self) -> tuple[str, ...]:
-        """The toggle keys that exist, without the presets."""
+        """The keyboard keys of this loop's toggles, excluding the keys that select presets."""
         return (*(FIELD_OF_KEY if self.is_swarm else ()), *(switch.key for switch in self.switches))
 
     @property

@@ -286,7 +286,7 @@ def cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
 
 
 def report_message(report: NodeReport | GatewayReport) -> Application:
-    """Build a status message for monitors. It skips intermediate dictionaries, as each monitor gets ten per second."""
+    """Build a status message for monitors. It is encoded directly for speed, as each monitor gets ten per second."""
     kind = Telemetry.STATUS if isinstance(report, NodeReport) else Telemetry.GATEWAY
     return Application(Channel.TELEMETRY, kind, 0, 0, 0, b"", _REPORTS.encode(report))
 
@@ -328,7 +328,10 @@ LABEL_CHARACTERS_MAX: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """An operator's request to take control, or to give it up (`held` False). `label` is the operator's chosen name."""
+    """An operator's request to take control of the swarm, or to give it up if `held` is False.
+
+    `label` is the name that the operator chose for themselves.
+    """
 
     claimed_ns: int
     held: bool

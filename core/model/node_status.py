@@ -224,21 +224,21 @@ def own_parameters(nodes: Sequence[NodeStatus]) -> tuple[OwnParameter, ...]:
 
 
 def strategy_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
-    """Return the warnings about each of the user's strategies, from the node that has the most to report."""
+    """Return the warnings about the user's strategies. For each strategy, use the node with the most warnings."""
     by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
     fullest = (max(statuses, key=lambda each: (len(each.warnings), each.steps)) for statuses in by_strategy)
     return [warning for status in fullest for warning in status.warnings]
 
 
 def why_no_signals(leader: NodeStatus) -> str:
-    """Explain why the leader proposes nothing if all its strategies have failed at every step; otherwise return ""."""
+    """Return a message if all of the leader's user strategies have failed at every step; empty otherwise."""
     if leader.strategies and all(0 < each.steps == each.silent for each in leader.strategies):
         return f"the strategy fails at every step on node {leader.node}, which leads: {leader.strategies[0].fault}"
     return ""
 
 
 def strategy_faults(nodes: Sequence[NodeStatus]) -> list[str]:
-    """Return a message for each user strategy that failed at some steps, then `strategy_differences`."""
+    """Return messages about user strategies that failed at some steps, or whose code differs between nodes."""
     by_strategy = zip(*(node.strategies for node in nodes if node.strategies), strict=False)
     worst_of_each = [max(told, key=lambda each: each.silent) for told in by_strategy]
     found = []

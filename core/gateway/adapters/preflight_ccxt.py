@@ -25,7 +25,7 @@ QUOTE: Final = "USD"
 
 
 class CcxtLook:
-    """Preflight check of an exchange through ccxt; usable within `async with`."""
+    """Queries an exchange through ccxt for the checks made before trading starts. Use it with `async with`."""
 
     verdict = "meets the exchange's rules"
 

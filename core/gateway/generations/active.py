@@ -190,7 +190,10 @@ class RulesPublisher:
     """Signs the order rules that a `RulesWatch` finds, and sends them to the nodes, whose leader commits them."""
 
     def __init__(self, watch: RulesWatch, generation: Generation, parts: GatewayParts) -> None:
-        """Log versions 1 and 2 (generation 0) cannot carry order rules, so a change then only causes a warning."""
+        """Publish each change of the order rules that `watch` finds.
+
+        Under log versions 1 and 2 (generation 0), the log cannot store order rules, so a change only causes a warning.
+        """
         self._watch, self._generation, self._parts = watch, generation, parts
         self._sequence = 0
         self._message: Application | None = None

@@ -43,7 +43,10 @@ class Failover:
     """Holds the `ActiveGateway` while the log appoints this process to trade. Otherwise the process is a standby."""
 
     def __init__(self, parts: GatewayParts, switch: KillSwitch, make_connector: Callable[[], Connector]) -> None:
-        """Raises the errors of `make_connector`, and GatewayJournalError under log versions 1 and 2."""
+        """Start as a standby. Under log versions 1 and 2, which have no failover, the first gateway is active at once.
+
+        Raises the errors of `make_connector`, or GatewayJournalError if that gateway cannot open its journal.
+        """
         self._parts, self._switch, self._make_connector = parts, switch, make_connector
         self._swarm, self._members, self._feed = parts.swarm, parts.swarm.members, parts.feed
         self._was_full = False
@@ -83,7 +86,7 @@ class Failover:
         self._offer()
 
     def hear_members(self, node: int, epoch: int, mode: Mode, membership: bytes, rules: int) -> None:
-        """Handle a node's report of its epoch. Once enough voters agree, adopt the epoch and recheck this role."""
+        """Handle a node's report of its epoch and membership, and adopt them once enough voters agree."""
         members = self._members
         try:
             if not members.heard(node, epoch, mode, membership, rules):

@@ -101,7 +101,10 @@ class JournalCheck:
             self._ahead.add(node)
 
     def refuses(self, node: int) -> bool:
-        """Return whether this node's orders must be refused. A node that lies thus blocks only its own orders."""
+        """Return whether to refuse this node's orders, because it claims to have reports that the journal lacks.
+
+        Only that node is refused, so a false claim cannot block the orders of other nodes.
+        """
         return node in self._ahead
 
     def must_halt(self, members: Membership) -> bool:

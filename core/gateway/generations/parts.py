@@ -19,7 +19,10 @@ from net.transport.roster.chain import RosterChain
 
 
 class Signers:
-    """The public keys that a gateway accepts, by roster id. The dictionaries are shared, and change in place."""
+    """The public keys whose signatures a gateway accepts, by roster id.
+
+    Other objects hold references to the dictionaries, so `update` changes them in place.
+    """
 
     def __init__(self, chain: RosterChain) -> None:
         self._chain = chain

@@ -51,11 +51,11 @@ class PaperRules:
         return [replace(each, status=UNLISTED) if each.symbol in self._never_read else each for each in self._rules]
 
     def expire(self) -> None:
-        """Report no rules until they are fetched again, because another gateway may have published newer ones."""
+        """Make `rules` empty until the next fetch, because another gateway may have published newer order rules."""
         self._is_current = False
 
     def allow_unlisted(self) -> None:
-        """Do nothing: the exchange listed every symbol when the session was created."""
+        """Do nothing. Paper trading needs no check for a wrong venue: its symbols were verified at session creation."""
 
     async def read_rules(self) -> None:
         try:

@@ -52,7 +52,7 @@ class RulesWatch:
         return True
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
-        """Fetch the rules until cancelled. Failures while the venue is disconnected are not reported separately."""
+        """Fetch the order rules repeatedly until cancelled. A failed fetch is reported only if `is_connected()`."""
         pause_s = FIRST_PAUSE_S
         while True:
             await self._until_due()
@@ -63,7 +63,10 @@ class RulesWatch:
             await asyncio.sleep(pause_s)
 
     async def _until_due(self) -> None:
-        """Wait until the next fetch is due. Wake at intervals, as a reconnect can reveal a suspended symbol."""
+        """Wait until the order rules should be fetched again.
+
+        The wait is shortened if a fetch is requested, the last one failed, or a symbol is found to be suspended.
+        """
         for _ in range(round(1 / SOONER_SHARE)):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._interval_s * SOONER_SHARE):

@@ -60,7 +60,10 @@ class Segment:
 
 @dataclass(slots=True)
 class Totals:
-    """The net cash and lots of all fills up to report `sequence`. Stored for the archive, so that opening is quick."""
+    """The net cash and lots of all fills up to report number `sequence`.
+
+    The journal stores the totals of its archive, so that it need not read the archive when it is opened.
+    """
 
     sequence: int = 0
     cash_quanta: int = 0

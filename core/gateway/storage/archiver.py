@@ -107,7 +107,10 @@ class Archiver:
         return Segment(rows, reports, costs)
 
     def _archived(self, order: Row, trade_ids: list[int], first: int) -> Row:
-        """Return an order's row for segment `first`, linked to its version in an earlier segment."""
+        """Return the row to archive for an order in the segment that starts at report `first`.
+
+        The row ends with all the order's trade ids and the id of the previous segment that holds the order, or 0.
+        """
         earlier = self._archive.segment_of(order[0])
         if earlier == first:  # a crash interrupted the previous attempt
             earlier = self._archive.segment(first).orders[order[0]][EARLIER_SEGMENT]

@@ -27,7 +27,10 @@ def copy_journal(journal: Path, folder: Path) -> None:
 
 
 class JournalReader:
-    """A snapshot of a journal of any format, taken when this object is created. Methods raise sqlite3.Error."""
+    """Reads a snapshot of a journal, taken when this object is created, whatever the journal's format version.
+
+    Methods may raise sqlite3.Error.
+    """
 
     def __init__(self, directory: Path, scratch: Path, on_damage: Callable[[str], None], keep_damaged: bool) -> None:
         """Copy the database to the folder `scratch`; archived segments never change and are read in place.

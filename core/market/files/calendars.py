@@ -61,7 +61,11 @@ def closes_at(
 def rows_of_steps(
     rows: NDArray[np.int64], step: NDArray[np.int64]
 ) -> tuple[NDArray[np.bool_] | slice, NDArray[np.int64]]:
-    """Return a selector for the items of `step` that occur in `rows`, and each selected item's index in `rows`."""
+    """Match the recorded prices to the steps that are played.
+
+    `step` holds each price's step, and `rows` the steps that are played. Return a mask or slice that selects the prices
+    of those steps, and for each selected price the index of its step in `rows`.
+    """
     steps = int(step.max()) + 1
     if len(rows) == steps:
         return slice(None), step

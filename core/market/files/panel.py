@@ -90,7 +90,10 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
 def _rest_of_bars(
     table: Table, units: Instruments, row: NDArray[np.int64], instrument: NDArray[np.int64], close: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Return open, high and low in ticks (0 for an invalid bar) and volume in lots: int64 [steps, instruments, 4]."""
+    """Return the bars' fields other than the close, int64 [steps, instruments, 4].
+
+    The fields are open, high and low in ticks (all 0 for an invalid bar), and volume in lots.
+    """
     ticks, lots = np.array(units.tick_sizes)[instrument], np.array(units.lot_sizes)[instrument]
     rest = np.zeros((*close.shape, 4), np.int64)
     with np.errstate(invalid="ignore"):
@@ -170,7 +173,7 @@ def _units_of(
 
 
 def step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:
-    """Describe the median interval between rows as a unit and a text, such as `day` and `1 day`."""
+    """Return the median interval between rows as (unit name, description), such as ("minute", "5 minutes")."""
     gap = int(np.median(np.diff(ts_ns))) if len(ts_ns) > 1 else NS_PER_DAY
     label, unit = next(((label, unit) for label, unit in _UNITS_NS if gap >= unit), _UNITS_NS[-1])
     count = max(1, round(gap / unit))

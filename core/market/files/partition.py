@@ -35,7 +35,7 @@ _ABOUT: Final = "about.json"
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Partitions:
-    """The on-disk closes of the rows that a recording reserves for the pattern library."""
+    """The closing prices from which the pattern library is built, stored on disk. They are a recording's first rows."""
 
     closes: NDArray[np.float64]
     """Closes in the quote currency, [instruments, rows]; memory-mapped and read-only."""
@@ -64,10 +64,10 @@ def open_partitions(folder: Path) -> Partitions:
 
 
 def partition_panel(path: Path, time: str, folder: Path) -> None:
-    """Write the closes that the pattern library uses from a price table into an empty folder, by instrument.
+    """Read the price table at `path`, and write the closes that the pattern library needs to the empty `folder`.
 
-    `time` names the time column, and the rows may be in any order. Raises MarketDataError for invalid data, like
-    `load_market`, or OSError.
+    The closes are grouped by instrument. `time` names the time column, and the rows may be in any order. Raises
+    MarketDataError for invalid data, like `load_market`, or OSError.
     """
     config = {"memory_limit": f"{SORT_BYTES_MAX // 1_000_000}MB", "preserve_insertion_order": False, "threads": 1}
     with (
@@ -123,7 +123,7 @@ class _Panel:
             raise MarketDataError(self.path, problem, ROW_REMEDY, column="close")
 
     def keep_shared_times(self) -> None:
-        """Restrict `each` to the times at which every instrument has a row, which are the times played in trading."""
+        """Make `each` yield only the timestamps that all instruments have, since trading replays only those."""
         shared = f"SELECT t FROM {self._sorted} GROUP BY t HAVING count(*) = {len(self.symbols)}"
         self._run(f"CREATE TEMP TABLE shared AS {shared}")
         self._times = "AND t IN (FROM shared)"

@@ -99,7 +99,10 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) ->
 
 
 def is_exact_panel(sheet: Sheet, time: str) -> bool:
-    """Return whether the sample has the plain columns `time`, `instrument` and `close`, so it can be read in parts."""
+    """Return whether a file's first rows show the standard layout, which can be read in parts without conversion.
+
+    That layout has a time column named by `time`, and the columns `instrument` and `close`.
+    """
     try:
         form = sheet.form or recognise(sheet.names, sheet.sample)
     except Unrecognised:
@@ -194,7 +197,10 @@ class _Reader:
     def _rest_of_bars(
         self, prices: NDArray[np.float64], rows: NDArray[np.int64] | None, comma: bool | None
     ) -> dict[str, NDArray[np.float64]]:
-        """Return open, high, low and any volume by column name, with the prices on the same scale as `prices`."""
+        """Return the open, high, low and (if present) volume columns by name.
+
+        If the closes in `prices` are adjusted or rescaled, the same factor is applied to open, high and low.
+        """
         names, chosen = self._sheet.names, self._form.prices[0]
         places, close = bar_columns(names, chosen), bar_close(names, chosen)
         if close is None or not places:
@@ -219,7 +225,10 @@ class _Reader:
             raise MarketDataError(self._sheet.label, "; ".join(["there are no rows", *self._said]), remedy)
 
     def _check_lengths(self) -> None:
-        """Refuse nested or overlong Parquet values. Parquet stores a repeated text once, so it can be huge."""
+        """Refuse nested or overlong values in a Parquet file.
+
+        Parquet stores a repeated string only once, so a small file with long values can take huge memory when read.
+        """
         form, sheet = self._form, self._sheet
         if sheet.is_text:
             return
@@ -260,7 +269,7 @@ class _Reader:
     def _idle(
         self, columns: Sequence[Any], masks: Sequence[NDArray[np.bool_]], places: Sequence[int]
     ) -> NDArray[np.bool_]:
-        """Mark the rows to skip: blank rows, trailing notes, and panel or quote rows without a price."""
+        """Return a mask of the rows to skip: blank rows, footer text, and rows that lack their close, bid or ask."""
         idle = np.zeros(len(columns[0]), np.bool_)
         if masks[0].any():
             idle |= np.logical_and.reduce(masks) | self._is_note(masks[0])
@@ -282,7 +291,7 @@ class _Reader:
         return idle
 
     def _is_note(self, timeless: NDArray[np.bool_]) -> NDArray[np.bool_]:
-        """Mark the notes below the last data row, such as `Total` or a source."""
+        """Return a mask of the footer rows, such as a `Total` line. `timeless` marks the rows without a valid time."""
         notes = np.zeros(len(timeless), np.bool_)
         first = len(timeless) - int(np.argmin(timeless[::-1]))
         if timeless.all() or len(timeless) - first > _NOTES_MOST:
@@ -349,7 +358,10 @@ class _Reader:
         return tuple(map(instrument_name, names)), index_in(text, names)
 
     def _value(self, place: int, comma: bool | None) -> str:
-        """Return SQL for the instrument index or the number in column `place`. See `_number` for `comma`."""
+        """Return SQL that reads column `place` as a number, or as an index if it is the instrument column.
+
+        `comma` is whether the decimal mark is a comma, as in `_number`.
+        """
         if place == self._form.instrument:
             return self._instruments[1]
         return _number(self._sheet.identifiers[place], comma if self._sheet.types[place] == "VARCHAR" else None)

@@ -107,7 +107,7 @@ def is_value(text: str) -> bool:
 
 
 def is_date(text: str) -> bool:
-    """Return whether `text` is a date, with separators or like 20241231 or 20241231153000, and not a Unix time."""
+    """Return whether `text` is a date, such as 2024-12-31, 20241231 or 20241231153000. A Unix time does not count."""
     together = text[:8].isdecimal() and "19000101" <= text[:8] <= "21001231" and text[8:9] not in tuple(".0123456789")
     return bool(DATE_TEXT.fullmatch(text)) or together or (len(text) == 14 and text.isdecimal() and text < "2101")
 
@@ -137,7 +137,10 @@ def names_without_header(rows: Sequence[Sequence[str]]) -> list[str] | None:
 
 
 def _bars(rows: Sequence[Sequence[str]]) -> list[str] | None:
-    """Name the columns if the rows hold an optional instrument, a time in one or two columns, and valid OHLC prices."""
+    """Return column names for headerless rows of OHLC bars, or None if the rows are not such bars.
+
+    The expected columns are an optional instrument, a date, an optional time of day, the four prices and the volume.
+    """
     cells = [cell.strip() for cell in rows[0]]
     before = ["date"] if is_value(cells[0]) else ["instrument", "date"]
     place = len(before)
@@ -219,7 +222,10 @@ def bar_columns(names: Sequence[str], close: int) -> tuple[int, ...]:
 
 
 def bar_close(names: Sequence[str], close: int) -> int | None:
-    """Return the index of the close column that matches open, high and low: the unadjusted one, if there are two."""
+    """Return the index of the unadjusted close column, which belongs with open, high and low; None if there is none.
+
+    `close` is the index of the chosen price column, which may hold adjusted closes.
+    """
     name = plain_name(names[close])
     if name in ADJUSTED:
         return _only_column(names, CLOSES)
@@ -284,7 +290,7 @@ class _Columns:
         return bool(self._names[place].strip()) and 2 * numbers >= len(texts)
 
     def tickers_named_as_fields(self, places: Sequence[int]) -> list[str]:
-        """Return the names, such as C and LOW, that look like fields but that the other columns show to be tickers."""
+        """Return the column names that look like bar fields but, judging by the other columns, are tickers (C, LOW)."""
         fields = {self._plain[place]: place for place in places if self._plain[place] in _FIELDS}
         others = len(places) - len(fields)
         doubtful = [self._names[place] for name, place in fields.items() if name not in ("vw", "n", "oi")]

@@ -87,7 +87,7 @@ class Sheet:
         return self.connection.execute(with_table(sql, self.scan), [file_pattern(self.file)])
 
     def fetch(self, expressions: Sequence[str], table: str = "{}") -> list[Any]:
-        """Return a masked array for each SQL expression. In `table`, {} stands for the file."""
+        """Select `expressions` from `table`, and return a masked array for each. In `table`, `{}` means this file."""
         if not expressions:
             return []
         selected = ", ".join(f"{expression} AS v{place}" for place, expression in enumerate(expressions))
@@ -121,7 +121,7 @@ def stem(path: Path) -> str:
 
 
 def without_notes(files: Sequence[Path]) -> list[Path]:
-    """Leave out `.json` and then `.txt` files, if others remain: they often hold notes on the prices."""
+    """Drop the `.json` and then the `.txt` files, which are often only descriptions, unless no file would remain."""
     tables = [file for file in files if _suffix(file) != ".json"] or list(files)
     return [file for file in tables if file.suffix.lower() != ".txt"] or tables
 
@@ -439,7 +439,10 @@ def with_column_levels(sheet: Sheet) -> Sheet:
 def _two_levels(
     first: Sequence[str], second: Sequence[str], sample: Sequence[Sequence[str | None]]
 ) -> tuple[list[str], list[int], str] | None:
-    """Given fields and tickers in either order, return the column names, the indices of the closes and a notice."""
+    """Parse a two-row header in which one row names the fields (such as Close) and the other the tickers.
+
+    Return the column names, the indices of the close columns and a notice for the user, or None for another header.
+    """
     fields, tickers = (first, second) if "close" in map(plain_name, first) else (second, first)
     plain = [plain_name(field) for field in fields]
     wanted, notice = "adj_close" if "adj_close" in plain else "close", ""

@@ -35,7 +35,7 @@ def unaffordable(data: MarketData, cash: float) -> str:
 
 
 def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> str:
-    """Describe the format, instruments, time span, step and price column, then any omitted or suspicious data."""
+    """Tell the user how the files were read: format, instruments, time span, step, price column and any warnings."""
     first, spec = files[0], data.spec
     column = "" if first.kind is Kind.WIDE or first.is_mid else f", prices from the column {first.price}"
     count = f"{len(files)} files, " if len(files) > 1 else ""

@@ -34,9 +34,9 @@ def load_ticks(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 
 def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> MarketData:
-    """Merge unsorted files of trades in one or more instruments, with a step for each second that has a trade.
+    """Build a recording from files of trades. It has one step for each second in which a trade occurred.
 
-    The files' tables are consumed. Raises MarketDataError.
+    The files may be unsorted and hold several instruments. Their tables are emptied. Raises MarketDataError.
     """
     symbols = chosen_symbols(files, recording.source, choices)
     found: dict[str, list[Table]] = {symbol: [] for symbol in symbols}

@@ -76,7 +76,7 @@ class TimeColumn:
         return usual_date(column) if usual else every, every
 
     def keep_span(self, time: tuple[str, str]) -> Sheet:
-        """Limit the sheet to the span that the user chose, and return it. `time` is the result of `expressions`."""
+        """Return the sheet, filtered to the time range that the user chose. `time` is the result of `expressions`."""
         start, stop = self._choices.start, self._choices.stop
         if start is None and stop is None:
             return self._sheet
@@ -96,7 +96,10 @@ class TimeColumn:
         return self._sheet
 
     def outside_span(self, times: NDArray[np.int64]) -> NDArray[np.bool_]:
-        """Mark the UTC times outside the user's chosen span, which `keep_span` filters only to within a day."""
+        """Return a mask of the UTC `times` that lie outside the time range that the user chose.
+
+        This is the exact filter; `keep_span` leaves a margin of one day for local times.
+        """
         outside = np.zeros(len(times), np.bool_)
         if self._choices.start is not None:
             outside |= times < _ns(self._choices.start)
@@ -215,7 +218,10 @@ class TimeColumn:
         )
 
     def _report_clock_change(self, times: NDArray[np.int64]) -> None:
-        """Add a notice if the times look like a clock change: sorting would silently interleave the repeated hour."""
+        """Warn the user if the times step back as at the end of daylight saving time.
+
+        Sorting would otherwise silently interleave the two occurrences of the repeated hour.
+        """
         back = np.flatnonzero(times[1:] < times[:-1])
         if 2 * len(back) < len(times):
             back = back[may_be_clock_change(times[back]) & (times[back] - times[back + 1] <= NS_PER_DAY // 24)]
@@ -238,7 +244,7 @@ class TimeColumn:
         return f"TRY_CAST({column} AS BIGINT)"
 
     def _shape(self, texts: Sequence[str], text: str) -> str:
-        """Return the date format as a `shape` for `date_text`. Raises MarketDataError if it is ambiguous."""
+        """Detect the date format, such as `day-first` (see `date_text`). Raises MarketDataError if it is ambiguous."""
         date = next(filter(is_date, texts), texts[0] if texts else "0000") or "0000"
         if date[:5].isdecimal():
             return "together"
@@ -262,7 +268,10 @@ class TimeColumn:
 
 
 def _begins_earlier(times: NDArray[np.int64], bound: int, year: int) -> bool:
-    """Return whether the times before `bound` continue into the later ones within a year, and so are not outliers."""
+    """Return whether some times lie before `bound`, and the last of them is within a `year` of the remaining times.
+
+    Such times are the real start of the data, and not outliers.
+    """
     early = times < bound
     return bool(early.any() and times[~early].min() - times[early].max() < year)
 

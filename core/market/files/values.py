@@ -31,7 +31,10 @@ USUAL_DATE: Final = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d:\d\d([.]\d{1,9})?Z?)?"
 
 
 def usual_date(column: str) -> str:
-    """Return SQL that parses only `USUAL_DATE`. It is 8 times as fast as `date_text`, or twice as fast with a time."""
+    """Return SQL that parses ISO 8601 dates (`USUAL_DATE`) only.
+
+    It is 8 times as fast as the general `date_text`, or twice as fast if the dates include a time of day.
+    """
     return (
         f"CASE WHEN {column} LIKE '____-__-__' THEN epoch_ns(TRY_CAST({column} AS TIMESTAMP_NS)) "
         f"WHEN regexp_full_match({column}, '{USUAL_DATE}') "
@@ -79,7 +82,10 @@ def date_text(column: str, shape: str) -> str:
 
 
 def year_last_evidence(column: str) -> str:
-    """Return SQL for the maximums of the first and second fields of dates like 02.01.2024, and for their separator."""
+    """Return three SQL aggregates that show whether dates like 02.01.2024 have the day or the month first.
+
+    They are the maximum of the first field, the maximum of the second field, and the separator.
+    """
     date = rf"^\s*{_SHAPES['day-first'][0]}"
     first, second = (f"max(TRY_CAST(regexp_extract({column}, '{date}', {place}) AS BIGINT))" for place in (1, 2))
     return rf"{first}, {second}, max(regexp_extract({column}, '^\s*\d{{1,2}}([-/.])\d{{1,2}}[-/.]\d{{4}}', 1))"

@@ -52,10 +52,11 @@ def offsets_ns(local_ns: NDArray[np.int64], zone: tzinfo, fold: int) -> NDArray[
 
 
 def second_pass(local_ns: NDArray[np.int64], instrument: NDArray[np.int64], *, bars: bool) -> NDArray[np.bool_]:
-    """Mark the times of a repeated hour that come after the clocks went back. Rows must be in chronological order.
+    """Return a mask of the times in the second occurrence of the hour that repeats when daylight saving time ends.
 
-    The second pass begins where an instrument's time steps back. If it never does and the rows are `bars`, a row with
-    the same time as the previous row belongs to the second pass. Trades, in contrast, may share a timestamp.
+    Rows must be in chronological order. The second occurrence begins where an instrument's time steps back. If it never
+    does and the rows are `bars`, a row with the same time as the previous row belongs to the second occurrence. Trades,
+    in contrast, may share a timestamp.
     """
     later = np.zeros(len(local_ns), np.bool_)
     group = instrument * 1_000_000 + local_ns // NS_PER_DAY

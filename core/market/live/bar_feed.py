@@ -68,11 +68,14 @@ class Gap:
     _retry_ms: int = FIRST_RETRY_MS
 
     def restart(self, due_ms: int = 0) -> None:
-        """End the back-off, because bars have arrived."""
+        """Reset the retry back-off, and make the next request for missing bars due at `due_ms` (by default at once)."""
         self.due_ms, self.stalled_ms, self._retry_ms = due_ms, None, FIRST_RETRY_MS
 
     def hurry(self, step: int) -> None:
-        """End the back-off if the stream showed a trade in `step`, so that its bar must exist. Acts once per step."""
+        """Make the next request due at once if the stream showed a trade in `step`, which proves that its bar exists.
+
+        Only the first such call for a step has an effect.
+        """
         if step == self.begun != self._hurried:
             self._hurried = step
             self.restart()
@@ -88,7 +91,7 @@ class Gap:
             self.stalled_ms = now_ms
 
     def lost_until(self, now_ms: int, step_now: int, *, is_halted: bool) -> int:
-        """Return the step before which it is not worth waiting for missing bars."""
+        """Return the first step whose bar is still worth waiting for. Earlier missing bars count as lost."""
         patience = max(2, PATIENCE_MS // self.step_ms)
         if self.stalled_ms is None or not (is_halted or now_ms - self.stalled_ms >= patience * self.step_ms):
             return self.first
@@ -246,7 +249,7 @@ class BarFeed:
     # Availability
 
     def _advance(self, instrument: int) -> Gap:
-        """Move an instrument's gap past the bars that have arrived, and report their arrival to `punctuality`."""
+        """Update and return an instrument's record of missing bars, and report newly arrived bars to `punctuality`."""
         gap, bars, wanted = self._gaps[instrument], self._bars, max(self._wanted(), 0)
         before, gap.first = gap.first, max(gap.first, wanted)
         while not bars.lacks(bars.first + gap.first, instrument):
@@ -290,7 +293,7 @@ class BarFeed:
         return is_expected and not self._is_halted(instrument)
 
     def lost_until(self, instrument: int) -> int:
-        """Return the step before which the exchange is not expected to supply an instrument's missing bars."""
+        """Return the first step whose bar the exchange may still supply. Earlier missing bars count as lost."""
         now_ms, gap = self.now_ms(), self._advance(instrument)
         return gap.lost_until(now_ms, self._market.step_at(now_ms), is_halted=self._is_halted(instrument))
 
@@ -299,11 +302,14 @@ class BarFeed:
         return self._gaps[instrument].stalled_ms is not None
 
     def carry(self, step: int) -> None:
-        """Make the needed steps up to `step` readable, with the last known close in place of each missing bar."""
+        """Fill each missing bar up to `step` with the last known close, so that these steps can be read."""
         self._bars.carry(self._bars.first + max(0, min(step, self._wanted()) - 1), self._bars.first + step + 1)
 
     def agreed_unknown(self, step: int, instrument: int) -> None:
-        """Let later steps proceed without a bar that the swarm has agreed is unknown. The bar is still requested."""
+        """Stop later steps from waiting for a bar that the nodes have agreed to treat as missing.
+
+        The feed still requests the bar from the exchange.
+        """
         gap = self._advance(instrument)
         if gap.complete == step:
             gap.examined = step + 1
@@ -325,7 +331,10 @@ class BarFeed:
         return True
 
     async def until_settled(self, step: int, closing_ms: int, also: Collection[int] = ()) -> bool:
-        """Wait for `is_settled`; return False if no bar of the step has arrived by `closing_ms`."""
+        """Wait until the step need not wait for more bars (`is_settled`), and return True.
+
+        Return False if none of its bars has arrived by `closing_ms`, or if the step is too far in the future.
+        """
         while not self.is_settled(step, also):
             if self.is_far_ahead(step):
                 return False
@@ -372,7 +381,7 @@ class BarFeed:
             await self._ask_for_missing()
 
     def _follow_clock(self) -> None:
-        """Reset the gaps if the clock was corrected backwards; otherwise they would skip the steps that repeat."""
+        """Restart the tracking of missing bars if the clock was set back, so that repeated steps are not skipped."""
         running = self._market.step_at(self.now_ms())
         if running < self._running - 1:
             self._running, self._gaps = running, [Gap(self._market.step_ms) for _ in self._instruments]
@@ -425,9 +434,9 @@ class BarFeed:
         self._changed.set()
 
     def _anchor(self, instrument: int, missing: int) -> int:
-        """Return the last step with a trade before `missing`, at which a request should start.
+        """Return the last step with a trade before step `missing`. A request for the missing bar should start there.
 
-        A response shows that a bar is empty only if it lists an earlier bar.
+        A response proves that an omitted bar is empty only if it includes an earlier bar.
         """
         for step in range(missing - 1, missing - ANCHOR_STEPS_MAX, -1):
             bar = self._bars.bar(self._bars.first + step, instrument)

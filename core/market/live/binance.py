@@ -211,7 +211,10 @@ class BinanceMarket:
         return found
 
     def book_silence_s(self, instrument: int) -> float:
-        """Return the seconds since a symbol's last book or kline event; 0 if the host sends no klines as heartbeats."""
+        """Return the seconds since a symbol's last book or kline event.
+
+        Kline events serve as a heartbeat. If the server sends none, silence proves nothing, and the result is 0.
+        """
         return time.monotonic() - self._book_heard_s.get(instrument, 0.0) if self._has_heartbeats else 0.0
 
     async def _follow(

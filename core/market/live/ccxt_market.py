@@ -122,7 +122,7 @@ class CcxtMarket:
         return bounded_exchange(self._kind, {"newUpdates": True, "options": options}, self._budget)
 
     def _copy_exchange(self) -> Any:
-        """Return a second ccxt object for the same markets. One object can hold only one connection per URL."""
+        """Return a second ccxt object for the same markets, because each can hold only one connection per URL."""
         exchange = self._new_exchange()
         exchange.urls = self._exchange.urls
         exchange.set_markets(self.facts["markets"])
@@ -232,7 +232,10 @@ class CcxtMarket:
         return [market["symbol"] for market in self.facts["markets"]]
 
     async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
-        """See `MarketSource.bars`. Exchanges omit empty bars and choose the page size, so more bars may follow."""
+        """See `MarketSource.bars`. A short page does not mean that no more bars exist.
+
+        Exchanges omit bars without trades, and choose their own page size.
+        """
         name, length = self._names()[instrument], length_ms(self._step)
         limit = min(count + 1, self._exchange.feature_value(name, "fetchOHLCV", "limit") or PAGE_LEAST)
         rows = await self._ask(lambda: self._exchange.fetch_ohlcv(name, self._step, from_ms, limit))
@@ -292,7 +295,7 @@ class CcxtMarket:
     async def _follow(
         self, follow: Callable[[_Stream, int, str], Awaitable[NoReturn]], heard: Callable[[], None]
     ) -> None:
-        """Run `follow` for each instrument on each connection. The first that fails ends its connection."""
+        """Stream all instruments by running `follow` for each. If one call fails, its connection is closed."""
 
         async def follow_while_listed(stream: _Stream, instrument: int, name: str) -> NoReturn:
             while True:
@@ -361,7 +364,7 @@ def _said(error: Exception) -> str:
 
 
 class _WouldSend(Exception):
-    """Raised instead of sending, which shows that ccxt has accepted the subscription so far."""
+    """Raised in place of sending a subscription during a dry run. It shows that ccxt itself had no objection."""
 
 
 def _refuse_to_send(*arguments: object, **named: object) -> NoReturn:

@@ -73,7 +73,10 @@ class ExchangeClock:
         self._upper_ms = None
 
     def heard(self, sent_ms: int) -> None:
-        """Record a message's timestamp. The least delayed recent message sets the estimate, because clocks drift."""
+        """Update the estimate of the exchange's time from a message's timestamp.
+
+        The message with the least delay determines the estimate. Only recent messages count, because clocks drift.
+        """
         self._add_suspended_time()
         now_s = time.monotonic()
         offset_ms = sent_ms - now_s * 1e3
@@ -123,7 +126,7 @@ class ExchangeClock:
         return self._is_skewed
 
     def _certain_ms(self) -> float:
-        """Return the smallest absolute skew that fits the lower and upper bounds on the exchange's time."""
+        """Return the part of the clock skew that network delay cannot explain, as an absolute value."""
         ahead_ms = self.ahead_ms
         if ahead_ms >= 0 or self._offsets_ms is None or self._upper_ms is None:
             return abs(ahead_ms)

@@ -69,10 +69,10 @@ class ListingWatch:
         """When delisted symbols are next checked. Each needs its own request, so only some readings include them."""
 
     def doubt(self, instrument: int, reason: str = "", *, may_be_back: bool = False) -> None:
-        """Schedule an early reading of the listings, because the symptom `reason` suggests that a status has changed.
+        """Fetch the symbols' trading status early, because an instrument's status seems to have changed.
 
-        With `may_be_back`, the reading also checks whether a delisted symbol has returned. A persistent symptom
-        triggers readings less and less often, and finally none.
+        `reason` names the symptom. If the same symptom persists, it triggers a fetch less and less often, and finally
+        not at all. With `may_be_back`, the fetch also checks whether a delisted symbol has returned.
         """
         now_s = self._clock_s()
         given_s, read_s, wait_s = self._doubts.get((instrument, reason), (now_s, now_s, 0.0))
@@ -91,14 +91,14 @@ class ListingWatch:
             self._due_s = min(self._due_s, self._read_s + interval_s)
 
     def delisted(self, instrument: int) -> None:
-        """Mark a symbol as delisted, because the exchange refused some other request for not knowing the symbol."""
+        """Mark a symbol as delisted at once. Call this when the exchange rejects any request for an unknown symbol."""
         if self.obstacles[instrument] != DELISTED:
             self._delisted_due_s = self._clock_s() + self._routine_s
             self.listings[instrument] = None
             self._set(instrument, DELISTED)
 
     def outdate(self, instrument: int) -> None:
-        """Distrust an instrument's status until a reading that starts after this call has ended."""
+        """Mark an instrument's trading status as outdated until it is fetched again. A running fetch does not count."""
         self._outdated.add(instrument)
         self._outdated_since_request.add(instrument)
         self._due_s = self._delisted_due_s = self._clock_s()

@@ -30,7 +30,7 @@ class LiveBars:
     """
 
     def __init__(self, history: NDArray[np.int64]) -> None:
-        """`history` holds the initial bars, int64 [rows, instruments, 5] as in `Bar`; see also `UNKNOWN_VOLUME`."""
+        """`history` holds the initial bars, int64 [rows, instruments, OHLCV]. A missing bar has `UNKNOWN_VOLUME`."""
         self._history_known = history[:, :, 4] != UNKNOWN_VOLUME
         self._history = history.copy()
         self._history[~self._history_known, 4] = 0
@@ -93,7 +93,7 @@ class LiveBars:
         self._carried_until = max(self._carried_until, stop)
 
     def take_revised(self) -> int | None:
-        """Return and clear the earliest row that has changed after `carry` filled it; None if there is none."""
+        """Return the earliest row in which a substituted bar (see `carry`) has changed since the last call, or None."""
         revised, self._revised = self._revised, None
         return revised
 

@@ -20,7 +20,10 @@ _HEADER: Final = b"ts_ns,instrument,open,high,low,close,volume\n"
 
 
 class MarketFile:
-    """Appends complete steps in order. A partial step left by a killed process is removed on opening."""
+    """Writes a live market's bars to a CSV file, one whole step at a time.
+
+    If a killed process left a partly written step, that step is removed when the file is opened.
+    """
 
     def __init__(self, path: Path, market: LiveMarket, history: NDArray[np.int64]) -> None:
         """Resume the file, or start a new one with `history` (int64 [rows, instruments, OHLCV]). Raises OSError."""

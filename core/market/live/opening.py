@@ -134,7 +134,10 @@ async def _pages(source: MarketSource, market: LiveMarket, instrument: int) -> l
 
 
 def _aligned(market: LiveMarket, pages: Sequence[Page]) -> LiveMarket:
-    """Move step 0 back to one of the exchange's bar boundaries: some exchanges start a day at local midnight."""
+    """Return `market` with its start time moved back to the nearest time at which one of the exchange's bars opens.
+
+    This is needed because some exchanges start their daily bars at local midnight.
+    """
     openings_ms = [bar.opening_ms for page in pages for bar in page.bars]
     shift_ms = (market.start_ms - max(openings_ms, default=market.start_ms)) % market.step_ms
     return replace(market, start_ms=market.start_ms - shift_ms)

@@ -15,7 +15,10 @@ REPORTED_S: Final = 10.0
 
 
 class Pause:
-    """A pause in requests, shared through a file because an exchange counts requests per address, not per process."""
+    """Tracks how long requests must stop after an exchange has refused one for exceeding its rate limit.
+
+    Processes share the pause through a file, because an exchange counts requests per IP address.
+    """
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
@@ -23,7 +26,7 @@ class Pause:
         """End of this process's pause, on the monotonic clock."""
 
     def _shared(self) -> tuple[float, int, float]:
-        """Return the shared pause's remaining time (negative once it is over), HTTP status and total length."""
+        """Read the pause from the shared file: (seconds left, negative once it is over; HTTP status; total seconds)."""
         if self._file is not None:
             with contextlib.suppress(OSError, ValueError):
                 # A file from the future was written before the clock was set back.
@@ -36,7 +39,10 @@ class Pause:
         return min(max(0.0, self._until_s - time.monotonic(), self._shared()[0]), PAUSE_S_MAX)
 
     def refusal(self) -> tuple[int, float]:
-        """Return the HTTP status and the length of a running or recent pause of the session; zeros without one."""
+        """Return (HTTP status, seconds of pause) for the exchange's latest rate-limit refusal to any session process.
+
+        Return (0, 0.0) if there was no refusal, or if its pause ended more than `REPORTED_S` ago.
+        """
         left_s, status, length_s = self._shared()
         return (status, length_s) if left_s > -REPORTED_S else (0, 0.0)
 

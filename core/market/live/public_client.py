@@ -127,7 +127,10 @@ class PublicClient:
         return now_ms
 
     async def get(self, path: str, params: Mapping[str, Any], *, is_repeated: bool = False) -> Any:
-        """Return the JSON response to a request. Set `is_repeated` in a running session. Raises SourceError."""
+        """Send a GET request, and return its parsed JSON response. Raises SourceError.
+
+        Set `is_repeated` for requests that a running session makes repeatedly; it affects how they are rate-limited.
+        """
         spent_ms = await self._book(path, is_repeated)
         address, session = f"{self._place().requests}/api/v3/{path}", self._client()
         try:

@@ -49,12 +49,15 @@ class NewestLink:
         return True
 
     def forget(self, link: StreamLink) -> None:
-        """Accept older connections again, because `link` has ended."""
+        """Forget what the closed connection `link` delivered, so that older connections' updates are accepted again."""
         self._numbers = {subject: number for subject, number in self._numbers.items() if number != link.number}
 
 
 async def follow_renewed(read: Callable[[StreamLink], Coroutine[Any, Any, NoReturn]]) -> NoReturn:
-    """Run `read` on successive, overlapping connections. Raises its SourceError when no connection is left."""
+    """Keep a stream open by running `read` on a connection, and opening a replacement before that connection expires.
+
+    Raises the SourceError from `read` if the current connection ends before a replacement has taken over.
+    """
     numbers, tasks = count(), dict[StreamLink, asyncio.Task[NoReturn]]()
 
     def start(is_retry: bool) -> StreamLink:

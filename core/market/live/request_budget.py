@@ -139,7 +139,7 @@ class RequestBudget:
         return self._intervals[limit.kind, limit.length_ms].used_at(now_ms)
 
     def raise_used(self, limit: Limit, used: int, now_ms: int) -> None:
-        """Adopt the usage that other processes have counted, if it is higher."""
+        """Raise the recorded usage of `limit` to `used`, the count shared with other processes. It is never lowered."""
         self._intervals[limit.kind, limit.length_ms].used = max(used, self.used(limit, now_ms))
 
     def spend(self, kind: Counted, amount: int, now_ms: int) -> None:

@@ -42,7 +42,7 @@ async def read_body(chunks: AsyncIterable[bytes]) -> bytearray:
 
 
 def check_value_count(text: bytes | bytearray | str) -> None:
-    """Refuse JSON that would take too much memory to parse. The values are estimated from the separators."""
+    """Raise LimitError if JSON text has too many values to parse safely. Their number is estimated from separators."""
     if len(text) > VALUES_MAX:
         count = sum(map(text.count, ",:[")) if isinstance(text, str) else sum(map(text.count, b",:["))
         if count > VALUES_MAX:

@@ -61,7 +61,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class OpenedBar:
-    """A final bar with its opening time."""
+    """A completed bar, and the time at which its interval began."""
 
     opening_ms: int
     bar: Bar
@@ -105,7 +105,10 @@ class MarketSource(Protocol):
 
     @property
     def facts(self) -> dict[str, Any]:
-        """JSON data that `listings` fetched. A session stores it, so that its processes need not request it again."""
+        """The exchange's market metadata that `listings` fetched, as JSON values.
+
+        A session stores it, so that its processes need not request it again.
+        """
 
     async def listings(self, symbols: Sequence[str]) -> tuple[Listing, ...]:
         """Return the listings in order. Raises SourceError, or UnknownSymbolError for the first unlisted symbol."""

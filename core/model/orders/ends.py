@@ -65,7 +65,7 @@ class Cause(Enum):
 
 
 def cause_of(reason: str) -> Cause | None:
-    """Return the `Cause` in an order's journalled reason, or None if the reason needs no special handling."""
+    """Classify the text that says why an order ended. Return None if that reason needs no special handling."""
     if reason in LATE_VETOES:
         return Cause.LATE_VETO
     if reason.startswith(AS_ORDERED):

@@ -18,7 +18,10 @@ from core.market.live.request_budget import QUESTIONS_SHARE, Counted, Limit, Req
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """A token bucket, sized in fractions of a rate limit. At most `rate + burst` of it is used per interval."""
+    """A token bucket's parameters. `rate` and `burst` are fractions of one of the exchange's rate limits.
+
+    In one interval of that limit, the bucket allows at most the fraction `rate + burst` of it.
+    """
 
     name: str
     rate: float
@@ -45,7 +48,10 @@ _CONNECTED_LIFETIME_S: Final = 600.0
 
 
 class AddressBudget:
-    """One client's view of the shared budget. A gateway has priority over clients that read market data."""
+    """One client's access to an exchange's rate limits, which all processes on this host share.
+
+    A gateway has priority over clients that read market data.
+    """
 
     def __init__(self, counters: SharedCounters, *, is_gateway: bool = False) -> None:
         self._counters = counters
@@ -59,13 +65,13 @@ class AddressBudget:
     # Pauses
 
     def pause(self, wait_s: float, *, spares_gateways: bool = False) -> None:
-        """Stop new requests and connections in all processes. Open streams are not affected."""
+        """Suspend new requests and connections in all of this host's processes for `wait_s`. Open streams continue."""
         with self._counters.synced():
             name = "market pause" if spares_gateways else "pause"
             self._counters.raise_to(name, self._counters.now_s + wait_s, wait_s)
 
     def paused_s(self) -> float:
-        """Return the remaining time of the current pause, or 0 if there is none."""
+        """Return the seconds until this client may send requests again after `pause`; 0 if it is not paused."""
         with self._counters.synced():
             until_s = max(self._counters.get("pause"), 0.0 if self._is_gateway else self._counters.get("market pause"))
             return max(0.0, until_s - self._counters.now_s)
@@ -73,9 +79,10 @@ class AddressBudget:
     # Connections
 
     def connect(self, limits: RequestBudget, *, is_retry: bool = False) -> float:
-        """Reserve a connection attempt and return 0, or return the seconds to wait.
+        """Count a connection attempt against the rate limits and return 0, or return the seconds to wait before trying.
 
-        After `note_failure`, every attempt counts as a retry until some stream has connected.
+        Retries have their own allowance. After `note_failure`, every attempt is a retry until some stream has
+        connected.
         """
         with self._counters.synced():
             is_retry = is_retry or self._failed_s > self._counters.get("connected")
@@ -87,7 +94,7 @@ class AddressBudget:
             self._failed_s = self._counters.now_s
 
     def note_success(self) -> None:
-        """Record that a stream has connected, so that other processes' attempts stop counting as retries."""
+        """Record that a stream has connected, so that other processes' attempts are not rate-limited as retries."""
         self._failed_s = 0.0
         with self._counters.synced():
             self._counters.raise_to("connected", self._counters.now_s, _CONNECTED_LIFETIME_S)
@@ -95,7 +102,10 @@ class AddressBudget:
     # Requests with a weight
 
     def pace(self, bucket: Bucket, limits: RequestBudget, weight: int) -> float:
-        """Take `weight` from a bucket and return 0, or return the seconds to wait. Call `spend` for the request too."""
+        """Take a request's `weight` in tokens from `bucket` and return 0, or return the seconds until it has enough.
+
+        This only spreads requests over time; the caller must also count the request with `spend`.
+        """
         with self._counters.synced():
             return self._take(bucket, limits.limits(Counted.WEIGHT), weight)
 
@@ -118,9 +128,9 @@ class AddressBudget:
     # Requests through ccxt, which measures a request's cost in seconds of the rate limit
 
     def queue(self, cost_s: float, wait_s_max: float) -> float:
-        """Return the seconds until a market data request's turn, and reserve the turn if that is within `wait_s_max`.
+        """Return the seconds that a market data request must wait behind earlier ones.
 
-        The request must pass `occupy` as well.
+        If that is at most `wait_s_max`, the request is added to the queue. After waiting, it must also call `occupy`.
         """
         with self._counters.synced():
             wait_s = self._backlog_s("market queue")

@@ -28,7 +28,7 @@ class CcxtBudget:
     """One client's share of an exchange's rate limits. It may serve any number of ccxt objects."""
 
     def __init__(self, name: str, *, is_gateway: bool = False, is_urgent: Callable[[], bool] = lambda: False) -> None:
-        """`is_urgent` returns whether the current task places or cancels an order; such requests ignore pauses."""
+        """`is_urgent` returns whether the current task places or cancels an order, which ignores rate-limit pauses."""
         self._name = name
         self._is_gateway = is_gateway
         self._is_urgent = is_urgent
@@ -40,7 +40,10 @@ class CcxtBudget:
         """The HTTP status of the latest response if that was an error; otherwise 0."""
 
     async def request(self, cost_s: float, unit_s: float) -> None:
-        """Wait for a request's turn. Raises SourceError during a pause, or if market data would wait too long."""
+        """Wait until the exchange's rate limit allows a request. See `AddressBudget.occupy` for the arguments.
+
+        Raises SourceError during a rate-limit pause, or if a market data request would wait more than `WAIT_S_MAX`.
+        """
         self._refuse_paused()
         deadline_s = time.monotonic() + WAIT_S_MAX
         wait_s = 0.0 if self._is_gateway else self.shared.queue(cost_s, WAIT_S_MAX)
@@ -77,7 +80,7 @@ class CcxtBudget:
             return
 
     def note_response(self, status: int, headers: Mapping[str, str]) -> None:
-        """Begin a pause if the response to a request or a handshake is a refusal for too many requests."""
+        """Record a response's HTTP status. If it is 418 or 429 (too many requests), pause requests to the exchange."""
         self.last_status = status if status >= 400 else 0
         if status in (418, 429):
             # Without Retry-After, the limit may apply to one endpoint only, so gateways are not paused.

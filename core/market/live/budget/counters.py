@@ -30,7 +30,7 @@ _Entry = tuple[float, float, float]
 
 
 class SharedCounters:
-    """Named numbers with a lifetime. Read and change them inside `with counters.synced()`."""
+    """Named counters that expire, shared among processes through a file. Use them inside `with counters.synced()`."""
 
     def __init__(self, file: Path | None, clock_s: Callable[[], float] = time.time) -> None:
         """Without `file`, the counters are not shared with other processes."""
@@ -52,7 +52,7 @@ class SharedCounters:
 
     @contextmanager
     def synced(self) -> Iterator[None]:
-        """Merge the file into this copy, and write the result back afterwards. Do not await inside."""
+        """Load the counters from the shared file before the block, and save them after it. Do not await inside."""
         descriptor = self._open()
         try:
             stored = {} if descriptor is None else self._read(descriptor)

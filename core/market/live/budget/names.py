@@ -24,7 +24,10 @@ _BY_DOMAIN: Final = {
 
 
 def exchange_at(host: str, port: int) -> str:
-    """Return the name of the exchange at a server: one of Binance's, or else the host and port."""
+    """Return the exchange name under which a server's rate limits are counted.
+
+    That is ccxt's id, such as `binance`, for Binance's servers, and `host:port` for any other server.
+    """
     host = host.lower()
     for domain, name in _BY_DOMAIN.items():
         if f".{host}".endswith(f".{domain}"):
@@ -33,7 +36,10 @@ def exchange_at(host: str, port: int) -> str:
 
 
 def budget_file(exchange: str) -> Path:
-    """Return an exchange's rate-limit file. The default is in the cache folder, which services can write to."""
+    """Return the file in which this host's processes count their use of an exchange's rate limits.
+
+    It is under `TRADETUI_HOME`, or else in the user's cache folder, which is writable for system services too.
+    """
     home = os.environ.get("TRADETUI_HOME")
     folder = Path(home) if home else platformdirs.user_cache_path("tradetui")
     return folder / "budgets" / re.sub(r"[^\w.-]", "_", exchange, flags=re.ASCII)[:200]
