@@ -27,7 +27,7 @@ class Suggestion(NamedTuple):
 
 
 def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
-    """Return the toggle that is likely to save most time in `stage` and is not on yet."""
+    """Suggest the toggle change that is likely to save most time in `stage`; None if no change would help."""
     toggles = snapshot.toggles
     candidates = {
         CONSENSUS: (
@@ -46,10 +46,7 @@ def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
 
 
 def overload_share(cycles: Sequence[CycleRecord]) -> float | None:
-    """Return the share of the latest cycles' time that was spent waiting for a CPU, if it shows an overloaded machine.
-
-    Returns None if the load is normal or unknown.
-    """
+    """Return the share of recent cycle time spent waiting for a CPU; None if the load is normal or unknown."""
     recent = [each for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
     if not (wall_ms := sum(each.wall_ms for each in recent)):
         return None

@@ -175,7 +175,10 @@ class Timing:
 
 
 def _rough_timing(before_ms: float, after_ms: float, early: PairedRatio | None) -> Timing:
-    """Return a rough `Timing` from two medians, widening `early`, an interval for the means, to cover their ratio."""
+    """Return a rough `Timing` from the medians before and after a change.
+
+    `early` is the interval for the ratio of the means. It is widened so that it also covers the ratio of the medians.
+    """
     if early is None:
         return Timing(before_ms, after_ms, None, is_rough=True, is_sure=False)
     shift = before_ms / after_ms / early.ratio
@@ -198,7 +201,7 @@ def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int, con
 
 @dataclass(frozen=True, slots=True)
 class KeyFigures:
-    """The effect of a toggle change on a swarm's counts, and on the stage that the changed toggles act on."""
+    """A swarm's typical cycle before and after a toggle change, and the timing of the stage that the change affects."""
 
     before: TypicalCycle
     after: TypicalCycle
@@ -238,7 +241,7 @@ class Change:
 
     @property
     def cycle_time(self) -> Timing | None:
-        """The comparison of the whole cycle, in the same form as that of the stage."""
+        """The time of the whole cycle before and after the change; None if there are no figures yet."""
         if (found := self.effect) is not None:
             interval = PairedRatio(found.ratio, found.low, found.high)
             return Timing(found.before_p50_ms, found.after_p50_ms, interval, False, self.is_sure)
@@ -266,14 +269,14 @@ def changed_keys(before: Toggles, after: Toggles) -> tuple[str, ...]:
 
 
 def key_between(before: Toggles, after: Toggles) -> str:
-    """Return the key that turns `before` into `after`, which may be a preset's; if there is none, all changed keys."""
+    """Return the key press that turns `before` into `after`: a preset's key if one fits, else all changed keys."""
     keys = changed_keys(before, after)
     return next((key for key in "09" if len(keys) > 1 and pressed(before, key) == after), "".join(keys))
 
 
 @dataclass(slots=True)
 class _Run:
-    """Consecutive cycles under one value of the toggles, with one leader and the same faults."""
+    """Consecutive cycles that ran with the same toggles, the same leader and the same injected faults."""
 
     toggles: Toggles
     first_cycle: int
@@ -296,11 +299,11 @@ class _Run:
 
 
 class EffectTracker:
-    """Follows the stream of cycle records and keeps the measured effect of the last toggle change.
+    """Measures the effect of the last toggle change from the stream of cycle records.
 
-    The baseline is the run before the change. If keys were pressed so quickly that this run has too few cycles, an
-    earlier run is used and the joint effect is reported. The interval is recomputed only at each of `LOOKS`, and has 95
-    % coverage over all of them. A new leader, a fault or a profile ends the comparison and freezes its result.
+    The baseline is the cycles before the change. If changes came too quickly to collect a baseline, earlier cycles are
+    used and the changes' joint effect is reported. The interval is recomputed only at each of `LOOKS`, and has 95 %
+    coverage over all of them. A new leader, a fault or profiling ends the comparison and freezes its result.
     """
 
     def __init__(self, seed: int = 0) -> None:
@@ -331,7 +334,10 @@ class EffectTracker:
         self._change, self._milestone = None, 0
 
     def _end(self, ended: str, toggles: Toggles) -> None:
-        """Freeze the last change's result. A change that coincides with the interruption is recorded as unmeasured."""
+        """Stop measuring for the reason `ended`, and freeze the result of the last change.
+
+        If the toggles changed at the same moment, that change is recorded without a measurement.
+        """
         last = self._runs[-1]
         if toggles != last.toggles:
             keys = changed_keys(last.toggles, toggles)
@@ -395,7 +401,7 @@ def _figures(before: _Run, now: _Run, keys: Sequence[str], seed: int, confidence
 
 
 def _interruption(run: _Run, record: CycleRecord, faults: tuple[str, ...], skipped: bool) -> str:
-    """Return why `record` cannot continue `run`, ignoring toggle changes; empty if it can."""
+    """Return what interrupted the measurement between `run` and `record`, such as a new leader; empty if nothing."""
     # Switching the consensus protocol elects a new leader, which is part of that key's effect.
     if record.leader != run.leader and record.toggles.consensus is run.toggles.consensus:
         return "the lead changed"

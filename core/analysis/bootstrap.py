@@ -21,7 +21,7 @@ _CHUNK = 100
 
 
 def block_length(n: int) -> int:
-    """Return the number of cycles per block for a series of `n` cycles."""
+    """Return how many consecutive cycles the block bootstrap draws at a time from a series of `n` cycles."""
     return max(1, int(n ** (1.0 / 3.0) + 0.5))
 
 
@@ -118,9 +118,10 @@ class PairedRatio:
 def paired_ratios(
     log_ratios: NDArray[np.float64], seed: int, resamples: int = RATIO_RESAMPLES, confidence: float = CONFIDENCE
 ) -> list[PairedRatio]:
-    """Return one `PairedRatio` per column of `log_ratios`, float64 (replicates, columns): log first - log second.
+    """Estimate a ratio and its bootstrap interval for each column of `log_ratios`.
 
-    The same seed gives the same intervals. Raises ValueError for fewer than 6 replicates or for non-finite values.
+    log_ratios: float64 (replicates, columns), each log(first time / second time). The same seed gives the same
+    intervals. Raises ValueError for fewer than 6 replicates or for non-finite values.
     """
     if log_ratios.ndim != 2 or log_ratios.shape[0] < REPLICATES_MIN:
         raise ValueError(

@@ -39,10 +39,10 @@ def standard_errors(size: float, freedom: int, confidence: float = CONFIDENCE) -
 
 
 def watched_ratios(log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
-    """Return one ratio per column of `log_ratios`, float64 (replicates, columns): log first - log second.
+    """Estimate a ratio for each column of `log_ratios`, with an interval that may be checked after every replicate.
 
-    Unlike those of `core.analysis.bootstrap.paired_ratios`, the intervals stay valid if checked after every replicate.
-    With fewer than three replicates they range from 0 to infinity.
+    log_ratios: float64 (replicates, columns), each log(first time / second time). With fewer than three replicates the
+    intervals range from 0 to infinity.
     """
     n = log_ratios.shape[0]
     mean = log_ratios.mean(axis=0)

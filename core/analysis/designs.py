@@ -34,10 +34,11 @@ FACTORS_MAX = max(_GENERATORS)
 
 @dataclass(frozen=True, slots=True)
 class Contrast:
-    """An effect to estimate: a main effect `b`, an interaction `b×p`, or aliases that share an estimate, `b×p = c×d`.
+    """An effect that an experiment estimates: that of one toggle (`b`), or the interaction of two (`b×p`).
 
-    The log ratio is the sum over cells of `weights` times the log time. For a main effect the weights are positive in
-    cells with the toggle unchanged, so a ratio above 1 means that the change is faster.
+    Effects that the design cannot tell apart share one contrast (`b×p = c×d`). `weights` has one value per toggle
+    setting, and the effect's log ratio is the weighted sum of the settings' log times. For a single toggle, a ratio
+    above 1 means that changing it is faster.
     """
 
     name: str

@@ -36,10 +36,10 @@ def inverse(ratio: PairedRatio) -> PairedRatio:
 
 
 def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -> ExperimentState:
-    """Return `state` reversed if the experiment ran from on to off, otherwise unchanged.
+    """Return `state` with its two settings swapped if the experiment ran from on to off, otherwise unchanged.
 
-    `switches` are those of the user's strategy. An experiment on a switch that is missing from them is not reversed,
-    because its label could not be rebuilt.
+    `switches` are the on/off options of the user's strategy. An experiment on a switch that is not listed there is left
+    unchanged, because its label could not be rebuilt.
     """
     if len(state.cells) != 2 or not goes_back(*state.cells):
         return state
@@ -60,8 +60,10 @@ def from_off_to_on(state: ExperimentState, switches: Sequence[OwnSwitch] = ()) -
 
 
 def stored_from_off_to_on(values: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Reverse a stored experiment (`core.analysis.experiment_log.to_dict`) if it ran from on to off. Only its cells,
-    its contrast and its spans' exclusive times are converted."""
+    """Swap the two settings of a stored experiment if it ran from on to off.
+
+    `values` comes from `experiment_log.to_dict`. Only its cells, contrast and exclusive span times are converted.
+    """
     cells = values.get("cells", ())
     if len(cells) != 2 or not values["contrasts"] or not goes_back(*(from_dict(each["toggles"]) for each in cells)):
         return values

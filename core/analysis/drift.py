@@ -27,7 +27,10 @@ IN_A_ROW = 2
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """The comparison of one window with the reference. `shift` is the ratio of their medians: 1.2 is 20 % slower."""
+    """One drift check, which compares the latest window of cycles with an earlier reference window.
+
+    `shift` is the ratio of their median cycle times: 1.2 means 20 % slower.
+    """
 
     cycle: int
     """Number of the window's last cycle."""
@@ -131,7 +134,7 @@ class DriftTracker:
 
 
 class SlowdownTracker(DriftTracker):
-    """A `DriftTracker` for alerts: it detects only slowdowns, and skips the bootstrap for all other windows."""
+    """A `DriftTracker` that detects only slowdowns, for alerts. It skips the bootstrap unless the median has risen."""
 
     def _judge(self) -> None:
         now, then = (median(record.wall_ms for record in records) for records in (self._window, self._reference))

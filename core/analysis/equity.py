@@ -51,17 +51,17 @@ def step_returns(equity: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def sharpe_ratio(equity: NDArray[np.float64], steps_per_year: float) -> float:
-    """Return mean return over its standard deviation, annualised, with no risk-free rate; 0 if equity never moved."""
+    """Return the annualised Sharpe ratio, with a risk-free rate of zero; 0 if the returns do not vary."""
     returns = step_returns(equity)
     deviation = float(returns.std(ddof=1)) if len(returns) > 1 else 0.0
     return float(returns.mean() / deviation * steps_per_year**0.5) if deviation > 0.0 else 0.0
 
 
 def buy_and_hold(first: ArrayLike, closes: ArrayLike) -> NDArray[np.float64]:
-    """Return the return on equal investments in all instruments, bought at the prices `first` without costs.
+    """Return the relative gain at `closes` of investing equally in all instruments at the prices `first`.
 
-    The last axis of `first` and `closes` is the instrument. The share of an instrument whose first price is 0 stays in
-    cash.
+    Costs are ignored. The last axis of both arrays is the instrument. The share of an instrument whose first price is 0
+    stays in cash.
     """
     paid, now = np.asarray(first, np.float64), np.asarray(closes, np.float64)
     returns: NDArray[np.float64] = np.divide(now - paid, paid, out=np.zeros(now.shape), where=paid > 0).mean(axis=-1)

@@ -87,8 +87,10 @@ class ExperimentState:
 
 
 def label_of(keys: tuple[str, ...], first: Toggles, second: Toggles | None, switches: Sequence[OwnSwitch] = ()) -> str:
-    """Return a label: `b batching off→on`, or `b × p` for a factorial design (`second` is None). `switches` are those
-    of the user's strategy."""
+    """Return an experiment's label, such as `b batching off→on`, or `b × p` for a factorial design.
+
+    `second` is None for a factorial design. `switches` are the on/off options of the user's strategy.
+    """
     if second is None:
         return " × ".join(keys)
     words = []
@@ -198,9 +200,9 @@ def to_dict(state: ExperimentState) -> dict[str, Any]:
 
 
 def from_dict(values: Mapping[str, Any]) -> ExperimentState:
-    """Rebuild a state from the output of `to_dict`. The spans' `whole` times are not stored, and are restored as 0.
+    """Rebuild a state from the output of `to_dict`. Raises KeyError, TypeError or ValueError for malformed values.
 
-    Raises KeyError, TypeError or ValueError for malformed values.
+    Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0.
     """
     found, cells = values["projection"], values.get("cells", ())
     toggles = [toggles_from_dict(cell["toggles"]) for cell in cells]

@@ -103,9 +103,9 @@ class Swarm(ToggledSwarm, Protocol):
 async def run_experiment(
     swarm: Swarm, experiment: InterleavedExperiment, tell: Callable[[str], None], poll_s: float = POLL_S
 ) -> None:
-    """Run `experiment` to its end, then restore its first setting, or keep the setting that was accepted.
+    """Run `experiment` to its end, then restore the original toggles, unless the user accepted the faster setting.
 
-    The toggles are restored on cancellation too, even if it is repeated. A failure is stored in `experiment.failure`.
+    The toggles are restored even if the task is cancelled repeatedly. A failure is stored in `experiment.failure`.
     `tell` is called with an error message if the toggles cannot be restored.
     """
     asked: Toggles | None = None

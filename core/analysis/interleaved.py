@@ -61,7 +61,7 @@ RatiosOf = Callable[[NDArray[np.float64]], list[PairedRatio]]
 
 @lru_cache(maxsize=2)
 def _nested(tree: SpanTree) -> NDArray[np.float64]:
-    """Return a matrix with 1 where the row's span is the column's, or is nested in it."""
+    """Return a (spans, spans) matrix in which [i, j] is 1 if span i is span j or is nested in it, and 0 otherwise."""
     matrix = np.eye(len(tree))
     for row, name in zip(matrix, tree.names, strict=True):
         row[[tree.index[outer] for outer in tree.ancestors(name)]] = 1.0
@@ -173,13 +173,13 @@ class Result:
 
     @property
     def main_effects(self) -> tuple[ContrastResult, ...]:
-        """One main effect per key, or a single one if only two settings are compared."""
+        """The estimated effect of each toggle alone. An experiment with only two settings has a single effect."""
         return self.contrasts[:1] if len(self.design.cells) == 2 else self.contrasts[: len(self.design.keys)]
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """An experiment's position in its current replicate."""
+    """An experiment's progress through its current replicate: the order of the blocks, and which block is running."""
 
     visits: tuple[int, ...]
     """The setting of each block in running order, as an index into `Design.cells`."""
@@ -267,8 +267,10 @@ class InterleavedExperiment:
 
     @property
     def result(self) -> Result | None:
-        """The result of the last check; None before the sixth replicate. Its intervals are valid only if read once: at
-        the end, or at a time chosen independently of the results."""
+        """The result as of the last check of the stopping rule; None before the sixth replicate.
+
+        Its intervals are valid only if read once: at the end, or at a time chosen independently of the results.
+        """
         if self._contrasts and (self._result is None or self._result.contrasts is not self._contrasts):
             self._result = self._analyse(self._contrasts, self._paired_ratios)
         return self._result
@@ -291,7 +293,10 @@ class InterleavedExperiment:
         return second if watched.main.verdict is SpeedVerdict.FASTER else first
 
     def accept(self) -> bool:
-        """End the experiment and keep the `certain` setting. Return False if there is none or it has already ended."""
+        """End the experiment early and keep the significantly faster setting.
+
+        Return False, and do nothing, if no setting is significantly faster or the experiment has already ended.
+        """
         if self.finished or self.certain is None:
             return False
         self.finished, self.accepted = True, self.certain
@@ -339,7 +344,7 @@ class InterleavedExperiment:
             self._finish_block()
 
     def answered(self, answer: str) -> None:
-        """Store the swarm's response to the last switch, which may explain why cycles run under other toggles."""
+        """Store the swarm's response to the last toggle request, which may explain why the toggles did not change."""
         self._answer = answer
 
     def give_up(self, reason: str) -> None:
@@ -444,7 +449,10 @@ class InterleavedExperiment:
         return ratio.half_width <= max(self.plan.half_width_max, HALF_WIDTH_OF_EFFECT * effect)
 
     def _spans(self, table: NDArray[np.float64], ratios_of: RatiosOf) -> tuple[SpanResult, ...]:
-        """Return each span's result from `table`: log ms, shape (replicates, 2, columns), -inf for a time of 0."""
+        """Compare each span's times under the two settings.
+
+        table: (replicates, 2, columns), logarithms of times in ms; -inf stands for a time of 0.
+        """
         measured = np.asarray(np.isfinite(table).all(axis=(0, 1)))
         found = iter(ratios_of(table[:, 0, measured] - table[:, 1, measured]))
         ratios = [next(found) if each else None for each in measured]

@@ -75,7 +75,7 @@ class ProcessorLog:
         """Per setting: the sums of run-queue wait and of wall time."""
 
     def add(self, blocks: Sequence[tuple[int, Sequence[CycleRecord]]]) -> None:
-        """Add one replicate, given as each block's setting (its index in the design) and cycles."""
+        """Add one replicate. Each of `blocks` is a pair: the index of its toggle setting, and its cycles."""
         logs: list[list[NDArray[np.float64]]] = [[] for _ in self._design.cells]
         for cell, records in blocks:
             # An unknown figure becomes NaN, which spreads to everything that depends on it.
@@ -89,8 +89,10 @@ class ProcessorLog:
     def result(
         self, wall_ratios: Sequence[PairedRatio], ratios_of: Callable[[NDArray[np.float64]], list[PairedRatio]]
     ) -> ProcessorUse | None:
-        """Return the processor use, and whether load distorts `wall_ratios` (one per contrast); None if not
-        measured."""
+        """Return the experiment's CPU use and whether the machine was overloaded; None if neither was measured.
+
+        `wall_ratios` has the wall-time ratio of each contrast, which is checked for distortion by waits for a CPU.
+        """
         cpu, unhindered = np.array(self._log_ms).transpose(2, 0, 1)
         has_cpu = not np.isnan(cpu).any()  # a cycle that awaits has only its run-queue wait
         if not has_cpu and np.isnan(unhindered).any():

@@ -108,7 +108,7 @@ def _count(histograms: dict[str, Counter[int]], records: Sequence[CycleRecord]) 
 
 
 def _buckets_us(times_ms: NDArray[np.float64]) -> Any:
-    """Return the highest value in the bucket of each time, as nested lists in the shape of `times_ms`."""
+    """Round each time up to the top of its histogram bucket, in µs. Return nested lists shaped like `times_ms`."""
     values_us = np.clip(times_ms * 1e3 + 0.5, 0, LARGEST_US).astype(np.int64)
     bits = np.frexp(values_us)[1].astype(np.int64)
     return (values_us | ((1 << np.maximum(0, bits - _BITS)) - 1)).tolist()
@@ -143,7 +143,10 @@ def bucket_ms(bucket: int) -> float:
 
 @dataclass(frozen=True, slots=True)
 class SpanHeat:
-    """One span's latency histogram per second. `counts` is uint8 [seconds, BUCKETS], oldest first, at most 255."""
+    """Data for one span's heat map: a latency histogram for each second.
+
+    `counts` is uint8 [seconds, BUCKETS], oldest second first. Counts are capped at 255.
+    """
 
     span: str
     last_second: int

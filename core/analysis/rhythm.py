@@ -45,7 +45,7 @@ class HeavyCycles:
 
 
 def heavy_cycles(cycles: Sequence[CycleRecord]) -> HeavyCycles | None:
-    """Return how often heavy cycles occur in `cycles` (oldest first), or None if the loop is even.
+    """Return how often unusually slow cycles occur in `cycles` (oldest first); None if they add little time.
 
     The program's first cycle is left out, because it usually pays for imports and empty caches.
     """

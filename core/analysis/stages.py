@@ -62,8 +62,10 @@ def stage_of_span(name: str) -> Stage:
 
 
 def stage_of_keys(keys: Sequence[str], toggles: Toggles, before: Sequence[CycleRecord]) -> Stage:
-    """Return the stage that the toggles `keys` act on. If there are several, return the slowest in the cycles
-    `before`."""
+    """Return the stage of the cycle that the toggles `keys` affect.
+
+    If they affect several stages, return the stage that took longest in the cycles `before`.
+    """
 
     def of(key: str) -> Stage:
         if key == "z" or (key == "o" and toggles.consensus is not Consensus.BFT):  # these save round trips

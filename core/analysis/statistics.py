@@ -127,12 +127,15 @@ def percentiles(values: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def tree_of(cycles: Sequence[CycleRecord]) -> SpanTree:
-    """Return the tree that describes all of `cycles` (oldest first); the swarm's if there are none."""
+    """Return the span tree of the last cycle, which also covers earlier cycles. Default to a swarm's span tree."""
     return cycles[-1].tree if cycles else SWARM_SPANS
 
 
 def span_columns(cycles: Sequence[CycleRecord], array: str, tree: SpanTree) -> NDArray[np.float64]:
-    """Stack the records' attribute `array` as float64 (cycles, spans), indexed like `tree` and padded with zeros."""
+    """Stack the per-span array named `array` of each record into float64 (cycles, spans).
+
+    Columns are in the order of `tree`. Spans that a record lacks are 0.
+    """
     rows = [getattr(record, array) for record in cycles]
     if rows and len(rows[0]) == len(rows[-1]) == len(tree):
         return np.concatenate(rows, dtype=np.float64).reshape(len(rows), -1)
@@ -235,7 +238,7 @@ def span_time_ms(record: CycleRecord, name: str) -> float:
 
 
 def cycle_parts(record: CycleRecord) -> list[tuple[str, float]]:
-    """Return the name and own time in ms of each span that ran in one cycle, and of `untimed`, the largest first."""
+    """Return (name, exclusive ms) for each span that ran in the cycle and for `untimed`, longest first."""
     times = [*zip(record.tree.names, record.exclusive_ms.tolist(), strict=False), (UNTIMED, record.untimed_ms)]
     return sorted((each for each in times if each[1] > 0.0), key=lambda each: -each[1])
 
@@ -243,8 +246,8 @@ def cycle_parts(record: CycleRecord) -> list[tuple[str, float]]:
 def span_summary(cycles: Sequence[CycleRecord], tree: SpanTree | None = None) -> dict[str, dict[str, float]]:
     """Return the `spans` object of `tradetui run --json`: figures by span name, including the user's strategy spans.
 
-    `total_ms` (the reference profile's name) and `inclusive_ms` are the same inclusive total over all calls and cycles.
-    Percentiles are of inclusive time per cycle. `untimed` is omitted; it is reported as `untimed_ms`.
+    `total_ms` is an alias of `inclusive_ms`, the inclusive time over all calls and cycles. Percentiles are of inclusive
+    time per cycle. `untimed` is omitted; it is reported as `untimed_ms`.
     """
     return {
         row.name: {

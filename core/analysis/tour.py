@@ -72,7 +72,7 @@ class StepResult:
 
 
 def refusal(snapshot: SwarmSnapshot) -> str:
-    """Return why this swarm must not be toured now; empty if it may be."""
+    """Return why the guided tour must not run on this swarm now; empty if it may."""
     if snapshot.settings.get("venue_address"):
         return "this swarm trades at an outside venue"
     if snapshot.hosts:  # only a gateway's host knows the venue
@@ -140,7 +140,7 @@ class Tour:
         self.results.append(StepResult(step, typical_cycle(timed), change))
 
     async def _watch(self, toggles: Toggles, last: CycleRecord, response: str, killed: int | None) -> list[CycleRecord]:
-        """Return the cycles under `toggles` after `last`, once the step has had enough time and cycles."""
+        """Collect the cycles after `last` that run under `toggles`, until this tour step has enough time and cycles."""
         cycles: list[CycleRecord] = []
         began_s = heard_s = time.monotonic()
         elected_in = last.term

@@ -28,7 +28,10 @@ TIME_MAX_NS = 1e15
 
 
 class TryTally:
-    """The running totals of one `--try`. Reports come from the user's program, so malformed fields are ignored."""
+    """Totals for one `--try`, which compares an old function with its replacement call by call.
+
+    Reports come from the user's program, so malformed fields are ignored.
+    """
 
     def __init__(self, old: str, new: str, key: str = "", tolerance: float = 0.0) -> None:
         self.old, self.new, self.key, self.tolerance = old, new, key, tolerance
@@ -65,7 +68,7 @@ class TryTally:
             self._timed += 1
 
     def result(self, share: float | None = None) -> TryResult:
-        """Return the result so far. `share` is the old function's inclusive time divided by that of the cycles."""
+        """Return the result so far. `share` is the fraction of the cycle time that is spent in the old function."""
         old_ns, new_ns, timed = sum(self._old_ns), sum(self._new_ns), self._timed
         ratio = old_ns / new_ns if timed else None
         width = self._half_width() if timed >= TIMED_CALLS_MIN else None

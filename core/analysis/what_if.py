@@ -60,7 +60,10 @@ def family(name: str) -> tuple[str, ...]:
 
 
 def acts_on(key: str, spans: Iterable[str]) -> tuple[str, ...]:
-    """Return the spans that `key` acts on. A strategy's switch acts on those of `spans` that the strategy defines."""
+    """Return the spans that the toggle `key` affects.
+
+    A switch of the user's strategy is assumed to affect all of the strategy's own spans among `spans`.
+    """
     if key not in SWITCH_OF_KEY:
         return ACTS_ON[key]
     return tuple(name for name in spans if name not in NAMES and name != UNTIMED)
@@ -87,7 +90,7 @@ def is_sequential(tree: SpanTree, name: str) -> bool:
 
 
 def try_lines(result: TryResult, tree: SpanTree) -> list[str]:
-    """Return `result.lines()`, without a figure for the total time if Amdahl's law does not hold for the function."""
+    """Return the report lines of a `--try`. If the function overlaps other spans, its overall gain is "unknown"."""
     if is_sequential(tree, result.old):
         return result.lines()
     unknown = "effect on total time unknown: the old function overlaps other stages; run an experiment to measure it"
@@ -95,7 +98,10 @@ def try_lines(result: TryResult, tree: SpanTree) -> list[str]:
 
 
 def limit_without(table: SpanTable, names: Sequence[str]) -> Projection:
-    """Return the speed-up of a program if these spans took no time; NaN if one is not timed or not sequential."""
+    """Return a program's speed-up if the spans `names` took no time.
+
+    The ratio is NaN if any of them was not timed or runs concurrently with another span.
+    """
     tree = table.tree
     if not all(name in tree and name != tree.root and is_sequential(tree, name) for name in names):
         return Projection(nan, "")

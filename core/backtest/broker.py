@@ -36,7 +36,7 @@ class Broker:
         self._orders = self._trades = 0
 
     def refusal(self, order: Order, prices: Sequence[int]) -> str:
-        """Return the reason, for `TradeChanges`, why the venue would reject the order; empty if there is none.
+        """Return why the venue would reject the order, as a reason for `TradeChanges`; empty if it would accept it.
 
         `prices` has the current price of each instrument, in ticks.
         """

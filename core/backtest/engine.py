@@ -123,7 +123,7 @@ class Backtester:
 
 
 def _source_of(strategy_class: type[Strategy]) -> StrategySource:
-    """Return the file of the class's code, which may be a notebook cell, so that errors can name their line."""
+    """Return the file or notebook cell that defines the strategy, so that error messages can point to a line in it."""
     code = getattr(inspect.unwrap(strategy_class.signals), "__code__", None)
     return StrategySource(Path(code.co_filename if code else strategy_class.__name__), "", strategy_class.__name__)
 

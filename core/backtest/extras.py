@@ -21,10 +21,10 @@ from kernels.dtw_topk import library_topk, pack_library
 
 
 class Extras:
-    """Computes the inputs in `needs` at each step of one backtest."""
+    """Computes the optional inputs that a strategy asks for, such as patterns and news, at each step of a backtest."""
 
     def __init__(self, needs: Collection[str], settings: Settings, recorded: MarketData, traded: MarketData) -> None:
-        """`recorded` is the data as loaded, and `traded` is `period.of(recorded)`. Raises ConfigError."""
+        """`recorded` is all of the market data, and `traded` is the backtest's period of it. Raises ConfigError."""
         self._needs = needs
         self._settings = settings
         self._feed = Feed(traded)

@@ -181,7 +181,7 @@ def _trials(
 
 
 def _processes_that_fit() -> int:
-    """Return the number of cores, or fewer if memory is short: each worker loads the data, as this process has."""
+    """Return how many workers to start: one per core, or fewer if memory cannot hold a copy of the data for each."""
     cores: Callable[[int], set[int]] | None = getattr(os, "sched_getaffinity", None)
     fit = int(psutil.virtual_memory().available // psutil.Process().memory_info().rss)
     return max(1, min(len(cores(0)) if cores else os.cpu_count() or 1, fit))

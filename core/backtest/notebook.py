@@ -25,9 +25,10 @@ _FRAME_FILE: Final = "data.csv"
 def run_backtest(
     strategy: Any, data: Any, settings: dict[str, Any], files: dict[str, Any], **flags: Any
 ) -> dict[str, Any]:
-    """Return the fields of `tradetui.BacktestResult`. `files` are passed to `Outputs`, and `flags` to `Request`.
+    """Run a backtest for the Python API, and return the fields of `tradetui.BacktestResult`.
 
-    Raises ValueError for anything that the command would refuse.
+    `files` are passed to `Outputs`, and `flags` to `Request`. Raises ValueError for anything that `tradetui backtest`
+    would refuse.
     """
     is_class = isinstance(strategy, type)
     if not (is_class or isinstance(strategy, str | Path | list | tuple)):

@@ -32,7 +32,7 @@ class Period:
         return self.stop - self.first
 
     def of(self, data: MarketData) -> MarketData:
-        """Return `data` with a layout in which only this period is traded, and step 0 is its first bar."""
+        """Return `data` limited to this period, so that step 0 is the period's first bar. Earlier bars are history."""
         history_rows = min(self.first, data.layout.history_rows)
         return replace(data, layout=Layout(self.stop, self.first - history_rows, history_rows))
 

@@ -56,7 +56,7 @@ def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
 
 
 def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
-    """Return a sentence for each rule that cut or stopped orders, for each warning, and for failed combinations."""
+    """Return notes for the user: rules that reduced or blocked orders, warnings, and failed parameter combinations."""
     found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
     if search is not None and (failed := search.failed):
         found.append(

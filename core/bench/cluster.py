@@ -40,7 +40,7 @@ class Cluster:
         return tuple(sorted(node for node, worker in self.workers.items() if worker.process.returncode is None))
 
     async def start(self, node: int, *words: str) -> None:
-        """Start or restart `node` with the arguments FOLDER NODE and `words`. Raises ClusterError."""
+        """Start or restart the process of `node`, with `words` as extra command-line arguments. Raises ClusterError."""
         command = module_command(self._module, str(self.folder), str(node), *words)
         self.workers[node] = await Worker.spawn(f"node {node}", command, self.folder / f"node-{node}.err")
         await self.workers[node].ready()

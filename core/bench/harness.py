@@ -52,9 +52,10 @@ async def alternate(sides: Mapping[Key, Side[Result]], rounds: int, *, warm_up: 
 def timed(
     call: Callable[[], object], repeats: int = 1, per: float = 1, clock: Callable[[], float] = time.thread_time
 ) -> Side[float]:
-    """Return a function that times `repeats` calls without garbage collection, and returns the µs per call ÷ `per`.
+    """Return a function that runs `call` `repeats` times and returns the mean µs per call, divided by `per`.
 
-    The default clock counts only this thread's CPU time, which other processes do not affect.
+    Garbage collection is off while timing. The default clock counts only this thread's CPU time, which other processes
+    do not affect.
     """
 
     async def side() -> float:
@@ -84,7 +85,7 @@ def timestamp() -> str:
 
 @dataclass(slots=True)
 class Run:
-    """One run of a benchmark, with everything that its report holds besides the rows."""
+    """One run of a benchmark. It holds the report's title, settings and details, and prints the report."""
 
     console: Console
     title: str = ""

@@ -33,7 +33,7 @@ def _log_returns() -> NDArray[np.float64]:
 
 
 def _drawn(returns: NDArray[np.float64], rows: int, steps: int, random: np.random.Generator) -> NDArray[np.float64]:
-    """Return float64 (rows, steps) of returns drawn in blocks; each row comes from one random instrument."""
+    """Resample `returns` in blocks of consecutive steps into shape (rows, steps). Each row uses a random instrument."""
     blocks = -(-steps // BLOCK_STEPS)
     instrument = random.integers(0, len(returns), size=rows)
     starts = random.integers(0, returns.shape[1], size=(rows, blocks, 1))
@@ -42,7 +42,10 @@ def _drawn(returns: NDArray[np.float64], rows: int, steps: int, random: np.rando
 
 
 def with_resampled(settings: Mapping[str, Any], folder: Path, instruments: int, patterns: int) -> dict[str, Any]:
-    """Write a market and a pattern library to `folder`, and return `settings` with their paths. Size 0 skips one."""
+    """Write a resampled market and pattern library to `folder`, and return `settings` with their paths.
+
+    The market is skipped if `instruments` is 0, and the library if `patterns` is 0.
+    """
     values = dict(settings)
     if instruments:
         values["data"] = str(folder / "resampled.parquet")

@@ -168,7 +168,7 @@ def _message_calls(message: Message, codec: CodecKind) -> dict[str, Call]:
 
 
 async def _compare(name: str, ours: dict[str, Call], maps: dict[str, Call], rounds: int) -> list[Row]:
-    """Return a row in µs per call for each step, such as `.encode`."""
+    """Time each operation in `ours`, such as `.encode`, against its counterpart in `maps`, in µs per call."""
     rows = []
     for step, call in ours.items():
         us = await alternate({"ours": await _sliced(call), MAPS: await _sliced(maps[step])}, rounds)

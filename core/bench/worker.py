@@ -86,7 +86,7 @@ class Worker:
         return ClusterError(f"the process of {self.name} {what}" + (f": {lines[-1][:300]}" if lines else ""))
 
     async def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """Close the worker's standard input and kill it after `timeout_s`. With a timeout of 0, only kill it."""
+        """Close the worker's standard input, and kill the worker if it still runs after `timeout_s` (0: at once)."""
         if timeout_s:
             self._stdin.close()
             with suppress(TimeoutError):

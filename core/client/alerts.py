@@ -60,8 +60,10 @@ NO_PRICES = Topic.NO_PRICES.value
 
 
 class SenderProblem(StrEnum):
-    """A recorder's event that may quote the alert command or its address. The value begins the event's text; stored
-    events and recorders of earlier releases use it, so it must not change."""
+    """Prefixes of the recorder's events about sending alerts. Such events may reveal the alert command or URL.
+
+    Stored events and recorders of earlier releases use these prefixes, so they must not change.
+    """
 
     DELIVERY = "on_alert"
     HEARTBEAT = "heartbeat_url"
@@ -201,7 +203,7 @@ def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
 
 
 def rule_notices_of(snapshot: SwarmSnapshot) -> tuple[RuleNotice, ...] | None:
-    """Return the notices of the leader, or else of another node; None unless the swarm follows the venue's rules."""
+    """Return the notices about the venue's order rules, preferably the leader's; None if no node tracks those rules."""
     told = [node for node in snapshot.nodes if node.rule_notices is not None]
     told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
     return told[0].rule_notices if told else None
@@ -218,7 +220,7 @@ def instrument_kind(symbol: str, state: str) -> str:
 
 
 def _instruments(snapshot: SwarmSnapshot, market: MarketStatus) -> list[Alert]:
-    """Return an alert for each instrument that is not traded, or one for all of them."""
+    """Return an alert for each late, halted or delisted instrument, or a single alert if all are affected."""
     out = market.instruments
     is_late = [each.state == InstrumentState.LATE for each in out]
     names = plain(", ".join(each.symbol for each in out[:_NAMED_MAX])) + (", …" if len(out) > _NAMED_MAX else "")
@@ -245,7 +247,7 @@ def _instruments(snapshot: SwarmSnapshot, market: MarketStatus) -> list[Alert]:
 
 
 def _about_the_others(snapshot: SwarmSnapshot, market: MarketStatus) -> str:
-    """Return the clause about the remaining instruments; empty if it is not known that they trade."""
+    """Return the ending of an instrument's alert, which says whether the other instruments trade; empty if unknown."""
     if market.is_all_out:
         return "; no order is sent"
     if market.age_ms > market.step_ms + _SILENCE_MS:
@@ -293,7 +295,7 @@ def _refusals(snapshot: SwarmSnapshot) -> list[Alert]:
 
 
 def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Return the alerts about a live market: instruments, nodes' feeds, and cycles that outlast their step."""
+    """Return the alerts about live market data: missing or late prices, clock skew, and cycles slower than a step."""
     market = market_of(snapshot)
     found = [] if market is None else _instruments(snapshot, market)
     found += _refusals(snapshot)
@@ -321,7 +323,10 @@ def has_failed(snapshot: SwarmSnapshot) -> bool:
 
 
 def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
-    """Return the accusing nodes by accused node, if at least f + 1 nodes, and so an honest one, hold signed proof."""
+    """Map each node that has provably misbehaved to the nodes that accuse it.
+
+    At least f + 1 accusers must hold signed proof, so that at least one of them is honest.
+    """
     found: dict[int, list[int]] = {}
     for node in snapshot.nodes:
         for accusation in node.accusations:
@@ -334,7 +339,7 @@ def accused(snapshot: SwarmSnapshot) -> dict[int, list[int]]:
 
 
 def _accusations(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Return the alerts about misbehaving nodes. They last as long as a node that holds the evidence is known."""
+    """Return an alert for each node that another node accuses: an error if it is proven, otherwise a warning."""
     proven = accused(snapshot)
     found = []
     for culprit, accusers in sorted(proven.items()):

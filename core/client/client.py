@@ -143,7 +143,7 @@ class SwarmClient(SwarmLink):
     # Toggles
 
     async def press(self, key: str) -> str:
-        """Change the toggle or preset of `key`, and return the outcome in a sentence."""
+        """Apply the toggle or preset that is bound to `key`, and return a message for the user."""
         if self.read_only:
             return f"{key} was not sent: {READ_ONLY}"
         if key not in TOGGLE_KEYS:
@@ -171,12 +171,12 @@ class SwarmClient(SwarmLink):
         return sign_toggles(toggles, epoch, signed_ns, self.identity.id, self.identity.sign)
 
     async def _hear_dates(self) -> None:
-        """Wait briefly for the connected members to report their latest applied timestamps (`core.client.dates`)."""
+        """Wait briefly for the members to report the timestamps of the last signed changes that they applied."""
         news = self._news
         await wait_until(lambda: news.dates.are_known() and news.has_heard(news.connected), DATES_TIMEOUT_S)
 
     async def _ask_leader_until_taken(self, kind: Control, values: dict[str, Any]) -> Any:
-        """Send a request to the leader, retrying while that is safe. Return its response, or a text if none came."""
+        """Send a request to the leader, retrying while that is safe. Return its response, or else an error message."""
         reply = await self.ask_leader(kind, values)
         deadline = time.monotonic() + PRESS_AGAIN_S
         while is_to_be_repeated(kind, reply) and time.monotonic() < deadline:
@@ -218,7 +218,10 @@ class SwarmClient(SwarmLink):
         return folder, diff
 
     async def profile(self, seconds: float) -> dict[str, Any]:
-        """Profile the leader; return `files` by name and the number of `decisions` committed. Raises SessionError."""
+        """Profile the leader for `seconds`. Raises SessionError.
+
+        The result has `files`, the profile's files by name, and `decisions`, the number committed meanwhile.
+        """
         from core.client.profile_rendering import render_in_child  # Most commands do not need pyinstrument.
 
         request = {"seconds": seconds, "raw": True}
@@ -284,8 +287,8 @@ class SwarmClient(SwarmLink):
     async def _commit_trading(self, state: TradingState, reason: str) -> Any:
         """Have the leader commit a change of the trading state, and return its response.
 
-        If a change with a later timestamp keeps trading less restricted, this one is signed again. The gateway has
-        already applied it, so the swarm must not appear to be trading.
+        If a newer, less strict change overtakes this change, it is signed and sent again. The gateway has already
+        applied the stricter state, so the swarm must not appear to be trading.
         """
         await self._hear_dates()
         deadline = time.monotonic() + PRESS_AGAIN_S
@@ -331,7 +334,7 @@ class SwarmClient(SwarmLink):
         return [OrderInDoubt(**each) for each in obeyed(reply)["orders"]]
 
     async def resolve_order(self, order: str, filled: str = "", price: str = "", fee: str = "") -> str:
-        """Sign a `Resolution` and return its outcome in a sentence. Raises SessionError if the gateway refuses it."""
+        """Tell the gateway how an order in doubt ended, and return its response. Raises SessionError if it refuses."""
         self._must_be_operator()
         signed = Resolution(order, self.identity.id, filled, price, fee).signed(self.identity.sign)
         reply = await self._ask(
@@ -412,7 +415,7 @@ async def linked(session: Session, *, read_only: bool = False, **link: Any) -> A
 
 @contextlib.asynccontextmanager
 async def attached(session: Session, timeout_s: float, *, read_only: bool = False) -> AsyncIterator[SwarmClient]:
-    """Connect like `linked`, and wait for a leader. Raises SessionError also if none reports within `timeout_s`."""
+    """Connect to a session's swarm, and wait up to `timeout_s` for a leader. Raises SessionError if either fails."""
     async with linked(session, read_only=read_only) as client:
         if not await wait_until(lambda: client.snapshot().leader is not None, timeout_s):
             raise SessionError(
@@ -482,7 +485,7 @@ async def running_epoch(client: SwarmClient) -> Epoch:
 
 
 def _next_leader(snapshot: SwarmSnapshot, members: Membership) -> int | None:
-    """Return the node that should lead after a membership change. With None, trading waits for an election."""
+    """Return the node that should lead after a membership change, or None to leave the choice to an election."""
     if snapshot.leader in members.voters:
         return snapshot.leader
     reached = {each.node: each.replica.commit_index for each in snapshot.nodes if each.reachable and each.replica}

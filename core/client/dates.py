@@ -20,7 +20,7 @@ VOTERS_MIN: Final = 4
 
 
 class SwarmDates:
-    """Tracks the timestamps that the swarm has applied, and issues increasing ones for a monitor to sign."""
+    """Chooses timestamps for an operator's signed changes, each later than any that the swarm has applied."""
 
     def __init__(
         self, clock: Callable[[], float] = time.monotonic, wall_clock_ns: Callable[[], int] = time.time_ns
@@ -61,13 +61,16 @@ class SwarmDates:
         return times[(len(times) - 1) // 2] if times and self.are_known() else self._wall_clock_ns()
 
     def _vouched(self, dates: Iterable[int]) -> int:
-        """Return the (f + 1)-th latest timestamp, which cannot exceed every honest node's; 0 if there are too few."""
+        """Return the latest timestamp that at least f + 1 nodes have reached; 0 if fewer nodes have reported.
+
+        One of those nodes is honest, so lying nodes cannot push the result ahead.
+        """
         latest_first = sorted(dates, reverse=True)
         faults = self._faults()
         return latest_first[faults] if len(latest_first) > faults else 0
 
     def _faults(self) -> int:
-        """Return the number of tolerated faults, from the median reported voter count, since a node may lie."""
+        """Return f, the number of faulty nodes tolerated. It uses the median voter count, because nodes may lie."""
         replicas = (report.status.replica for report, _ in self._told.values())
         voters = sorted(len(each.voters) for each in replicas if each is not None)
         middle = voters[len(voters) // 2] if voters else 0

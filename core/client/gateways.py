@@ -65,7 +65,7 @@ def confirmed_state(reply: Any) -> TradingState | None:
 
 
 def confirms(reply: Any, state: TradingState) -> bool:
-    """Return whether a gateway's reply to a change of the trading state shows that it is at least that strict."""
+    """Return whether a gateway's reply confirms the trading state `state`, or a stricter state."""
     confirmed = confirmed_state(reply)
     return confirmed is not None and STRICTNESS[confirmed] >= STRICTNESS[state]
 

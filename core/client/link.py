@@ -191,7 +191,10 @@ class SwarmLink:
         return f"cannot reach the swarm of session {self._place.name}: {cause} (tried {tried or 'no address'})"
 
     async def reach(self, peer: int) -> bool:
-        """Dial a member and return whether its link is up, waiting until `REACH_S` after `connect` at most."""
+        """Dial a member and return whether its link is up.
+
+        The wait ends `REACH_S` after `connect` was called, but is allowed at least one second.
+        """
         self._dial({peer: None})
         timeout_s = max(self._connecting_s + REACH_S - time.monotonic(), 1.0)
         await wait_until(lambda: peer not in self._dialled or self.is_linked(peer), timeout_s, 0.01)
@@ -205,7 +208,7 @@ class SwarmLink:
         return peer in self._left and not self.is_linked(peer)
 
     def serve_as_recorder(self) -> None:
-        """Start serving requests from commands on other hosts, as a recorder. Call it right after `connect`."""
+        """Let commands on other hosts send requests to this recorder process. Call this right after `connect`."""
         assert self.session is not None
         assert self._endpoint is not None
         self._service = MemberService(self.session.directory, self._endpoint, lambda: self._spawn(self._stop_last()))
@@ -214,7 +217,7 @@ class SwarmLink:
                 self._service.register(peer)
 
     async def _stop_last(self) -> None:
-        """End this process after all nodes and gateways. If some keep running, so does the recorder with its alerts."""
+        """Stop this recorder once all nodes and gateways have stopped. If some keep running, stay up to send alerts."""
         self._is_stopping, self._news.phase = True, RunState.STOPPING.value
         if await wait_until(lambda: not self._news.connected, STOPPING_S, 0.05):
             stop_this_process()
@@ -228,7 +231,7 @@ class SwarmLink:
 
     @property
     def is_remote(self) -> bool:
-        """Whether the swarm's state is known only from its members (`Session.is_remote`)."""
+        """Whether the swarm's state must be requested from its members, because no local supervisor runs them all."""
         return self._place.is_remote
 
     @property
@@ -248,7 +251,7 @@ class SwarmLink:
         ]
 
     def _listen_host(self, roster: Roster, peers: Mapping[int, Address | None]) -> str:
-        """Choose the local address, in the family of the first peer's."""
+        """Choose the local address to bind, in the same IP version as the first peer's address."""
         listed = {entry.id: entry.address for entry in roster}
         hosts = [each[0] for peer, address in peers.items() if (each := address or listed.get(peer))]
         local = any_address_for(hosts)
@@ -281,8 +284,10 @@ class SwarmLink:
 
     @property
     def operator(self) -> int | None:
-        """This monitor's id on its links: the roster id of its key, plus an offset if several processes share the
-        key."""
+        """The id by which the members know this monitor.
+
+        It is the roster id of the monitor's key, plus an offset if several processes share that key.
+        """
         identity = self._identity if self._endpoint is None else self._endpoint.identity
         return identity.id if identity is not None else None
 
@@ -308,13 +313,16 @@ class SwarmLink:
         return merged(await self._ask_traces({}))
 
     async def trace_after(self, marks: dict[int, int]) -> SwarmTrace:
-        """Fetch the intervals that ended after `marks`, a clock reading per peer, and advance `marks` in place."""
+        """Fetch the trace recorded since the previous call.
+
+        `marks` holds the time up to which each peer's trace was fetched, and is updated in place.
+        """
         answers = await self._ask_traces(marks)
         marks.update((answer["node"], answer["until_ns"]) for answer in answers)
         return gathered(answers)
 
     async def recent_trace(self, window_ns: int) -> SwarmTrace:
-        """Return what the reachable nodes did in the last `window_ns`, without gateway and venue."""
+        """Fetch the reachable nodes' trace of the last `window_ns`. The gateway and the venue are not queried."""
         marks = {node.node: -max(1, window_ns) for node in self.snapshot().nodes if node.reachable}
         return gathered(await self._ask_traces(marks, with_gateway=False))
 

@@ -167,7 +167,7 @@ class Collector:
         self.failure = shorten(mask_text(text, self._url), FAILURE_CHARACTERS_MAX)
 
     def _wait(self, asked_s: float | None) -> None:
-        """Delay the next request by `asked_s`, or else by a jittered backoff, so that clients do not retry at once."""
+        """Delay the next request by the collector's `asked_s`, or else by an exponential backoff with jitter."""
         wait_s = random.uniform(0.5, 1.0) * self._after_s if asked_s is None else min(asked_s, RETRY_AFTER_S_MAX)
         self._not_before = self._clock() + wait_s
         self._after_s = min(2 * self._after_s, AGAIN_AFTER_MAX_S)

@@ -52,13 +52,13 @@ class SwarmPlace(Protocol):
     settings: Settings | None
     """The session's settings; None if they must be requested from the nodes."""
     is_remote: bool
-    """Whether the swarm's state is known only from its members (`Session.is_remote`)."""
+    """Whether the swarm's state must be requested from its members, because no local supervisor runs them all."""
 
     def open(self) -> tuple[Identity, Roster]:
         """Return this monitor's identity and the roster. Raises SessionError."""
 
     def first_peers(self) -> dict[int, Address | None]:
-        """Return the members to dial first, each with an address that overrides the roster's, or None."""
+        """Map the id of each member to dial first to its address. None means the address in the roster."""
 
     def read_news(self) -> PlaceNews:
         """Return the current phase and faults, and the events since the last call."""
@@ -101,7 +101,7 @@ class LocalPlace:
         self._full_disk = ""
 
     def open(self) -> tuple[Identity, Roster]:
-        """Reserve an identity and return it with the roster. Raises SessionError if no key is present and free."""
+        """Reserve an identity and return it with the roster. Raises SessionError if keys are missing or all in use."""
         identity, self._lock = take_seat(self.session, read_only=self.read_only, is_remote=self.is_remote)
         return identity, self.session.roster()
 
@@ -163,7 +163,8 @@ class RemotePlace:
     """A swarm that is reached through one node's address, with a roster file and a key that this roster lists."""
 
     def __init__(self, address: str, roster_file: Path, key_file: Path, node: int | None = None) -> None:
-        """`node` is the id of the node at `address`, needed if the roster lists another. Raises SessionError."""
+        """`node` is the id of the node at `address`. It is needed only if the roster has a different address for that
+        node. Raises SessionError."""
         self.settings: Settings | None = None
         self.is_remote = True
         try:
@@ -251,7 +252,10 @@ class RemotePlace:
 
 
 def spread_members(roster: Roster) -> list[RosterEntry]:
-    """Return the nodes and gateways, without the spare ones that a manually distributed session lists on loopback."""
+    """Return the roster's nodes and gateways.
+
+    If any has a non-loopback address, those on loopback are unused spares and are left out.
+    """
     members = [each for each in roster if each.role not in MONITOR_ROLES and each.address]
     return [each for each in members if each.address and not is_loopback(each.address[0])] or members
 

@@ -27,7 +27,10 @@ def pack_session(session: ProfileSession) -> bytes:
 
 
 async def render_in_child(packed: bytes) -> dict[str, bytes]:
-    """Return the files of `render` for a packed session. Raises ValueError. Cancelling kills the child."""
+    """Render a packed profile in a child process, and return the files by name.
+
+    Raises ValueError if rendering fails. Cancelling kills the child.
+    """
     pipe, command = asyncio.subprocess.PIPE, module_command("core.client.profile_rendering")
     try:
         child = await asyncio.create_subprocess_exec(

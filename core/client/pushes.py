@@ -166,7 +166,10 @@ class SwarmNews:
         self.cycles.insert(place, record)
 
     def _tell_takeover(self, last: CycleRecord, first: CycleRecord) -> None:
-        """Log a change of leader, but not one from before attaching: a dead leader's cycles would look like a pause."""
+        """Log a change of leader, and how long trading paused.
+
+        Changes from before this monitor attached are skipped: a dead leader's missing cycles would look like a pause.
+        """
         if last.started_ns >= self._since_ns:
             pause_s = max(0.0, (first.started_ns - last.started_ns) / 1e9 - last.wall_ms / 1e3)
             text = f"node {first.leader} took over {pause_s:.2f} s after the last cycle reported by node {last.leader}"
@@ -217,7 +220,7 @@ class SwarmNews:
         return _members(max(self._nodes.values(), key=_progress, default=None))
 
     def in_control(self) -> InControl | None:
-        """Return the newest claim to control that a reachable node reports, or None."""
+        """Return which operator controls the swarm, by the newest claim that a reachable node reports; None if none."""
         now = self._clock()
         return _in_control([r for node, r in self._nodes.items() if self._with_reach(node, r, now).status.reachable])
 
@@ -281,7 +284,7 @@ class SwarmNews:
         return tuple(f"fault: node {node} {CAPTIONS[fault]}" for node, fault in sorted(faults.items()))
 
     def _unheard(self, members: frozenset[int], now: float) -> tuple[NodeStatus, ...]:
-        """Return placeholder statuses for members that others have listed for a while but that have never reported."""
+        """Return a "no contact" status for each member that has never reported, after a grace period."""
         silent = sorted(members - self._nodes.keys())
         # Forget members that have left or have reported, so that the wait restarts if they reappear.
         self._awaited = {node: self._awaited.get(node, now) for node in silent}
@@ -310,9 +313,9 @@ def _members(newest: NodeReport | None) -> frozenset[int]:
 def _results(
     newest: NodeReport | None, reports: list[NodeReport], statuses: list[NodeStatus], gateway: GatewayReport | None
 ) -> ResultsRow | None:
-    """Return the results of the node that is furthest ahead, with the gateway's counts added.
+    """Return the trading results of the node that is furthest ahead, with the gateway's order counts added.
 
-    If that node missed a part of the log, another one is used that missed nothing and keeps up with the leader.
+    If that node missed part of the log, an up-to-date node that missed nothing is preferred.
     """
     if newest is None or (results := newest.results) is None:
         return None
@@ -376,7 +379,7 @@ class LogEnds:
             self._told.setdefault(report.status.node, deque(maxlen=PUSHES_KEPT)).append((report.told_ns, end))
 
     def beside_leader(self, report: NodeReport, leader: int | None) -> NodeStatus:
-        """Return the node's status with `leader_log` set to the leader's position at the nearest time.
+        """Return the node's status, with `leader_log` set to the leader's log position at about the time of `report`.
 
         An unreachable node gets the leader's latest position instead, so that it does not appear to keep up.
         """

@@ -35,8 +35,10 @@ class Questions:
         self._numbers = itertools.count(1)
 
     def awaits(self, sender: int, message: Application) -> bool:
-        """Return whether `message` responds to a request sent to `sender`. Otherwise a node could impersonate a
-        gateway."""
+        """Return whether `message` is the response to a pending request that was sent to `sender`.
+
+        Checking the sender keeps a node from impersonating a gateway.
+        """
         return message.request_id in self._replies and self._replies[message.request_id][0] == sender
 
     def answered(self, message: Application) -> None:
@@ -80,7 +82,10 @@ def obeyed(reply: Any) -> dict[str, Any]:
 
 
 def with_field(name: str, reply: Any) -> dict[str, Any]:
-    """Return `obeyed(reply)`. Raises SessionError if it lacks the field, as from a node of an earlier release."""
+    """Return `reply` if it is a successful response with the field `name`. Otherwise raise SessionError.
+
+    A node of an earlier release may omit the field.
+    """
     values = obeyed(reply)
     if name not in values:
         raise SessionError(str(values.get("text")))

@@ -21,10 +21,10 @@ class MissingKeyError(SessionError):
 
 
 def take_seat(session: Session, *, read_only: bool, is_remote: bool, to_halt: bool = False) -> tuple[Identity, IO[str]]:
-    """Return an identity that no other local process uses, and the lock that reserves it until it is closed.
+    """Reserve an identity that no other local process uses. Return it with a lock file; closing the file frees it.
 
-    A key's last slot is reserved for halting (`to_halt`). Raises MissingKeyError, or SessionError if all identities are
-    in use.
+    For a remote swarm, each key provides several identities, and the last is kept for halting trading (`to_halt`).
+    Raises MissingKeyError, or SessionError if all identities are in use.
     """
     keys, seats = _keys(session, read_only, is_remote), 1 if not is_remote else SEATS if to_halt else SEATS - 1
     for seat in range(seats):  # further seats come last, because members of earlier releases refuse them

@@ -13,9 +13,10 @@ from core.tracing.cycle_trace import SwarmTrace
 
 
 class CycleSource(Protocol):
-    """A source of cycles. `snapshot().loop` describes it; if that is a swarm, the source is a `SwarmClient` too.
+    """What a monitor displays: a swarm, a profiled program or a recording.
 
-    A method that cannot do its job raises SessionError with a sentence for the user.
+    If `snapshot().loop` describes a swarm, the source is also a `SwarmClient`. A method that fails raises SessionError
+    with a message for the user.
     """
 
     owns_swarm: bool
@@ -39,13 +40,13 @@ class CycleSource(Protocol):
         """The latest records, by increasing cycle number. Numbers have gaps if only some cycles are timed."""
 
     async def press(self, key: str) -> str:
-        """Change the toggle or preset of `key`, and return the outcome in a sentence."""
+        """Apply the toggle or preset that is bound to `key`, and return a message for the user."""
 
     async def set_toggles(self, toggles: Toggles) -> str:
         """Request exactly these toggles from the next cycle on, and return the outcome in a sentence."""
 
     async def trace(self) -> SwarmTrace:
-        """Return the timelines of the latest cycles, oldest first. A program adds its slowest cycle before them."""
+        """Return the timelines of the latest cycles, oldest first. For a program, its slowest cycle is prepended."""
 
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
         """Sample the loop for `seconds`, write a new folder below `directory`, and return that folder."""

@@ -28,7 +28,10 @@ PEER: Final = "backtesting.py"
 
 
 async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float]) -> Rows:
-    """Yield the comparison with backtesting.py, unless `rounds` is 0, and then one backtest per length in `years`."""
+    """Compare our speed with backtesting.py, then time a long backtest for each of `years`.
+
+    The comparison is skipped if `rounds` is 0.
+    """
     if rounds and rounds < ROUNDS_MIN:
         raise ConfigError(f"--rounds {rounds}: must be at least {ROUNDS_MIN}, or 0 to skip the comparison")
     run.title = "backtest speed: a moving-average strategy on generated minute bars"

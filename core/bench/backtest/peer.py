@@ -46,7 +46,10 @@ def frames_of(data: MarketData, first: int) -> list[Any]:
 def run_peer(
     frame: Any, quantity: Callable[[float, float], int], fill: FillRule, cash: float, fee_bps: float = 0.0
 ) -> PeerResult:
-    """Trade one frame of `frames_of`. `quantity` gives the size of a position from equity and close."""
+    """Run the moving-average strategy in backtesting.py on one instrument's DataFrame from `frames_of`.
+
+    `quantity(equity, close)` returns the size of a position.
+    """
     library: Any = importlib.import_module("backtesting")
     orders: list[tuple[int, int]] = []
     last_step = len(frame) - SLOW - 2

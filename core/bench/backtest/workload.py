@@ -35,7 +35,7 @@ class Cross(RebalancedCross):
 
 
 def settings_for(file: Path) -> Settings:
-    """Return settings without costs, which would use up the account over years of minute bars."""
+    """Return settings without fees or spread, because these would use up the account over years of minute bars."""
     return Settings(data=str(file), lot_sizes="1", venue_fee_bps=0.0, venue_spread_bps=0.0)
 
 

@@ -23,7 +23,10 @@ Statuses = dict[int, dict[str, Any]]
 
 
 class ConsensusCluster(Cluster):
-    """`nodes` processes, each a replica with its own log and QUIC endpoint. `quic` is assigned to them round-robin."""
+    """A cluster of replica processes, each with its own log and QUIC endpoint.
+
+    The QUIC libraries in `quic` are assigned to the replicas round-robin.
+    """
 
     def __init__(
         self,

@@ -65,7 +65,10 @@ class Case:
 
 
 def _with_variants(cases: list[Case], fast_path: bool, qh3: bool) -> Iterator[Case]:
-    """Yield each case and its variants: a sequential baseline if pipelined, and fast-path and qh3 copies on request."""
+    """Yield each case, and a sequential baseline for each standard pipelined case.
+
+    `fast_path` and `qh3` each add a copy of every case that can use that option.
+    """
     baselines = [replace(case, in_flight=1, sequential=True) for case in cases if case == _pipelined(case.mode)]
     for case in (*cases, *baselines):
         may_be_fast = fast_path and case.mode == "BFT" and fast_path_possible(case.nodes) and not case.sequential
@@ -93,8 +96,7 @@ async def bench_consensus(
     qh3: bool = False,
     failovers: int = 0,
 ) -> Rows:
-    """Measure every combination of the arguments, alternating with other installed consensus systems where
-    comparable."""
+    """Measure every combination of the arguments, and other installed consensus systems under comparable loads."""
     modes, durable = [mode.upper() for mode in modes], [each == "strict" for each in durability]
     combinations = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batch, durable)]
     cases = list(dict.fromkeys(_with_variants(combinations, fast_path, qh3)))
@@ -142,7 +144,7 @@ async def bench_consensus(
 
 
 def _comparable(case: Case, peer: PeerSystem | None = None) -> bool:
-    """Return whether `case` has a load at which other systems are measured, and the durability of `peer` if given."""
+    """Return whether other systems are measured under the load of `case`. A given `peer` must match its durability."""
     same_load = case.nodes == PEER_NODES and case.in_flight == 1 and case.batch in PEER_LOADS and not case.sequential
     return same_load and (peer is None or peer.durable == case.durable)
 
@@ -179,7 +181,7 @@ async def _load_cluster(case: Case, seconds: float) -> dict[str, Any]:
 
 
 def _figures(counts: dict[str, Any]) -> dict[str, float]:
-    """Turn one measurement's counts into figures. The rate counts payloads; the `leader_` figures are per payload."""
+    """Compute throughput, latency and the leader's cost per payload from one measurement's raw counts."""
     latencies, decided = counts["latencies_ms"], counts["decided"]
     if not latencies:
         raise ClusterError(f"nothing was decided within {counts['took_s']:.1f} s; measure for more --seconds")

@@ -86,7 +86,7 @@ class Load:
         self._stopped = True
 
     def _start_due(self) -> None:
-        """Propose for all slots freed in this event loop iteration in one call, as a node does for its clients."""
+        """Start a new proposal for each that was just decided, all in a single call as a real node does."""
         payloads: list[bytes] = []
         for _ in range(self._due):
             for _ in range(self._batch):

@@ -46,7 +46,7 @@ STEPS_PER_VENUE_CHECKPOINT: Final = 1_000
 
 
 def write_past(session: Session, orders: int, file_scale: float = 1.0) -> None:
-    """Store `orders` filled orders in a session that has never run. `file_scale` shrinks the archives' files."""
+    """Give a new session a synthetic history of `orders` filled orders. `file_scale` scales the archive file sizes."""
     settings = session.settings()
     data = market_data(session, settings)
     state = genesis_state(settings, data.spec, session.roster())
@@ -137,7 +137,7 @@ def _entry(state: SwarmState, orders: list[Order], reports: list[ExecutionReport
 
 
 class _PastVenue:
-    """The venue's state and files, without its order books."""
+    """Writes the venue's journal and order archive for the synthetic history, without matching any orders."""
 
     def __init__(self, session: Session, state: SwarmState, segment_bytes: int) -> None:
         self._journal = VenueJournal(journal_path(session.folder("venue")), segment_bytes=segment_bytes)

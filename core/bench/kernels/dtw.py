@@ -43,7 +43,7 @@ SPIN_CYCLES: Final = 6 * SPIN_STEPS
 
 @cache
 def _batch(steps: int, band: int) -> Callable[[int], NDArray[np.float32]]:
-    """Return a function from a query window's index to its DTW distances from 1,000 patterns, by the batch kernel."""
+    """Return a function that computes the DTW distances from query window i to 1,000 patterns with the batch kernel."""
     patterns, windows = library_and_queries(steps, 1_000, QUERIES)
     blocks = pack_patterns(patterns)
     return lambda i: library_distances_batch(windows[i : i + 1], blocks, 1_000, band)
@@ -60,7 +60,10 @@ async def _forced_us(worker: Worker, steps: int, band: int) -> float:
 
 
 async def batch_rows(rounds: int, with_python: bool) -> Rows:
-    """Yield µs per window against 1,000 patterns, compared with other libraries and our other instruction sets."""
+    """Time the batch DTW kernel on 1,000 patterns, in µs per query window.
+
+    It is compared with other libraries, and with the same kernel on other instruction sets.
+    """
     async with AsyncExitStack() as stack:
         forced = [
             await stack.enter_async_context(
@@ -141,7 +144,7 @@ async def _nearest_case(name: str, steps: int, band: int, rounds: int) -> Row:
 
 
 async def topk_rows(rounds: int) -> Rows:
-    """Yield µs per window for the exact 10 nearest patterns: pruned search against our batch with a partial sort."""
+    """Time the search for a window's 10 nearest patterns: the pruned search against computing every distance."""
     for steps in (16, 32, 64, 128):
         for count in LIBRARIES:
             yield [await _topk_case(f"dtw.topk.m{steps}.n{count}", rounds, *library_and_queries(steps, count, QUERIES))]

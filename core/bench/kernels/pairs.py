@@ -36,7 +36,10 @@ async def _aeon_us(aeon: Worker, command: dict[str, Any]) -> float:
 
 
 async def pair_rows(rounds: int, aeon: Worker | None) -> Rows:
-    """Yield µs per distance. Ours and aeon's are called 100,000 times inside a kernel, dtaidistance's from Python."""
+    """Time a single DTW distance, in µs, against aeon and dtaidistance.
+
+    Our function and aeon's are called 100,000 times from compiled code. dtaidistance is called from Python.
+    """
     for steps in (16, 32):
         name, band, out = f"dtw.pair.m{steps}", band_steps(steps), np.empty(PAIR_CALLS)
         a, b = (rows.astype(np.float64) for rows in library_and_queries(steps, PAIRS, PAIRS))

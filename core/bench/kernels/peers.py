@@ -42,7 +42,10 @@ def versions() -> dict[str, str]:
 
 
 def _dtaidistance(windows: Rows, patterns: Rows, band: int) -> Library:
-    """Use dtaidistance's C distance matrix, restricted to the first row. Its `window` is our band + 1."""
+    """Return a function that computes the distances from window i to all patterns with dtaidistance's C code.
+
+    dtaidistance's `window` option is our band + 1.
+    """
     dtw = importlib.import_module("dtaidistance.dtw")
     stacks = [np.vstack([window[None], patterns]).astype(np.float64) for window in windows]
     options = {"window": band + 1, "block": ((0, 1), (1, len(patterns) + 1)), "compact": True, "parallel": False}
@@ -56,7 +59,10 @@ def _wildboar_distance() -> Any:
 
 
 def _wildboar(windows: Rows, patterns: Rows, band: int) -> Library:
-    """Use wildboar's pairwise distance, whose radius r is an exclusive fraction of length m: |i - j| < floor(r m)."""
+    """Return a function that computes the distances from window i to all patterns with wildboar.
+
+    wildboar's radius r is a fraction of the length m, and is exclusive: |i - j| < floor(r m).
+    """
     distance = _wildboar_distance()
     queries, library = windows.astype(np.float64), patterns.astype(np.float64)
     options = {"metric": "dtw", "metric_params": {"r": wildboar_radius(band, windows.shape[1])}, "n_jobs": 1}
@@ -155,9 +161,10 @@ for line in sys.stdin:
 
 @asynccontextmanager
 async def aeon_worker(python: Path | None, versions: dict[str, str]) -> AsyncIterator[Worker | None]:
-    """Run aeon's pair distance inside a numba kernel under `python`, if given, and add its versions to `versions`.
+    """Yield a worker that times aeon's DTW distance in the interpreter `python`; None if `python` is None.
 
-    The worker times itself. aeon's distance is the square of ours, and its window is the fraction (band + 0.5) / m.
+    The worker's package versions are added to `versions`. aeon's distance is the square of ours, and its window is the
+    fraction (band + 0.5) / m.
     """
     if python is None:
         yield None

@@ -27,7 +27,7 @@ Figures = tuple[float, float]
 
 
 async def risk_rows(rounds: int) -> Rows:
-    """Yield µs per call for fresh draws against plain numpy, and for fixed scenarios against the fastest numpy form.
+    """Time the Monte Carlo value at risk against numpy, both with new random draws and with fixed scenarios.
 
     Also compare Sobol points with random draws, by time and by the root-mean-square error of the value at risk.
     """

@@ -22,7 +22,7 @@ def band_steps(steps: int, share: float = 0.1) -> int:
 
 
 def per_query(match: Callable[[int], object], repeats: int = 1) -> Side[float]:
-    """Return a function that times `match` on the index of each query window, and returns the µs per window."""
+    """Return a function that calls `match(i)` for every query window i, and returns the mean µs per window."""
 
     def every_query() -> None:
         for i in range(QUERIES):

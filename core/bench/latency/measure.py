@@ -85,7 +85,7 @@ def swarm_client(installation: Installation) -> Client:
 
 
 def script_client(name: str, python: str, script: str, *, ed25519: bool = False) -> Client:
-    """Return the client that runs a script of this folder, which reads the exchange's details from a JSON file."""
+    """Return a client that runs `script` from this folder. The script gets the exchange's details in a JSON file."""
 
     def command(block: Block) -> list[str]:
         keys = load_credentials(block.keys_file)
@@ -98,7 +98,10 @@ def script_client(name: str, python: str, script: str, *, ed25519: bool = False)
 
 
 def first_orders_ms(arrivals_ns: Iterable[int], bars: range) -> list[float]:
-    """Return the latency of each bar that has an order. `arrivals_ns` and `bars` count from the Unix epoch."""
+    """Return the ms from the start of each bar to its first order, skipping bars without orders.
+
+    `arrivals_ns` are Unix times, and `bars` are bar numbers counted from the Unix epoch.
+    """
     first: dict[int, int] = {}
     for arrival_ns in sorted(arrivals_ns):
         first.setdefault(*divmod(arrival_ns, BAR_NS))

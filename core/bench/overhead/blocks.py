@@ -29,10 +29,10 @@ async def switched(
     measure: Callable[[Feature | None], Awaitable[dict[str, float]]],
     replicates: int,
 ) -> tuple[Samples, Samples]:
-    """Return the mean figures of each replicate (four blocks: off, on, on, off) with the feature, and without it.
+    """Measure with a feature on and off. Return two lists, on and off, with the mean figures of each replicate.
 
-    The feature is on inside the context `feature()`. `measure` measures one block; it gets that context's value, or
-    None. A steady drift in the machine's speed affects both means of a replicate equally.
+    A replicate is four blocks (off, on, on, off), so that a steady drift in the machine's speed cancels. The feature is
+    on inside the context `feature()`. `measure` measures one block; it gets that context's value, or None if off.
     """
     stack = AsyncExitStack()
     active: Feature | None = None

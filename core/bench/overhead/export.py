@@ -65,7 +65,10 @@ async def _exporting(session: Session, sizes: list[int]) -> AsyncIterator[bool]:
 
 
 async def export_rows(run: Run, client: SwarmClient, session: Session, replicates: int, block: int) -> list[Row]:
-    """Measure the export's cost on a running swarm; return no rows if protobufs are missing. Raises SessionError."""
+    """Measure what exporting OTLP traces costs a running swarm. Raises SessionError.
+
+    Return no rows if the OTLP protobuf package is not installed.
+    """
     try:
         trace_request(session.directory.name, [])
     except OtlpError as error:
@@ -90,7 +93,7 @@ async def export_rows(run: Run, client: SwarmClient, session: Session, replicate
 
 
 def cost_rows(on: Samples, off: Samples) -> list[Row]:
-    """Compare cycle time and CPU time with the export off and on; empty if an interval needs more replicates."""
+    """Compare cycle time and CPU time with the export off and on. Return no rows if there are too few replicates."""
     if len(on) < ROUNDS_MIN:
         return []
     units = {"cycle_ms": "ms a cycle, export off", "processor_ms": "ms of all processes a cycle, export off"}

@@ -44,7 +44,7 @@ class PerfError(RuntimeError):
 
 @dataclass(frozen=True, slots=True)
 class NativeSamples:
-    """CPU time in `ms` for each of `GROUPS`, over the `seconds` from the first sample to the last."""
+    """The result of sampling with perf for `seconds`. `ms` has the CPU time of each kind of code in `GROUPS`."""
 
     seconds: float
     ms: dict[str, float]
@@ -95,7 +95,7 @@ def parse_samples(text: str) -> NativeSamples:
 
 
 def group_of(file: str) -> str:
-    """Return the entry of `GROUPS` for the file that perf names as a sample's origin."""
+    """Return the kind of code, one of `GROUPS`, in the executable or library `file` that perf sampled."""
     name = file if file.startswith("//") else PurePath(file).name
     return next((group for group, pattern in _GROUPS if pattern.search(name)), OTHER)
 
@@ -115,7 +115,7 @@ def waits_of(before: ScheduledTime, after: ScheduledTime) -> float:
 
 
 def native_rows(samples: NativeSamples, cycles: Sequence[CycleRecord], waits: float) -> list[Row]:
-    """Return the CPU ms per cycle of each group. The numba row also shows the time of `NUMBA_SPANS`, without a ratio.
+    """Return a row of CPU ms per cycle for each kind of code. The numba row compares perf with the span timers.
 
     `cycles` are the two or more cycles that ran during sampling. Spans measure wall time, so their exclusive times are
     divided by `waits` (see `waits_of`).

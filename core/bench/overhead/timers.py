@@ -104,7 +104,7 @@ async def _native(client: SwarmClient, session: Session, seconds: float) -> tupl
 
 
 def cost_rows(on: Samples, off: Samples, cycles: Sequence[CycleRecord]) -> list[Row]:
-    """Return rows for the measured cost of the timers, and for the cost estimated from that of a single span."""
+    """Return the span timers' overhead, both as measured and as estimated from the cost of a single span."""
     timed = [record for record in cycles if record.count[_TIMED]]
     spans = float(np.median([int(record.count.sum()) - _pairs(record) for record in timed]))
     span_ns = timer_cost_ns()
@@ -120,14 +120,15 @@ def cost_rows(on: Samples, off: Samples, cycles: Sequence[CycleRecord]) -> list[
 
 
 def _pairs(record: CycleRecord) -> int:
-    """Return the DTW span's count minus one: that span is timed once, but its count is the pairs compared."""
+    """Return the surplus in the DTW span's count: the span is timed once, but counts every pair compared."""
     return int(record.count[INDEX["pattern_matching_dtw_single"]]) - 1
 
 
 def share_rows(cycles: Sequence[CycleRecord], folded: bytes) -> dict[str, Row]:
-    """Return each computing step's share, by exclusive span times in `cycles` and by the sampled stacks in `folded`.
+    """Return each computing step's share of the time, as measured by span timers and by a sampling profiler.
 
-    The rows have no ratio, because neither share is better. Raises ValueError if the stacks contain none of the steps.
+    `folded` holds the profiler's stacks. The rows have no ratio, because neither share is better. Raises ValueError if
+    the stacks contain none of the steps.
     """
     timed = [record for record in cycles if record.count[_TIMED]]
     own = {

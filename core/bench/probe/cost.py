@@ -40,7 +40,7 @@ SPANS_PER_FAST_CYCLE = 4
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """The arguments of `workload.py`, and the probe's configuration or None."""
+    """One run of `workload.py`: its arguments, and the probe's configuration (None to run without the probe)."""
 
     style: str
     spans: int
@@ -138,7 +138,7 @@ async def cycle_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
 
 
 async def fast_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
-    """Measure a cycle of 10 µs with 4 spans. The probe times only bursts of such short cycles."""
+    """Measure the probe's overhead on a 10 µs cycle with 4 spans. It times such short cycles only in bursts."""
     shape = (SPANS_PER_FAST_CYCLE, _work_for(1e-5, SPANS_PER_FAST_CYCLE), 5_000, max(round(100_000 * seconds), 1))
     times = await _alternating({PLAIN: Job("functions", *shape), "probe": Job("functions", *shape, NAMED)}, rounds)
     return [Figure("wall_us", "µs per cycle").row("probe.fast_cycle", times["probe"], PLAIN, times[PLAIN])]

@@ -61,7 +61,7 @@ def marked(cycle: Callable[[str], Any], span: Callable[[str], Any]) -> Callable[
 
 
 def otel_provider() -> Any:
-    """Return the SDK with its usual batch processor, and an exporter that neither encodes nor sends."""
+    """Return an OpenTelemetry tracer provider that batches spans as usual, and then discards them."""
     export = import_module("opentelemetry.sdk.trace.export")
 
     class Discard(export.SpanExporter):  # type: ignore[misc, name-defined]

@@ -42,7 +42,7 @@ SHORT_TASK_LIMIT_S = 360.0
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One task of the run. `settings` are its swarm's non-default settings; a row's name shows only the main one."""
+    """One task of `tradetui bench all`. `settings` holds the non-default settings of the task's swarm."""
 
     measure: Callable[[], Rows]
     settings: Mapping[str, Any] = field(default_factory=dict)

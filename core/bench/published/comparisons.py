@@ -103,7 +103,7 @@ WINDOWS: Final = 20
 
 
 async def library_rows(patterns: int) -> Rows:
-    """Yield the row `scale.library.N.resampled`: ms for 20 windows, pruned top-k against the exhaustive batch.
+    """Time the pruned nearest-pattern search against the exhaustive search, on a library of `patterns` patterns.
 
     Raises DisagreementError if the two kernels find different nearest distances.
     """

@@ -64,9 +64,9 @@ def _parse(path: Path) -> Any:
 
 
 def read_document(path: Path, parts: Sequence[Path] = ()) -> dict[str, Any]:
-    """Read the JSON that `bench all` wrote, and add the rows of the other benchmarks' JSON files in `parts`.
+    """Read the JSON that `bench all` wrote to `path`, and merge in the rows of the result files `parts`.
 
-    Added rows replace rows of the same name, also in the file. Raises PublishError, and then leaves the file unchanged.
+    Merged rows replace rows of the same name, and are saved to `path`. On PublishError the file is left unchanged.
     """
     with _reading(path, "`tradetui bench all`"):
         document: dict[str, Any] = _parse(path)

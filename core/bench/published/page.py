@@ -13,7 +13,10 @@ from core.model.toggles import differences
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """One table of the page. `titles` maps a pattern of row names to the row's title, which may use its groups."""
+    """One table of the benchmark page.
+
+    `titles` maps a regular expression for row names to a title. The matched groups fill the title's `{}` fields.
+    """
 
     heading: str
     text: str
@@ -178,12 +181,12 @@ _OTHER = Section("Other results", "These rows are shown by their names in the JS
 
 
 def is_gain(row: Row) -> bool:
-    """Return whether the row's whole interval is above 1."""
+    """Return whether ours is significantly better than the baseline: the ratio's whole interval is above 1."""
     return row.ratio_lo is not None and row.ratio_lo > 1.0
 
 
 def is_loss(row: Row) -> bool:
-    """Return whether the row's whole interval is below 1."""
+    """Return whether ours is significantly worse than the baseline: the ratio's whole interval is below 1."""
     return row.ratio_hi is not None and row.ratio_hi < 1.0
 
 
@@ -194,7 +197,7 @@ class MixedRunsError(Exception):
 def sections_of(rows: Sequence[Row], added: Mapping[str, str]) -> list[str]:
     """Return the Markdown of each section that has rows. Every row appears exactly once.
 
-    `added` has the run of each row that was measured separately, keyed by the row's name. Raises MixedRunsError.
+    `added` maps the name of each separately measured row to the id of its benchmark run. Raises MixedRunsError.
     """
     sections = []
     for section in (*SECTIONS, _OTHER):

@@ -32,7 +32,10 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One swarm and its comparisons. If `instruments` or `patterns` is nonzero, the data is resampled to that size."""
+    """A swarm to start, and the toggle comparisons to run on it.
+
+    A nonzero `instruments` or `patterns` resamples the market or the pattern library to that size.
+    """
 
     name: str
     comparisons: tuple[Comparison, ...]
@@ -90,7 +93,7 @@ def _pruned(patterns: int) -> Comparison:
 
 
 def _from_baseline() -> tuple[Comparison, ...]:
-    """Return one comparison per toggle: all off, against one press of that toggle's key."""
+    """Return a comparison for each toggle: the baseline against the baseline with only that toggle changed."""
     return tuple(
         Comparison(f"toggle.{key}", BASELINE, pressed(BASELINE, key), _word(BASELINE, name))
         for key, name in FIELD_OF_KEY.items()
@@ -98,9 +101,9 @@ def _from_baseline() -> tuple[Comparison, ...]:
 
 
 def _from_optimised() -> tuple[Comparison, ...]:
-    """Return one comparison per toggle: that toggle off and the others on, against all on.
+    """Return a comparison for each toggle: all toggles on, against all on except that toggle.
 
-    The baseline and optimised toggles use the same DTW kernel, so for `d` all on is compared with the next kernel.
+    The DTW kernel (`d`) has no off value, so the optimised kernel is compared with the next kernel instead.
     """
     found = []
     for key, name in FIELD_OF_KEY.items():

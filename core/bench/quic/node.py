@@ -85,7 +85,7 @@ class TimedRounds:
 
 
 class QuicBenchNode:
-    """One process of the benchmark: a carrier and the handlers of the commands."""
+    """One process of the QUIC benchmark. It runs the benchmark's commands over the transport under test."""
 
     def __init__(self, folder: Path, node: int, carrier: str, settings: dict[str, Any]) -> None:
         identity = Identity.load_or_create(folder / "keys" / f"node-{node}.key", node)

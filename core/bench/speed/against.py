@@ -44,7 +44,10 @@ def check_same_python(other: Installation) -> None:
 
 
 async def cycle_rows(case: str, other: Installation, rounds: int, seconds: float) -> list[Row]:
-    """Return cycles per second, CPU time, orders and leader changes for a case of `SWARMS`. Raises SessionError."""
+    """Compare this installation with `other` on the swarm `SWARMS[case]`. Raises SessionError.
+
+    The rows are cycles per second, CPU time, orders and, if there were any, leader changes.
+    """
     name, instruments, special = SWARMS[case]
     with scratch() as folder:
         settings = sized({"toggles": "optimised", "durability": "strict", "nodes": 4, **special}, folder, instruments)

@@ -55,7 +55,7 @@ class Cost:
 
     @property
     def python_calls(self) -> float:
-        """Python calls per cycle, including those of timers."""
+        """Python function calls per cycle, including the calls that the process also makes while idle."""
         return sum(count for (file, _), count in self.calls.items() if file) / self.cycles
 
     @property
@@ -69,7 +69,10 @@ class Cost:
 
 
 async def read_calls(pid: int, folder: Path) -> Calls:
-    """Return a process's calls since the first request for them. Raises SessionError if it does not respond."""
+    """Return a process's function call counts. The first request starts the counting.
+
+    Raises SessionError if the process does not respond.
+    """
     path = folder / f"{pid}.json"
     path.unlink(missing_ok=True)
     os.kill(pid, signal.SIGURG)
@@ -86,7 +89,7 @@ async def read_calls(pid: int, folder: Path) -> Calls:
 
 
 def counting_environment(folder: Path) -> dict[str, str]:
-    """Return the environment in which Python processes respond to `read_calls`."""
+    """Install the call counter in `folder`, and return environment variables that make Python processes load it."""
     shutil.copy(Path(__file__).with_name("call_counter.py"), folder / "sitecustomize.py")
     return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))}
 
@@ -120,7 +123,7 @@ async def count_calls(installation: Installation, instruments: int, cycles: int)
 
 
 async def bench_calls(run: Run, instruments: Sequence[int], cycles: int, top: int, of: str | None) -> Rows:
-    """Yield the calls per cycle. The printed report has its own tables instead of these rows."""
+    """Count each process's function calls per cycle, for a swarm of each size in `instruments`."""
     run.settings = {"cycles": cycles}
     installation = Installation(python=None if of is None else python_of(of))
     installation.compile_kernels()

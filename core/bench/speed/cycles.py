@@ -59,7 +59,7 @@ def sized(settings: Settings, folder: Path, instruments: int, patterns: int = PA
 
 @dataclass(slots=True)
 class SteppedSwarm:
-    """One installation's swarm, which trades only on request."""
+    """A benchmark swarm that runs a requested number of cycles and then waits."""
 
     session: Session
     client: SwarmClient
@@ -207,7 +207,7 @@ async def compare_swarms(
 
 
 def row_of_blocks(name: str, against: str, ours: Sequence[float], theirs: Sequence[float] = ()) -> Row:
-    """Return the row for one figure. It has no ratio if it is a count, or a stage that did not run in some block."""
+    """Return the row that compares one figure across blocks. Only times that are never zero get a ratio."""
     is_time = name.endswith("_ms")
     unit = "ms a cycle" if is_time else "a cycle"
     if not theirs or (is_time and min(*ours, *theirs) > 0.0):

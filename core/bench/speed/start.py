@@ -23,7 +23,7 @@ from kernels import cache
 
 
 def measure_start(installation: Installation, *flags: str, cold: bool, kernels: Path | None = None) -> dict[str, float]:
-    """Time `tradetui run --cycles 1`: the seconds until the end of its `first_cycle`, and of the whole `command`.
+    """Time `tradetui run --cycles 1`. Return the seconds until its cycle ends (`first_cycle`) and it exits (`command`).
 
     A `cold` start has an empty kernel cache. Otherwise the cache is the folder `kernels`, or the user's own.
     """

@@ -31,7 +31,7 @@ ROLE_OF: Final = {
 
 @dataclass(slots=True)
 class Download:
-    """One member's files."""
+    """The files to download from one member, and the local folder that receives them."""
 
     contact: Contact
     folder: Path
@@ -53,7 +53,7 @@ class _Page(msgspec.Struct):
 async def download(
     contacts: Sequence[Contact], parts: Collection[Part], cache: Path, on_size: Callable[[int], None]
 ) -> list[Download]:
-    """Copy these parts from the members that hold them to `cache`.
+    """Download the given `parts` of a session's records from the members into the folder `cache`.
 
     `on_size` receives the total number of bytes before the transfer starts. Raises OSError if the cache cannot be
     written.

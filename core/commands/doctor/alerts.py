@@ -21,8 +21,8 @@ from core.runtime.settings import ConfigError, Settings, shown_value
 def check_alerts(settings: Settings, named: str, console: Console, *, has_file: bool = False) -> bool:
     """Send a test alert and return whether the receiver accepted it. Raises ConfigError if `on_alert` is not set.
 
-    `named` is a session's name or directory, or empty. `has_file` means that `settings` come from a file that the user
-    named.
+    If `named` names a session, that session's settings are used. Otherwise the newest session's are used if `settings`
+    lack `on_alert` and do not come from a file that the user named (`has_file`).
     """
     name = "doctor"
     if named or (not settings.on_alert and not has_file and any(sessions_root().glob("*/session.toml"))):

@@ -124,7 +124,7 @@ def _strategy(settings: Settings) -> str:
 
 
 def _clock(_: Settings) -> str:
-    """Check that the wall and monotonic clocks advance together, and that the counter can time microseconds."""
+    """Check that the wall clock does not jump, and that the performance counter is fine enough to time spans."""
     wall, monotonic = time.time(), time.monotonic()
     ticks = {time.perf_counter_ns() for _ in range(1000)}
     if len(ticks) < 100:

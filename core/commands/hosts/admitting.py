@@ -88,7 +88,7 @@ def _check_address(roster: Roster, entry: RosterEntry, leaving: RosterEntry | No
 
 
 def _network(host: str) -> str:
-    """Describe the kind of address `host` is. A member has one socket, so it reaches only addresses of that kind."""
+    """Describe the kind of address, such as "an IPv4 loopback address". Members reach only addresses of their kind."""
     return f"an {'IPv6' if ':' in host else 'IPv4'}{' loopback' if is_loopback(host) else ''} address"
 
 
@@ -254,7 +254,10 @@ class _RosterEditor:
             raise SessionError("the change is committed, but too few nodes have confirmed it; check `tradetui status`")
 
     async def check_spared(self, member: RosterEntry, voters: Sequence[int]) -> None:
-        """Raise SessionError if there is no quorum without `member`: a move to a wrong address could not be undone."""
+        """Raise SessionError if the swarm would lose its quorum without `member`.
+
+        Without a quorum, moving the member to a wrong address could not be undone.
+        """
         reached = list(compress(voters, await asyncio.gather(*map(self.client.reach, voters))))
         if member.id in reached and len(reached) <= quorum(len(voters), self.client.snapshot().toggles.consensus):
             raise SessionError(
@@ -263,7 +266,7 @@ class _RosterEditor:
             )
 
     async def wait_until_ready(self, member: RosterEntry, wait_s: float, replaces: str, say: Say) -> None:
-        """Wait until a gateway runs, or a learner has nearly the whole log. Raises SessionError after `wait_s`."""
+        """Wait until a new gateway is connected, or a new node has nearly caught up. Raises SessionError on timeout."""
 
         def is_ready() -> bool:
             if member.role == "gateway":

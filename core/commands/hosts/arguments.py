@@ -203,7 +203,10 @@ def _admit(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _read_request(source: str) -> JoinRequest | str:
-    """Return the request in `source` (text, a file, or `-` for standard input), or else `source` as a member name."""
+    """Read a join request from `source`: the request itself, a file, or `-` for standard input.
+
+    Any other `source` is taken to be a member's name, and is returned unchanged.
+    """
     from core.runtime.hosts.request import PREFIX, decode_request
 
     if source.startswith(PREFIX):

@@ -83,7 +83,7 @@ def still_missing(session: Session) -> str:
 
 @contextlib.contextmanager
 def before_founding(session: Session) -> Iterator[bool]:
-    """Yield True if the swarm is not founded yet. In that case, hold a lock against other changes of its members."""
+    """Yield whether the swarm has yet to be founded. If so, its list of members is locked during the block."""
     if session.roster_file.exists():
         yield False
         return

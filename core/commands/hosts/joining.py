@@ -287,7 +287,7 @@ def ask_to_join(
 
 
 def own_names(session: Session) -> list[str]:
-    """Return the names of this host's members. Also rename each newly admitted key's file to its member's name."""
+    """Return the names of this host's members. As a side effect, newly admitted key files are renamed to match."""
     if not session.roster_file.exists():
         return []
     return [entry.name for role in HOST_ROLES for _, entry in own_identities(session, role)]

@@ -97,7 +97,10 @@ def _refuse_second_copies(session: Session) -> None:
 
 
 def absent_members(session: Session, state: SupervisorStatus) -> list[str]:
-    """Return this host's roles that lack a process: the supervisor gave up on it, or started before its key existed."""
+    """Return the roles for which this host has a key but no running process.
+
+    Either the supervisor gave up restarting the process, or the key was added after the supervisor started.
+    """
     from core.runtime.hosts.own_keys import usable_key_files
 
     absent, given_up = [], {each.name for each in state.processes if each.state == "stopped"}

@@ -88,9 +88,10 @@ def show_risk(
     gpu: bool = False,
     reading: str = "",
 ) -> None:
-    """Print each method's backtest and its value at risk for the step after the data ends; also write `json_file`.
+    """Backtest each value-at-risk method, and print the results with its forecast for the next step.
 
-    Raises MarketDataError if the data cannot be read, and ValueError if it is too short or `level` is invalid.
+    The results are also written to `json_file`, if given. Raises MarketDataError if the data cannot be read, and
+    ValueError if it is too short or `level` is invalid.
     """
     data = load_market(source, reading=reading)
     if data.understood:

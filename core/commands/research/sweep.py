@@ -96,7 +96,7 @@ def _show(spec: SweepSpec, file: SweepFile, arguments: argparse.Namespace, conso
 
 
 def table_of(spec: SweepSpec, found: list[EffectEstimate], together: bool) -> Table:
-    """Return a table of the effects on the median cycle time. `together` adds a warning about shared machines."""
+    """Return a table of the effects on the median cycle time. Set `together` if workers shared a machine."""
     count = len(spec.cells()) * spec.replicates
     note = (
         "above 1: faster; × marks an interaction: the factor by which one effect changes when the other is on;"

@@ -175,9 +175,10 @@ def toggles_of(text: str | None) -> Toggles | None:
 
 
 def choose(sides: list[dict[Toggles, ProfileSeries]], wanted: Toggles | None) -> list[ProfileSeries]:
-    """Return one profile per session: for the toggles `wanted`, or else for the shared toggles with the most cycles.
+    """Pick a profile from each session, all taken under the same toggles.
 
-    `sides` has each session's profiles by toggles. Raises SessionError if the sessions have no toggles in common.
+    `sides` has each session's profiles by toggles. Unless `wanted` is given, the shared toggles with the most cycles
+    are used. Raises SessionError if the sessions have no toggles in common.
     """
     common = [toggles for toggles in sides[0] if all(toggles in side for side in sides)]
     if wanted is not None:
@@ -245,7 +246,7 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
 
 
 def _table_of_stages(found: Regression, title: str, setting: str) -> Table:
-    """Return the table for a profiled program, whose names are long and times range from nanoseconds to minutes."""
+    """Return the comparison table for a profiled program. It allows long span names and times of any magnitude."""
     note = (
         f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1 is"
         " faster; the intervals are simultaneous"
@@ -269,7 +270,7 @@ def _signed(value_ms: float, cycle_ms: float) -> str:
 
 
 def size(change: SpanChange) -> tuple[str, str]:
-    """Format a span's change (the ratio before ÷ after, or else the difference) and its confidence interval."""
+    """Format a span's change and its confidence interval: as the ratio before ÷ after if there is one, else in ms."""
     if change.ratio is not None and change.low is not None and change.high is not None:
         return f"{1 / change.ratio:.3f}", f"{1 / change.high:.3f}–{1 / change.low:.3f}"
     if change.difference_ms is not None:
@@ -301,7 +302,7 @@ def _style(change: SpanChange) -> str:
 
 
 def where_it_went(found: Regression) -> str:
-    """Name the spans whose time changed most in absolute terms; ratios hide them if all spans slowed equally."""
+    """Return a sentence with the change in cycle time and the spans that contributed the most milliseconds to it."""
     cycle, *spans = found.changes
     moved = sorted(spans, key=lambda change: -abs(change.after_ms - change.before_ms))[:MOST_MOVED]
     said = [f"{change.name} {_signed(change.after_ms - change.before_ms, cycle.before_ms)}" for change in moved]

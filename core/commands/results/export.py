@@ -59,9 +59,9 @@ def recording_to_open(path: Path | None, console: Console) -> Path:
 
 
 def export_recording(path: Path, directory: Path, console: Console) -> None:
-    """Write every table to `directory`, and the settled orders if the recording is in its session.
+    """Export the recording's tables to `directory` as Parquet. Raises RecordingError or SessionError.
 
-    Raises RecordingError or SessionError.
+    If the recording is still in its session directory, the settled orders are exported too.
     """
     from core.recorder.recording import SessionRecording
     from core.runtime.session import Session

@@ -130,7 +130,7 @@ def _write(
 
 
 def parse_days(text: str) -> dict[str, float]:
-    """Parse `x=2,z=0.5` into days by toggle key. Raises ConfigError that names the invalid part."""
+    """Parse `--days`, such as `x=2,z=0.5`, into the estimated days of work per toggle. Raises ConfigError."""
     found: dict[str, float] = {}
     for part in filter(None, text.split(",")):
         key, _, value = part.strip().partition("=")

@@ -50,7 +50,10 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def check_new_swarm(settings: Settings, live: bool, console: Console) -> tuple[Settings, Instruments | OpenedMarket]:
-    """Check the strategy, the market and the venue. Return the settings with the exchange's values, and the market."""
+    """Check the strategy, market data and venue before starting a swarm.
+
+    Return the settings and the market, updated with the exchange's account balances and lot sizes.
+    """
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch.start import check_data, take_from_exchange
     from core.strategy.load import check_strategies

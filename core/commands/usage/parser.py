@@ -40,7 +40,7 @@ class CommandParser(argparse.ArgumentParser):
         return super().parse_known_args(words, namespace)
 
     def _get_option_tuples(self, option_string: str) -> Any:
-        """Leave an ambiguous abbreviation to the chosen subcommand, if that has a flag which begins with it."""
+        """Match an abbreviated flag. If it is ambiguous here but fits a flag of the subcommand, let that parse it."""
         found = super()._get_option_tuples(option_string)
         chosen = (parser for name, parser in self._children().items() if name in self._words)
         flags = (flag for parser in chosen for flag in parser._option_string_actions)
@@ -98,9 +98,9 @@ class CommandParser(argparse.ArgumentParser):
 
 
 class CommandChoice(argparse._SubParsersAction):  # type: ignore[type-arg]
-    """The top-level choice of a command. Flags given before the command are applied to it, or else refused.
+    """Dispatches to a subcommand, passing on the flags that precede its name, or refusing those that it lacks.
 
-    The top-level parser accepts the monitor's flags. With plain argparse, a command would ignore them.
+    The top-level parser accepts the monitor's flags. With plain argparse, a subcommand would ignore them.
     """
 
     def __call__(self, parser: Any, namespace: argparse.Namespace, values: Any, option_string: Any = None) -> None:

@@ -27,7 +27,10 @@ if TYPE_CHECKING:  # The ccxt adapter imports aiohttp, which would delay the sta
 
 
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
-    """Raises ConfigError for a bad venue address, and SessionError for a remote venue without live permission."""
+    """Create the connector for the venue and protocol in `settings`.
+
+    Raises ConfigError for a bad venue address, and SessionError for a remote venue without live permission.
+    """
     refuse_without_leave(session, settings)
     address = venue_address(settings)
     environment = dict(os.environ)

@@ -39,7 +39,7 @@ BINANCE_DOMAINS: Final = (".binance.com", ".binance.us")
 
 @dataclass(frozen=True, slots=True)
 class VenueAddress:
-    """A venue that is not the session's own."""
+    """The parsed address of an external venue."""
 
     text: str
     """The address as the user gave it, and must type it to confirm."""
@@ -64,7 +64,7 @@ class VenueAddress:
 
 
 def venue_address(settings: Settings) -> VenueAddress | None:
-    """Parse the venue in `settings`; None means the session's own. Raises ConfigError for a bad address."""
+    """Parse the setting `venue_address`; return None for the embedded venue. Raises ConfigError if it is invalid."""
     text = settings.venue_address
     if not text:
         return None
@@ -132,7 +132,7 @@ def why_kept_here(settings: Settings) -> str:
 
 
 def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
-    """Return an error message unless `address` is the exchange that supplies the live prices; otherwise ""."""
+    """Return an error message if `address` is not the exchange that supplies the live prices; empty if it is."""
     exchange = settings.market.partition(":")[0].strip().lower()
     is_binance = address.host.endswith(BINANCE_DOMAINS)
     there = address.exchange or (exchange_at(address.host, address.port) if is_binance else address.host)

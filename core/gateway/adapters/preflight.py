@@ -61,7 +61,7 @@ class ExchangeView:
 
 
 class ExchangeLook:
-    """Preflight check over Binance's WebSocket API; connected within `async with`. Implements `ClientOwner`."""
+    """Checks an exchange and account before trading, over Binance's WebSocket API. Use it with `async with`."""
 
     verdict = "would pass"
     """The text shown for an order that passes both the symbol's order rules and `test_order`."""
@@ -166,7 +166,7 @@ def clock_trouble(view: ExchangeView) -> str:
 
 
 def settings_from(view: ExchangeView, settings: Settings) -> Settings:
-    """Return settings for a session that starts with the account's balances, in lots that the exchange accepts.
+    """Return `settings` with the account's balances as the starting portfolio, and lot sizes valid at the exchange.
 
     Raises ConfigError if the account is empty.
     """
@@ -195,7 +195,10 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
 
 
 def _order_step(step: Decimal, price: Decimal, worth: Decimal) -> Decimal:
-    """Return the exchange's quantity step, raised by powers of ten while `worth` still buys `LOTS_ENOUGH` steps."""
+    """Choose a lot size: the exchange's `step` times a power of ten.
+
+    The result is the largest such size of which the account's `worth` buys `LOTS_ENOUGH` lots, and at least `step`.
+    """
     while step and price and step * 10 * price * LOTS_ENOUGH <= worth:
         step *= 10
     return step

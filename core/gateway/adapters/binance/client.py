@@ -223,9 +223,10 @@ class BinanceClient:
         is_signed: bool = True,
         timestamp_ms: int | None = None,
     ) -> bytes:
-        """Return the part of a request's JSON that follows its id, signed now or for `timestamp_ms`.
+        """Encode a request as JSON without the opening brace and id, which are added when it is sent.
 
-        `params` is None for a request without parameters. Raises ConnectorError without credentials.
+        The signature uses `timestamp_ms`, by default the current time. `params` is None for a request without
+        parameters. Raises ConnectorError if signing is needed and there are no credentials.
         """
         if params is None:
             return msgspec.json.encode({"method": method})[1:]
@@ -288,7 +289,7 @@ class BinanceClient:
         *,
         is_signed: bool = True,
     ) -> Any:
-        """Return the result of a request; see `reply`. Raises ConnectorError for an error response too."""
+        """Send a request and return its result. Raises ConnectorError if there is no response, or an error response."""
         return result_of(method, await self.reply(method, params, wire, is_signed=is_signed))
 
     # WireOwner

@@ -261,7 +261,10 @@ class BinanceConnector:
         self._client.send(order.body, lambda reply: answered(self._order_answer(reply, order.request)), is_order=True)
 
     def _refusal(self, request: OrderRequest, clock_ms: int) -> Refusal | None:
-        """Return the rejection that the exchange is known to give this order, or None. Such orders risk an IP ban."""
+        """Return a local rejection if the order would break the exchange's rate limit or order rules, else None.
+
+        Sending such orders risks an IP ban.
+        """
         if wait_ms := self._client.budget.wait_ms(Counted.ORDERS, 1, clock_ms):
             # Refuse instead of waiting: a delayed order would have a stale price.
             return Refusal(
@@ -396,7 +399,7 @@ class BinanceConnector:
             return bids, asks
 
     async def cannot_arrive(self, signed_until_ms: int) -> None:
-        """Wait until the venue's clock has passed the receive window plus the time that lookups may lag."""
+        """Wait until every order signed by `signed_until_ms` has either expired or become visible to lookups."""
         later_ms = 0 if self.replays else PROCESSING_MS_MAX + HISTORY_LAG_MS_MAX
         await receive_window_over(self.venue_time_ms, signed_until_ms, self._settings.recv_window_ms + later_ms)
 

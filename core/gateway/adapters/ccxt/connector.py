@@ -266,7 +266,7 @@ class CcxtConnector:
         return update if update is not None else NoAnswer("the exchange took the cancel and does not know the order")
 
     def advance(self, step: int) -> Future[int]:
-        """Advance the replay clock after all earlier orders have responses: separate HTTP requests can be reordered."""
+        """Advance the venue's replay to `step`. Pending orders finish first, because HTTP requests can be reordered."""
         self._moving = task = asyncio.ensure_future(self._advance(step, self._requests.orders()))
         self._background(task)
         return task
@@ -335,7 +335,7 @@ class CcxtConnector:
         return [self._messages.update(row, self._name_of(row) or str(row["id"])) for row in rows]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
-        """Return the trades after `trade_id`. Only Binance pages from an id; other exchanges return their last page."""
+        """Return the trades after `trade_id`. On exchanges other than Binance, only the latest page is searched."""
         symbol, found = self._messages.symbols[instrument], list[AccountTrade]()
         if self._ways.trades_together:
             first = first_number_after(trade_id)

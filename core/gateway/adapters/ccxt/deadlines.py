@@ -35,9 +35,9 @@ def expiring_at(deadline_ms: int) -> Iterator[None]:
 
 
 def sign_within_deadlines(exchange: Any, window_ms: int | None) -> None:
-    """Make `exchange` sign nothing after the deadline of `expiring_at`.
+    """Patch `exchange` so that it refuses to sign a request after the deadline that `expiring_at` has set.
 
-    With `window_ms`, requests also carry Binance's `timestamp` and `recvWindow`, which end by the deadline.
+    With `window_ms`, requests also carry Binance's `timestamp` and `recvWindow`, so that they expire by the deadline.
     """
     sign = exchange.sign
 

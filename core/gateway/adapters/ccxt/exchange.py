@@ -100,7 +100,10 @@ def _budget(venue: CcxtVenue) -> CcxtBudget:
 
 class _GatewayBudget(CcxtBudget):
     async def request(self, cost_s: float, unit_s: float) -> None:
-        """Wait for the budget. A rate-limit pause raises the error that ccxt raises for the exchange's own limit."""
+        """Wait until the rate limit allows a request.
+
+        Raises ccxt's RateLimitExceeded if the exchange has asked for a pause, unless the request is an order or cancel.
+        """
         try:
             await super().request(cost_s, unit_s)
         except SourceError as error:
@@ -117,9 +120,10 @@ def use_clock(exchange: Any, now_ms: Callable[[], int]) -> None:
 def read_markets(
     venue: CcxtVenue, credentials: Callable[[], Credentials], settings: GatewaySettings, scale: MarketScale
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
-    """Return the market of each instrument, empty if it is not listed, and ccxt's options. Raises ConnectorError.
+    """Return ccxt's market description for each instrument (empty if unlisted), and the exchange's `options`.
 
-    Call this in a separate thread: an exchange lists thousands of markets, and ccxt takes seconds to parse them.
+    Call this in a separate thread: an exchange lists thousands of markets, and ccxt takes seconds to parse them. Raises
+    ConnectorError.
     """
     return asyncio.run(_read_markets(venue, credentials, settings, scale))
 

@@ -165,7 +165,7 @@ class CcxtMessages:
         )
 
     def cash_quanta(self, text: str | None) -> int:
-        """Convert an amount of the quote currency to the nearest number of quanta; exchanges use finer units."""
+        """Round an amount of the quote currency to whole quanta, the session's smallest unit of money."""
         return self._scale.quantum.count_nearest(decimal_of(text or "0"))
 
     def _fee_quanta(self, row: Mapping[str, Any], price: Decimal) -> int:

@@ -82,10 +82,10 @@ class FixConnector:
         replays: bool = True,
         counterparty: Counterparty | None = None,
     ) -> None:
-        """`counterparty` describes the venue. Without it, `target` is the venue's CompID, and `asks_account` False
-        means that the venue supports only queries about orders.
+        """`counterparty` describes the venue. If it is None, it is built from `target` and `asks_account`.
 
-        `credentials` is None if the Logon needs no signature. `replays` is True for the session's own venue.
+        `target` is the venue's CompID. `asks_account` is False if the venue supports only queries about orders.
+        `credentials` is None if the Logon needs no signature. `replays` is True for the embedded venue.
         """
         if counterparty is None:
             questions = frozenset(QUESTIONS if asks_account else (ORDERS,))
@@ -343,7 +343,7 @@ class FixConnector:
     async def _ask(
         self, request_id: str, kind: str, pairs: Pairs, is_last: Callable[[FixMessage], bool], order: str = ""
     ) -> list[FixMessage]:
-        """Send a request and return its responses. Responses without the request id are matched by ClOrdID `order`."""
+        """Send a request and return its responses. `order` is a ClOrdID that identifies responses without an id."""
         if self._connection is None or not self._connection.is_logged_on:
             raise ConnectorError(f"{kind}: no link to the venue")
         question = self._questions[request_id] = Question(is_last, self._store.next_out)
@@ -438,7 +438,7 @@ class FixConnector:
             self._handler.updated(update)
 
     def _take_duplicate(self, message: FixMessage) -> None:
-        """Handle a status report for an order that the venue already had. Respond with NoAnswer, to force a lookup."""
+        """Fail an order request with NoAnswer if the venue already has the order. This forces a lookup."""
         placed = self._orders.pop(self._messages.client_order_id(message), None)
         if placed is not None:
             placed.answer(NoAnswer("the venue holds this order already"))
