@@ -60,7 +60,10 @@ def christoffersen(violations: NDArray[np.bool_]) -> LikelihoodRatio:
 
 
 def conditional_coverage(violations: NDArray[np.bool_], level: float) -> LikelihoodRatio:
-    """Test the violations' rate and independence together: Kupiec's plus Christoffersen's statistic (2 degrees)."""
+    """Test jointly whether VaR violations occur at the rate 1 - level and are independent of each other.
+
+    The statistic is the sum of `kupiec`'s and `christoffersen`'s (chi-squared, 2 degrees of freedom).
+    """
     hits = _checked_hits(violations)
     statistic = kupiec(int(hits.sum()), hits.size, level).statistic + christoffersen(hits).statistic
     return LikelihoodRatio(statistic, math.exp(-statistic / 2.0))

@@ -34,8 +34,7 @@ def checked(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArra
 
 
 def shaped(name: str, array: Any, dtype: type[np.generic], rank: int) -> NDArray[Any]:
-    """Validate type, dtype and rank like `checked`, but not the values, for arrays whose values are known to be
-    valid."""
+    """Validate `array` and return a read-only view like `checked`, but do not scan its values."""
     if not isinstance(array, np.ndarray):
         raise ValueError(f"{name} must be a numpy array of {dtype.__name__}, got {type(array).__name__}")  # noqa: TRY004
     if array.dtype != dtype:

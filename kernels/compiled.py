@@ -29,7 +29,7 @@ if internals_known():
     from numba.core.runtime.nrt import rtsys
 
     class KernelLocator(UserProvidedCacheLocator):
-        """Makes all installations of the same kernel sources share one cache folder within `cache.use()`."""
+        """Tells numba where to cache our kernels, so that all installations of the same sources share one cache."""
 
         @classmethod
         def from_function(cls, py_func: Any, py_file: str) -> Any:

@@ -94,14 +94,17 @@ def checked_blocks(blocks: Any, n: int, m: int) -> NDArray[np.float32]:
 
 @njit(cache=True)
 def cell(q: Any, y: Any, above: Any, diagonal: Any, left: Any) -> Any:
-    """Compute one cell of LANES warping matrices at once."""
+    """Return one cell of the DTW cost matrix, (q - y)² plus its cheapest neighbour, for LANES patterns at once."""
     difference = subtract(q, y)
     return multiply_add(difference, difference, minimum_non_negative(minimum_non_negative(above, diagonal), left))
 
 
 @njit(cache=True, **BORROWING)
 def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int = 0) -> None:
-    """Advance `row` from row i - 1 to row i of one block's DTW cost matrices. Vector `at` of `row` is column -1."""
+    """Compute row i of the DTW cost matrices for one block of patterns, overwriting row i - 1 in `row`.
+
+    `row` holds one vector per column, and column -1 is at vector index `at`.
+    """
     infinite = splat(_INFINITY)
     q = splat(window[i])
     first = max(0, i - band)
@@ -116,9 +119,10 @@ def one_row(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row:
 
 @njit(cache=True, **BORROWING)
 def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any, at: int) -> None:
-    """Compute rows i and i + 1. `row` holds row i - 1 from element `at`, and receives row i + 1 from element `at` - 1.
+    """Compute rows i and i + 1 of the DTW cost matrices for one block of patterns.
 
-    With this shift a value stays in memory until it has been used as a diagonal, so it needs no register.
+    On entry, `row` holds row i - 1, starting at vector `at`. On return it holds row i + 1, starting at `at` - 1. With
+    this shift a value stays in memory until it has been used as a diagonal, so it needs no register.
     """
     infinite = splat(_INFINITY)
     q0, q1 = splat(window[i]), splat(window[i + 1])
@@ -139,10 +143,11 @@ def two_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row
 
 @njit(cache=True, **BORROWING)
 def four_rows(window: Any, i: int, blocks: Any, base: int, m: int, band: int, row: Any) -> None:
-    """Compute rows i to i + 3, for band >= 1. `row` holds row i - 1, and receives row i + 3.
+    """Compute rows i to i + 3 of the DTW cost matrices for one block of patterns; `band` must be at least 1.
 
-    Row i + k covers the columns i + k - band <= j <= i + k + band. So the four rows start one after another on the left
-    edge (prologue), run together, and end one after another on the right edge (epilogue).
+    `row` holds row i - 1 on entry, and row i + 3 on return. Row i + k covers the columns i + k - band <= j <= i + k +
+    band. So the four rows start one after another on the left edge (prologue), run together, and end one after another
+    on the right edge (epilogue).
     """
     infinite = splat(_INFINITY)
     q0, q1, q2, q3 = splat(window[i]), splat(window[i + 1]), splat(window[i + 2]), splat(window[i + 3])
@@ -215,10 +220,10 @@ def new_row(m: int) -> Any:
 
 @njit(cache=True, **BORROWING)
 def block_distances(window: Any, blocks: Any, base: int, band: int, row: Any, out: Any, limit: Any) -> bool:
-    """Fill `out` [LANES] with one window's distances to one block. Return False early if all must exceed `limit`.
+    """Fill `out` [LANES] with the DTW distances from `window` to one block of LANES patterns.
 
-    row: scratch from `new_row`; (m + 1) * LANES elements also work, but are slower if TILE is 2. The lowest cost never
-    falls from one row to the next, so a row above the limit ends the block.
+    Stop and return False once a whole row of the cost matrices exceeds `limit`, because later rows cannot be lower.
+    `row` is scratch space from `new_row`; (m + 1) * LANES elements also work, but are slower if TILE is 2.
     """
     m = window.size
     infinite = splat(_INFINITY)

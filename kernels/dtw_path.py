@@ -66,8 +66,9 @@ def _passable(region: Region) -> bool:
 
 
 def itakura(n: int, m: int, slope: float = 2.0) -> Region:
-    """Return the Itakura parallelogram: lines from both corners, at `slope` and 1 / `slope` times m / n.
+    """Return the Itakura parallelogram for an n by m DTW cost matrix.
 
+    Its sides start at the first and the last cell, and are `slope` and 1 / `slope` times as steep as the diagonal.
     Raises ValueError for a length below 1, a slope of 1 or less, or a parallelogram that contains no path.
     """
     _lengths(n, m)

@@ -90,7 +90,10 @@ def slide(state: SlidingWindows, newest: NDArray[np.float64]) -> SlidingWindows:
 
 
 def _in_numpy(state: SlidingWindows) -> None:
-    """Recompute the state from its values in numpy. The sums become NaN, so the compiled kernel will rebuild them."""
+    """Recompute the normalised windows and the envelopes from `state.values`, using numpy instead of the kernel.
+
+    The running sums are set to NaN, which makes the compiled kernel rebuild them when it takes over.
+    """
     state.windows[:] = z_normalise(state.values)
     for place, of_windows, of_values in zip(
         (0, 1),

@@ -138,7 +138,11 @@ def _prepare(
     scale: Any,
     slack: Any,
 ) -> None:
-    """Prepare windows first..first+size-1: values minus the first value, their envelopes, and window statistics."""
+    """Precompute what `_block_bounds` needs for the `size` windows of `series` that start at `first` and later.
+
+    `raw` receives the values minus series[first], and `low` and `high` their envelope. For each window, `mean` receives
+    its mean, `scale` 1 / its standard deviation, and `slack` a bound on the rounding error.
+    """
     origin = series[first]
     steps = size + m - 1
     span = 0.0
@@ -192,7 +196,10 @@ def _block_bounds(
     best: Any,
     bounds: Any,
 ) -> bool:
-    """Fill `bounds` with the lower bounds of LANES neighbouring windows. Return False early if all exceed `best`."""
+    """Fill `bounds` with lower bounds on the DTW distance from the query to LANES consecutive windows.
+
+    Return False early if all of them exceed `best`.
+    """
     zero = splat(_ZERO)
     centre, scaled = load(mean, base), load(scale, base)
     most = _ZERO

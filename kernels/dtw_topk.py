@@ -98,7 +98,7 @@ def pack_library(patterns: NDArray[np.float32], band: int) -> PackedLibrary:
 
 @functools.lru_cache(maxsize=8)
 def _segment_edges(m: int) -> NDArray[np.int64]:
-    """Return the first step of each segment, followed by m."""
+    """Split a series of m steps into segments for the lower bound; return their start indices, followed by m."""
     return read_only(np.array(sorted({0, *range(1, m - 1, _SEGMENT), m - 1, m}), np.int64))
 
 
@@ -154,10 +154,10 @@ def library_topk(
 
 @njit(cache=True, nogil=True, **BORROWING)
 def _summarise(windows: Any, hulls: Any, edges: Any, largest: float, summaries: Any) -> None:
-    """Fill summaries [q, segments + 1, 3] like `PackedLibrary.segments`.
+    """Fill `summaries` [q, segments + 1, 3] with each window's per-segment sums, as in `PackedLibrary.segments`.
 
-    The last row gets the factor and the offset that lower a bound for rounding. The sums' errors depend on the
-    magnitudes that went into them, and the offset also covers squares that underflow.
+    The extra last row holds a factor and an offset that reduce a lower bound enough to allow for rounding errors. The
+    offset grows with the largest magnitude in the data, and also covers squares that underflow.
     """
     q, m = windows.shape
     for w in range(q):
@@ -229,9 +229,10 @@ def _search(
 
 @njit(cache=True, **BORROWING)
 def _order_roughly(bound: Any, order: Any, ends: Any) -> float:
-    """Fill order[0] with the patterns, ordered by bucket (a counting sort). The other rows and `ends` are scratch.
+    """Fill order[0] with the pattern indices, roughly sorted by their lower `bound` (a counting sort into buckets).
 
-    A pattern's bucket is the integer part of its bound times the returned scale, capped at `_BUCKETS`.
+    Return the scale: a pattern's bucket is int(bound * scale), capped at `_BUCKETS`. The other rows of `order`, and
+    `ends`, are scratch space.
     """
     n, total = order.shape[1], 0.0
     samples = min(n, _BUCKETS)
@@ -333,7 +334,7 @@ def _hulls(windows: Any, band: int) -> Any:
 
 
 def pattern_envelopes(patterns: NDArray[Any], band: int) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Return the lower and upper `envelope` of every pattern, computed in numpy by doubling the range covered."""
+    """Return the lower and upper `envelope` of every pattern, computed in numpy in O(log band) passes."""
     m = patterns.shape[1]
     band = min(band, m - 1)
     width = 2 * band + 1

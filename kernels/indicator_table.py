@@ -113,7 +113,7 @@ def indicator_table(closes: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def _table_of_series(closes: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Build the table in numpy, from the last column of each function in `kernels.indicators`."""
+    """Compute `indicator_table` in numpy: calculate each indicator's whole series, and keep its last value."""
     if not closes.shape[1]:
         return np.full((closes.shape[0], COLUMNS), np.nan)
     series = (

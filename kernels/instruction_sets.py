@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 
 class InstructionSet(NamedTuple):
-    """A vector instruction set, and the DTW vector and tile sizes that were fastest with it."""
+    """A SIMD instruction set, with the `lanes` and `tile` parameters at which the DTW kernel ran fastest on it."""
 
     name: str
     feature: str

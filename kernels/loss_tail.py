@@ -57,14 +57,16 @@ def tail(losses: Any, level: float) -> Any:
 
 @njit(inline="always")
 def whole_losses(n: int, level: float) -> int:
-    """Return how many of n losses count in full towards the expected shortfall."""
+    """Return the size of the tail of n losses, (1 - level) * n, rounded down to a whole number of losses."""
     return math.floor((1.0 - level) * n + 1e-9)
 
 
 @njit(cache=True)
 def tail_threshold(sample: Any, n: int, level: float) -> Any:
-    """Estimate from `sample` a threshold that is exceeded by about 1.5 times as many of the n losses as form the
-    tail."""
+    """Estimate from `sample` a threshold a little below the VaR of all n losses; -inf if n is small.
+
+    About 1.5 * (1 - level) * n losses should exceed it, so that they very likely include the whole tail.
+    """
     wanted = int(1.5 * (1.0 - level) * SAMPLE) + 3
     return -_INFINITY if n < 4 * SAMPLE else _ranked(sample, wanted, -_INFINITY, _ABOUT)
 
@@ -98,9 +100,10 @@ def _beyond(losses: Any, threshold: Any, worst: Any) -> int:
 
 @njit(cache=True)
 def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
-    """Return the (`larger` + 1)-th largest of `values`, or a number less than `apart` ULPs below it, but >= `least`.
+    """Return the (`larger` + 1)-th largest of `values`, approximately.
 
-    This bisects the bit patterns, which sort like the numbers, so it takes at most 32 vectorised counting passes.
+    The result may be too low by less than `apart` ULPs, and is never below `least`. This bisects the bit patterns,
+    which sort like the numbers, so it takes at most 32 vectorised counting passes.
     """
     low, high = np.int64(_place(least)), np.int64(_places_from(values, least)[1]) + 1
     while high - low > apart:
@@ -117,7 +120,7 @@ def _ranked(values: Any, larger: int, least: Any, apart: int) -> Any:
 
 @njit(cache=True)
 def _places_from(values: Any, least: Any) -> Any:
-    """Return the smallest value at or above `least` and the largest value, both as sortable int32 from `_place`."""
+    """Return the minimum and maximum of the `values` that are >= `least`, each encoded as an int32 by `_place`."""
     lowest, highest = _WITHOUT_SIGN, _place(least)
     for p in range(values.size):
         place = _place(values[p])
@@ -135,7 +138,7 @@ def _place(number: Any) -> Any:
 
 @njit(cache=True)
 def _number(place: Any) -> Any:
-    """Return the float32 for an int32 from `_place`."""
+    """Convert an int32 from `_place` back to the float32 that it encodes."""
     return np.int32(place ^ (np.int32(place >> np.int32(31)) & _WITHOUT_SIGN)).view(np.float32)
 
 

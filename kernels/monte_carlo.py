@@ -343,7 +343,10 @@ def _weighed_path(scenarios: Any, weights: Any, paths: int, p: int) -> Any:
 
 @njit(cache=True, nogil=True, fastmath={"contract"})
 def _weigh(scenarios: Any, weights: Any, out: Any) -> None:
-    """Fill `out` with the weighted sum over assets for the first paths of `scenarios`, a flat [assets, paths]."""
+    """Fill `out` with the weighted sum of each of the first `out.size` columns of `scenarios`.
+
+    `scenarios` is an [assets, paths] matrix, flattened; `weights` is [assets].
+    """
     paths = scenarios.size // weights.size
     in_vectors = out.size - out.size % (2 * LANES)
     for p in range(0, in_vectors, 2 * LANES):

@@ -78,7 +78,10 @@ def _all_above(vector: Any, bound: Any) -> Any:
 
 @njit(cache=True, **BORROWING)
 def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> None:
-    """Merge `candidates`, numbered from `first`, into the sorted k smallest `values` so far and their `indices`."""
+    """Update the k smallest `values` seen so far (sorted) and their `indices` with a batch of `candidates`.
+
+    Candidate i has the index `first` + i.
+    """
     k = values.size
     for lane in range(candidates.size):
         value, place = candidates[lane], min(first + lane, k)

@@ -17,9 +17,9 @@ version."""
 
 @functools.cache
 def internals_known() -> bool:
-    """Return whether numba is a known version and TRADETUI_PLAIN_LIBRARIES does not name it.
+    """Return whether the kernels may use numba's private API. If not, they use its public API, which is slower.
 
-    Otherwise the kernels use only numba's public API, which is slower.
+    They may if numba's version is in `KNOWN_NUMBA` and the variable TRADETUI_PLAIN_LIBRARIES does not list numba.
     """
     plain = os.environ.get("TRADETUI_PLAIN_LIBRARIES", "").split(",")
     return version("numba") in KNOWN_NUMBA and "numba" not in plain

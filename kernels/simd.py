@@ -86,7 +86,7 @@ def aligned_zeros(*shape: int) -> NDArray[np.float32]:
 
 
 def __getattr__(name: str) -> object:
-    """Forward other names to the vector implementation, including numba internals that release 0.1 exposed here."""
+    """Look up any other name in `kernels.simd_vectors`, so that names which release 0.1 had here still import."""
     from kernels import simd_vectors
 
     return getattr(simd_vectors, name)

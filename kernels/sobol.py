@@ -49,7 +49,7 @@ _TABLE: Final = _table()
 
 
 def shifts_of(seed: int, dimensions: int) -> NDArray[np.uint32]:
-    """Return the digital shift of each dimension for `seed`, uint32 [dimensions]."""
+    """Return one random uint32 per dimension for `seed`. XORing Sobol points with these shifts randomises them."""
     shifts = np.empty(dimensions, np.uint32)
     _fill_shifts(np.uint64(seed), shifts)
     return shifts
@@ -74,7 +74,10 @@ def sobol_shocks(shifts: NDArray[np.uint32], first: int, out: NDArray[np.float32
 
 
 def sobol_stretches(freedom: int, dimension: int, shift: Any, first: int, out: NDArray[np.float32]) -> None:
-    """Fill `out`, float32 [draws], with sqrt((freedom - 2) / chi-squared) from one dimension, from point `first` on."""
+    """Fill `out`, float32 [draws], with the factors that turn normal shocks into Student-t ones.
+
+    A factor is sqrt((freedom - 2) / chi-squared), drawn from one `dimension` of the Sobol points from index `first` on.
+    """
     _stretches(freedom, _TABLE[dimension], shift, first, out)
 
 
@@ -87,7 +90,7 @@ def _fill_shifts(seed: Any, shifts: Any) -> None:
 
 @njit(cache=True, nogil=True)
 def _walk(directions: Any, shift: Any, first: int, out: Any) -> None:
-    """Fill `out` with one dimension of the points from `first` on. Each step XORs in one direction number."""
+    """Fill `out` with one coordinate of consecutive Sobol points, starting at index `first`, in Gray code order."""
     bits = np.uint32(shift)
     gray = first ^ (first >> 1)
     for j in range(_BITS):

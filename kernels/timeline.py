@@ -27,7 +27,7 @@ def exclusive_time(
 def span_times(
     starts: NDArray[np.int64], ends: NDArray[np.int64], spans: NDArray[np.int64], depths: NDArray[np.int64]
 ) -> NDArray[np.int64]:
-    """Return int64[2, spans]: each span's `exclusive_time`, and its inclusive time, counting overlaps once."""
+    """Return int64[2, spans]. Row 0 is each span's `exclusive_time`; row 1 is the total time that it was open."""
     times = np.zeros((3, len(depths)), np.int64)
     # Sorted here, because numba takes seconds to compile a sort.
     _share_out(starts, ends, spans, depths, starts.argsort(kind="stable"), np.empty(len(starts), np.int64), times)
@@ -36,7 +36,7 @@ def span_times(
 
 @kernel("timeline", *[reads(1, np.int64)] * 5, fills(1, np.int64), fills(2, np.int64))
 def _share_out(starts: Any, ends: Any, spans: Any, depths: Any, by_start: Any, active: Any, times: Any) -> None:
-    """Fill the rows of `times` with each span's exclusive time, its open time, and the latest end of its intervals."""
+    """Fill `times` [3, spans]: row 0 with exclusive times, row 1 with total open times. Row 2 is scratch space."""
     m, n_active = len(starts), 0
     for upcoming in range(m):
         i = active[n_active] = by_start[upcoming]

@@ -33,7 +33,10 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True)
 class PlacedInterval:
-    """An interval of the gateway or the venue. `release` is its parent, the gateway's EXECUTE interval, if known."""
+    """A time interval that the gateway or the venue spent on an order, with its parent in the trace.
+
+    The parent, `release`, is the gateway's EXECUTE interval; None if it is not known.
+    """
 
     interval: OrderInterval
     release: OrderInterval | None = None
@@ -57,9 +60,9 @@ class TracedCycle:
 
 
 class TraceBacklog:
-    """The export queue. Add data with `hear`, export the result of `ready`, and confirm the export with `sent`.
+    """Queues trace data for export. Add data with `hear`, export what `ready` returns, and confirm with `sent`.
 
-    `ready` returns unconfirmed data again.
+    Until an export is confirmed, `ready` returns the same data again.
     """
 
     def __init__(self) -> None:

@@ -35,7 +35,10 @@ _profiles: Final[list[list[_Sample]]] = []
 
 @contextmanager
 def sampled_thread() -> Iterator[None]:
-    """Add the block to the running profile, if there is one. pyinstrument samples only the thread that starts it."""
+    """Sample the code in the `with` block, and add the samples to the running profile, if there is one.
+
+    Worker threads need this, because pyinstrument samples only the thread that started it.
+    """
     if not _profiles:
         yield
         return
@@ -76,7 +79,10 @@ async def profile_loop(seconds: float, description: str) -> ProfileSession:
 
 
 def _merged(loop: list[_Sample], others: list[_Sample]) -> list[_Sample]:
-    """Merge in the other threads' samples, and deduct their time from the loop's idle time so that it counts once."""
+    """Return the samples of the event loop and of the other threads as one list.
+
+    The other threads' time is deducted from the loop's idle time, so that it is not counted twice.
+    """
     idle = [_is_idle(stack) for stack, _ in loop]
     idle_s = sum(seconds for (_, seconds), is_idle in zip(loop, idle, strict=True) if is_idle)
     left = max(0.0, 1.0 - sum(seconds for _, seconds in others) / idle_s) if idle_s else 0.0
@@ -129,7 +135,7 @@ def _library_files(session: ProfileSession) -> list[str]:
 
 
 def render(session: ProfileSession) -> dict[str, bytes]:
-    """Return HTML, speedscope, text, folded stacks and session files by name. Slow: call it in a child process."""
+    """Render the profile in every output format, keyed by file name. This is slow: call it in a child process."""
     session = _without_wrappers(session)
     session.sys_prefixes = _library_files(session)
     # Without this option speedscope would lose every frame under 0.2 % of the time.

@@ -111,9 +111,10 @@ class CycleTracer:
         """(name, start, end) in ns of the spans given to `add_own` in the running or last finished cycle."""
 
     def begin(self, start_ns: int | None = None) -> int:
-        """Start a cycle at `start_ns` (`perf_counter_ns`; default: now), discarding the last one. Return the start.
+        """Start a cycle at `start_ns` (`perf_counter_ns`; default: now) and return that time.
 
-        If it starts at the last cycle's end, the gap between the two counts as this cycle's untimed time.
+        Earlier spans are dropped. If `start_ns` is the previous cycle's end, the time since then belongs to the new
+        cycle, but to no span.
         """
         self._intervals.clear()
         self._counts = [0] * len(NAMES)
@@ -139,11 +140,11 @@ class CycleTracer:
         return end_ns
 
     def coordination(self) -> AbstractContextManager[object]:
-        """Open the `quic_coordination` span: until it closes, encoding and sending count as its children."""
+        """Open the `quic_coordination` span. While it is open, `serialized` and `sent` record child spans of it."""
         return _Coordination(self, _COORDINATION) if self.timing else _UNTIMED
 
     def add(self, index: int, start_ns: int, end_ns: int, count: int = 1) -> None:
-        """Record a closed interval, unless it began before the current cycle."""
+        """Record a finished interval of the span `NAMES[index]`, unless it began before the current cycle."""
         if start_ns < self._began_ns:
             return
         self._intervals += index, start_ns, end_ns
@@ -155,19 +156,19 @@ class CycleTracer:
             self.last_own = intervals
 
     def serialized(self, start_ns: int, end_ns: int) -> None:
-        """Record that the transport encoded or decoded a message, if coordination is in progress."""
+        """Record the time spent encoding or decoding a message, but only while the `coordination` span is open."""
         if self._coordinating and start_ns >= self._began_ns:
             self._intervals += _SERIALIZATION, start_ns, end_ns
             self._counts[_SERIALIZATION] += 1
 
     def sent(self, start_ns: int, end_ns: int) -> None:
-        """Record that the transport passed messages to QUIC and the socket, if coordination is in progress."""
+        """Record the time spent passing messages to QUIC and the socket, but only while `coordination` is open."""
         if self._coordinating and start_ns >= self._began_ns:
             self._intervals += _SEND, start_ns, end_ns
             self._counts[_SEND] += 1
 
     def background(self, name: str, elapsed_ns: int) -> None:
-        """Record an earlier cycle's work that ended in the background. It counts towards no cycle's wall time."""
+        """Record the duration of background work that an earlier cycle started. It adds to no cycle's wall time."""
         self._background_ns[INDEX[name]] += elapsed_ns
 
     def finish(self, end_ns: int | None = None) -> tuple[int, CycleTimes]:
@@ -201,7 +202,7 @@ class CycleTracer:
 
 
 def own_spans(intervals: tuple[tuple[str, int, int], ...]) -> tuple[OwnSpan, ...]:
-    """Return the call count and times of each name. A span's exclusive time omits the spans nested in it."""
+    """Total the (name, start, end) `intervals` by name: call count, inclusive time and exclusive time, in ms."""
     counts: dict[str, int] = {}
     inclusive: dict[str, int] = {}
     exclusive: dict[str, int] = {}

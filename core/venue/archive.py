@@ -74,7 +74,10 @@ class Ended:
 
 
 class OrderArchive:
-    """The archive file, owned by the process that holds the journal. Methods raise JournalError if it is unusable."""
+    """An SQLite file with the venue's finished orders, its trades and its last checkpoint.
+
+    Only the process that holds the journal opens it. Methods raise JournalError if the file is unusable.
+    """
 
     def __init__(self, path: Path, *, events_between: int = EVENTS_BETWEEN) -> None:
         """Open or create the archive. A file that is damaged or has another format is replaced with an empty one."""

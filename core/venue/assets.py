@@ -18,7 +18,10 @@ BNB_SHARE: Final = Decimal("0.75")
 
 
 class Assets:
-    """Gives each asset a number: its instrument's index or, for BNB if it is not traded, the next free index."""
+    """Maps between asset names and numbers. A base asset's number is the index of its instrument.
+
+    If the market does not trade BNB, which can pay fees, BNB gets the number after the last instrument.
+    """
 
     def __init__(self, scale: MarketScale, settings: ExchangeSettings) -> None:
         self._scale = scale
@@ -47,7 +50,10 @@ class Assets:
     def commission(
         self, order: VenueOrder, account: Account, closes: Sequence[int], price: int, lots: int, is_maker: bool
     ) -> tuple[int, int, int]:
-        """Return a trade's fee as (amount in cash units, amount of an asset in 1e-8, that asset's number or -1)."""
+        """Return a trade's fee as (cash in quanta, asset amount in units of 1e-8, asset number).
+
+        The fee is paid either in cash or in an asset. For cash, the asset number is -1.
+        """
         settings, scale = self._settings, self._scale
         fee_quanta = settings.fees.fee(price * lots, is_maker)
         if settings.commission is Commission.BNB:

@@ -26,7 +26,10 @@ class SkewedClock:
         return self._ahead_ms(unix_ms())
 
     def move(self, ahead_ms: int, over_ms: int = 0) -> None:
-        """Change the offset linearly over `over_ms`, or longer if the clock would otherwise run below half speed."""
+        """Change the clock's offset to `ahead_ms`, linearly over `over_ms`.
+
+        Setting the clock back takes longer if necessary, so that the clock never runs below half speed.
+        """
         machine_ms = unix_ms()
         self._from_ms = self._ahead_ms(machine_ms)
         self.target_ms, self._began_ms = ahead_ms, machine_ms

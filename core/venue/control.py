@@ -46,7 +46,7 @@ SIZE_MAX: Final = 10**12
 
 
 def parse_fault(text: str) -> tuple[str, list[str]]:
-    """Split a fault into its name and arguments. Raises ValueError that shows the usage."""
+    """Split the text of a fault command into its name and arguments. Raises ValueError, with the correct usage."""
     name, *arguments = text.split() or [""]
     if name not in USAGE:
         raise ValueError(f"there is no fault {name[:40]!r}; choose one of {', '.join(USAGE)}")
@@ -88,7 +88,7 @@ class Control:
         self.on_injected: Callable[[str], None] = lambda text: None
 
     def answer(self, request: RestRequest) -> HttpAnswer:
-        """Respond to `GET /control` with the status; for `POST`, first inject the fault in the body."""
+        """Respond to a `/control` request with the status. A POST first injects the fault that its body describes."""
         if not hmac.compare_digest(request.headers.get("x-mbx-apikey", "").encode(), self._key.encode()):
             return 401, as_json({"msg": "send the exchange's API key in the header X-MBX-APIKEY"}), {}
         if request.method not in ("GET", "POST"):

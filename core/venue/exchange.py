@@ -88,10 +88,10 @@ class Exchange(ExchangeState):
         archive: OrderArchive | None = None,
         record_trade: RecordTrade | None = None,
     ) -> None:
-        """Without `recorded_book`, liquidity is modelled around the close.
+        """The venue quotes the books from `recorded_book` or, without it, a modelled book around the close.
 
-        Without `archive`, everything stays in memory. Without `record_trade`, all instruments share one trade id
-        sequence.
+        Without `archive`, finished orders and trades stay in memory. `record_trade` assigns trade ids; without it, all
+        instruments share one id sequence.
         """
         super().__init__(len(scale.instruments), archive)
         self.scale = scale
@@ -388,7 +388,10 @@ class Exchange(ExchangeState):
             )
 
     def _refuse_replacement(self, order: VenueOrder, price: int, leaves: int) -> None:
-        """Check the post-only rule and the balance for an amendment, ignoring what the order currently reserves."""
+        """Raise VenueReject if the amended order would be a post-only order that takes, or would be unaffordable.
+
+        The funds that the order already reserves count as available.
+        """
         best = self._books[order.instrument].best(-order.side)
         crosses = best is not None and (best - price) * order.side <= 0
         if crosses and order.time_in_force == TimeInForce.POST_ONLY:

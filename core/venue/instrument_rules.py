@@ -27,7 +27,10 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class InstrumentRules:
-    """One instrument's status and order rules. Sizes are in the recording's smallest units, which never change."""
+    """One instrument's trading status, price and quantity increments, and minimum order value.
+
+    The rules may change during a run, but the ticks and lots in which they are expressed do not.
+    """
 
     order_lots: int
     """The quantity of an order is a multiple of this."""
@@ -40,7 +43,7 @@ class InstrumentRules:
     """The symbol is delisted, and requests that name it are treated as if it had never existed."""
 
     def fit(self, side: int, levels: Iterable[Level]) -> list[Level]:
-        """Round one side of a book away from the market to valid prices, and down to valid quantities."""
+        """Round the `levels` of one side of a book to valid increments: bids down, asks up, and quantities down."""
         merged: dict[int, int] = {}
         for price, lots in levels:
             valid = price - price % self.order_ticks if side == BUY else price + -price % self.order_ticks

@@ -125,7 +125,7 @@ class VenueJournal:
         self._compressing.start()
 
     def _rotate(self) -> None:
-        """Archive the current file and start its successor. `path` stays present and locked; no event is lost."""
+        """Archive the current file and continue in a new one. Throughout the swap, `path` exists and is locked."""
         archived, successor = _segment_file(self.path, self._start.end), self.path.with_suffix(".next")
         archived.parent.mkdir(mode=0o700, exist_ok=True)
         for leftover in (archived, successor):
@@ -150,7 +150,7 @@ class VenueJournal:
         self.position = Position(end + len(frame), zlib.crc32(frame, checksum))
 
     def append(self, events: Sequence[VenueEvent]) -> None:
-        """Write the events of whole requests as one frame. Once this returns, they survive the death of the process.
+        """Write `events`, which must not end mid-request, as one frame. After this call they survive a process crash.
 
         Raises JournalError if the write fails, and on every later call, because the journal then lacks events.
         """

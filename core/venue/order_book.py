@@ -50,7 +50,7 @@ class BookTrade:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """The result of `OrderBook.submit`. `leaves` lots are resting or expired, as `outcome` says."""
+    """The result of `OrderBook.submit`. `leaves` is the unfilled quantity; `outcome` says whether it rests."""
 
     outcome: Outcome
     leaves: int
@@ -250,7 +250,7 @@ class OrderBook:
     def reduce(self, order_id: int, leaves: int) -> bool:
         """Reduce an order's remaining lots to `leaves`, keeping its queue priority.
 
-        Return False if the order is not in the book, or if `leaves` is not positive and below its remaining lots.
+        Return False, and change nothing, unless the order is in the book and 0 < `leaves` < its remaining lots.
         """
         order = self._orders.get(order_id)
         if order is None or not 0 < leaves < order.leaves:

@@ -26,7 +26,7 @@ class OrderTimes:
         self._began_ns = time.perf_counter_ns()
 
     def order(self, owner: int, client_order_id: str) -> None:
-        """Record that the current request is this order of `owner`."""
+        """Attribute the request that is being timed to the order `client_order_id` of `owner`."""
         self._unjournalled.append((owner, client_order_id, self._began_ns))
 
     def journalled(self) -> None:

@@ -165,7 +165,10 @@ class Venue:
             self._make_history(tape, settings.older_trades)
 
     def _make_history(self, tape: Tape, count: int) -> None:
-        """Add `count` past trades, one second apart, cycling through the instruments. Each buy is sold at cost."""
+        """Give the trader's account a history of `count` trades, one second apart, cycling through the instruments.
+
+        In each instrument, a buy is followed by a sale at the same price.
+        """
         instruments = len(self.exchange.scale.instruments)
         for at in range(count):
             pair, instrument = divmod(at, instruments)
@@ -379,7 +382,10 @@ def _live_prices(session: Session, data: MarketData, source: MarketSource) -> Li
 
 
 def _paper(chosen: VenueSettings, settings: Settings, market: LiveMarket) -> VenueSettings:
-    """Apply the live exchange's fees and the account type. Minimum order values are left to the gateway."""
+    """Return `chosen` adapted for paper trading, with the live exchange's fees and the configured account type.
+
+    The live exchange's minimum order values are not copied, because the gateway enforces them.
+    """
     rules = replace(
         chosen.exchange,
         account=AccountKind(settings.account),

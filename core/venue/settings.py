@@ -121,7 +121,7 @@ class Injection:
 
 @dataclass(frozen=True, slots=True)
 class ExchangeSettings:
-    """Rules of the exchange itself."""
+    """The simulated exchange's trading rules: account type, fees, liquidity and order limits."""
 
     account: AccountKind = AccountKind.MARGIN
     leverage_max: float = 4.0
@@ -149,7 +149,7 @@ class ExchangeSettings:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionRules:
-    """Limits on WebSocket connections, regardless of their requests. 0 turns a limit off."""
+    """Limits on the number, lifetime and message rate of WebSocket connections. 0 turns a limit off."""
 
     connections_max: int = 32
     life_s: float = 0.0

@@ -239,7 +239,10 @@ class ExchangeState:
 
     @property
     def is_checkpoint_due(self) -> bool:
-        """Whether enough new events justify a checkpoint, which rewrites every open order and instrument."""
+        """Whether enough events have occurred since the last checkpoint to be worth the cost of another.
+
+        The threshold grows with the number of open orders and instruments, because a checkpoint writes them all.
+        """
         if self._archive is None:
             return False
         spare = self._events_since_checkpoint - self._archive.events_between * (1 + self._instruments // 100)

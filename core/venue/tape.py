@@ -91,7 +91,10 @@ class _Own:
 
 @dataclass(slots=True)
 class _Edits:
-    """Changes to one instrument's recorded trades. A position is a trade's index, across repeats of the data."""
+    """The halts and the rounding that are applied to one instrument's recorded trades during playback.
+
+    A "position" is a trade's index in the playback. It keeps counting when the recording starts again.
+    """
 
     gaps: list[tuple[int, int]] = field(default_factory=list)
     """Ranges of positions skipped during halts, oldest first. The range of an ongoing halt ends at `_NEVER`."""
@@ -135,7 +138,7 @@ class Tape:
     # Halts and changes of tick or lot size
 
     def set_trading(self, instrument: int, is_trading: bool) -> None:
-        """Skip the instrument's recorded trades from now on, or play them again."""
+        """Halt or resume an instrument. Recorded trades that fall within a halt are skipped."""
         gaps = self._edits.setdefault(instrument, _Edits()).gaps
         position = self._position(instrument, self.now_ms + 1)
         is_halted = bool(gaps) and gaps[-1][1] == _NEVER
@@ -160,7 +163,7 @@ class Tape:
         return self.pace.start_ms + (place_us - self._origin_us) // self._us_per_ms
 
     def rows_over(self, time_ms: int) -> int:
-        """Return the number of rows that have ended by `time_ms`, including earlier passes through the recording."""
+        """Return how many rows of the recording have been played by `time_ms`. The count continues when it loops."""
         lap, rest = divmod(self._place_us(time_ms), self._lap_us)
         return lap * len(self._row_ends_us) + int(np.searchsorted(self._row_ends_us, rest, side="right"))
 
@@ -258,7 +261,10 @@ class Tape:
         return PublicTrades(first, time_ms, price, lots, fell)
 
     def bars(self, instrument: int, edges_ms: list[int]) -> list[Bar]:
-        """Return a bar for each half-open interval between `edges_ms`. A trade must precede the second edge."""
+        """Return one bar for each pair of consecutive times in `edges_ms`; the start is included and the end is not.
+
+        The instrument must have traded before the end of the first bar.
+        """
         ids = [self.first_from(instrument, edge) for edge in edges_ms]
         found = self.trades(instrument, ids[0], ids[-1])
         bars: list[Bar] = []
@@ -272,7 +278,7 @@ class Tape:
         return bars
 
     def windows(self, from_ms: int, until_ms: int) -> list[Bar]:
-        """Return each instrument's bar for [`from_ms`, `until_ms`). Each must have traded before `until_ms`."""
+        """Return each instrument's bar for [`from_ms`, `until_ms`). All instruments must have traded by its end."""
         edges = [[max(from_ms, self.began_ms(at)), until_ms] for at in range(len(self._prints))]
         first, stop = (self._position(0, edge) for edge in edges[0])
         if self._close is None or first == stop or stop > len(self._close):
@@ -302,7 +308,7 @@ class Tape:
         return int(self._times_ms(self._prints[instrument].time_us[:1])[0])
 
     def _recorded_before(self, instrument: int, time_ms: int) -> int:
-        """Count the recorded trades before a time, without those skipped during halts."""
+        """Count the recorded trades played before `time_ms`. Trades that were skipped during halts do not count."""
         position = self._position(instrument, time_ms)
         gaps = self._edits[instrument].gaps if instrument in self._edits else ()
         return position - sum(min(stop, position) - first for first, stop in gaps if first < position)
@@ -313,9 +319,9 @@ class Tape:
         return 0 if lap < 0 else lap * len(times_us) + int(np.searchsorted(times_us, rest, side="left"))
 
     def _recorded(self, instrument: int, first: int, stop: int) -> _Prints:
-        """Return the recorded trades first..stop-1, not counting those skipped in halts, with any rounding applied.
+        """Return the recorded trades numbered first..stop-1. Trades that were skipped during halts have no number.
 
-        Their times include the duration of earlier passes through the recording.
+        Prices and quantities are rounded as `set_grid` requested. Times keep increasing when the recording loops.
         """
         prints, edits = self._prints[instrument], self._edits.get(instrument)
         positions = np.arange(first, stop, dtype=np.int64)

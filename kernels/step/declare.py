@@ -25,16 +25,17 @@ _compilers: Final[dict[str, list[Callable[[], None]]]] = {}
 
 
 def helper(function: _Function) -> _Function:
-    """Let kernels call `function`. It is compiled with them, and stays plain Python otherwise."""
+    """Decorator that makes `function` callable from compiled kernels. Called from Python, it runs uncompiled."""
     register: Any = register_jitable
     register(**_OPTIONS)(function)
     return function
 
 
 def compiled_as(loop: Callable[..., None]) -> Callable[[_Function], _Function]:
-    """Return a decorator for a numpy helper that compiled kernels replace with the equivalent `loop`.
+    """Return a decorator for a numpy function. Compiled kernels that call the function run `loop` instead.
 
-    In plain Python, a loop over the whole history of a large market would take long enough to miss heartbeats.
+    The numpy version serves uncompiled callers: in plain Python, a loop over the whole history of a large market would
+    take long enough to miss heartbeats.
     """
 
     def declare(function: _Function) -> _Function:

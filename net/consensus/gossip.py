@@ -117,12 +117,14 @@ class Gossip:
         return tuple(self._entries[place] for place in sorted(self._entries))
 
     def heard_at(self, origin: int) -> float | None:
-        """Return when a new value from `origin` last arrived, on the clock of `now`, or None if none has."""
+        """Return when a new value from `origin` last arrived (the `now` passed to `step`), or None if none has."""
         return self._heard.get(origin)
 
     def set_members(self, members: Mapping[int, bytes]) -> None:
-        """Replace the members and drop the values of removed or re-keyed members. Raise ValueError if self is
-        absent."""
+        """Replace the members, and drop the values of those that were removed or have a new public key.
+
+        Raises ValueError if this node is not among `members`.
+        """
         if self._node not in members:
             raise ValueError(f"gossip: node {self._node} is not among the members {sorted(members)}")
         changed = {origin for origin in self._members if members.get(origin) != self._members[origin]}

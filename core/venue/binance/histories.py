@@ -74,7 +74,7 @@ class Histories:
         return [self._answers.trade(self._exchange.order(owner, t.order_id, None), t) for t in trades]
 
     def _span(self, params: Params, now_ms: int) -> tuple[int | None, int | None]:
-        """Return `startTime` and `endTime`. With an injected history lag, the end is at least that far in the past."""
+        """Return the request's `startTime` and `endTime`. An injected history lag caps the end at `now_ms - lag_ms`."""
         since = moment_ms(params, "startTime") if "startTime" in params else None
         until = moment_ms(params, "endTime") if "endTime" in params else None
         if since is not None and until is not None and until - since > DAY_MS:

@@ -34,7 +34,7 @@ _NEVER_MS: Final = 1 << 62
 
 
 class PublicMarket:
-    """Serves one exchange's public market data. Responses about the past lag by `history_lag_ms`."""
+    """Serves one exchange's public market data. Trade and kline histories omit the last `history_lag_ms`."""
 
     def __init__(self, exchange: Exchange, tape: Tape, history_lag_ms: int = 0) -> None:
         self.exchange = exchange
@@ -95,7 +95,10 @@ class PublicMarket:
             self.exchange.reprice(self.tape.closes(now_ms), now_ms)
 
     def break_around(self, at: int, opening: int, end: int) -> tuple[int, int] | None:
-        """Return the period without klines that contains a whole interval, or None if the interval has a kline."""
+        """Return the trading break of instrument `at` that covers all of [`opening`, `end`), or None.
+
+        No kline exists for an interval that lies entirely within a break.
+        """
         return next((each for each in self._breaks.get(at, ()) if each[0] <= opening and end <= each[1]), None)
 
     # Numbers as text
@@ -193,7 +196,7 @@ class PublicMarket:
         return [self._kline(at, *span, bar) for span, bar in zip(spans, bars, strict=True)]
 
     def _spans_from(self, at: int, interval: str, offset_ms: int, first: int, last: int) -> Iterator[tuple[int, int]]:
-        """Yield the opening and end of each kline from `first` to `last`, oldest first."""
+        """Yield (start, end) in ms of each kline that opens between the times `first` and `last`, oldest first."""
         while first <= last:
             end = next_opening_ms(interval, first, offset_ms)
             if (found := self.break_around(at, first, end)) is None:
@@ -203,7 +206,7 @@ class PublicMarket:
             first = end if found is None else opening_ms(interval, found[1], offset_ms)
 
     def _spans_back(self, at: int, interval: str, offset_ms: int, first: int, last: int) -> Iterator[tuple[int, int]]:
-        """Yield the opening and end of each kline from `last` back to `first`, newest first."""
+        """Yield (start, end) in ms of each kline that opens between the times `first` and `last`, newest first."""
         while first <= last:
             end = next_opening_ms(interval, last, offset_ms)
             if (found := self.break_around(at, last, end)) is None:

@@ -341,7 +341,7 @@ class Answers:
         return filters
 
     def _documented(self) -> dict[str, Any]:
-        """Return the extra symbol fields that `tradetui exchange` reports, but a session's own venue does not."""
+        """Return further exchangeInfo fields of a symbol. Only the standalone `tradetui exchange` reports them."""
         off = ("icebergAllowed", "ocoAllowed", "otoAllowed", "opoAllowed", "allowTrailingStop", "cancelReplaceAllowed")
         return {
             "baseCommissionPrecision": 8,

@@ -232,7 +232,10 @@ class HttpError(ValueError):
 
 class HttpParser:
     def __init__(self, *, upgrades: bool = False) -> None:
-        """With `upgrades`, parsing stops at a WebSocket handshake, and `upgrade` holds it with all later bytes."""
+        """If `upgrades` is true, parsing stops at a WebSocket handshake request.
+
+        That request and all bytes after it are then left in `self.upgrade`.
+        """
         self._buffer = bytearray()
         self._upgrades = upgrades
         self.upgrade = b""

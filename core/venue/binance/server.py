@@ -102,7 +102,10 @@ class VenueServer:
             await self._server.wait_closed()
 
     async def shut_down(self, notice_s: float | None = None) -> None:
-        """Announce a shutdown, and close the existing connections after the notice. New ones are still accepted."""
+        """Simulate a shutdown: announce it, wait `notice_s`, then close the connections that were open at the start.
+
+        The server keeps accepting new connections.
+        """
         before = list(self._clients)
         self.announce_shutdown()
         await asyncio.sleep(self._rules.shutdown_notice_s if notice_s is None else notice_s)

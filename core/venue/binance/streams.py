@@ -219,7 +219,7 @@ class MarketStreams:
     # Events
 
     def published(self, happened: list[Happened]) -> None:
-        """Publish journalled events on the streams that update immediately."""
+        """Handle newly journalled events: update the affected real-time streams, which have no update interval."""
         if not self._followed:
             return
         moved = any(isinstance(item.event, StepAdvanced) for item in happened)

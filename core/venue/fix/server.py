@@ -215,7 +215,7 @@ class FixServer:
         return client
 
     def logged_on(self, connection: FixConnection) -> None:
-        """Do nothing: a client requests the messages that it missed."""
+        """Do nothing after a logon, because it is up to the client to request the messages that it missed."""
 
     def message(self, connection: FixConnection, message: FixMessage) -> None:
         """Handle an application message, and respond with a reject if it is invalid.
@@ -420,7 +420,10 @@ def _check(message: FixMessage) -> None:
 
 
 def _count(message: FixMessage, tag: int, unit: DecimalScale, filter_name: str) -> int:
-    """Return a price in ticks or a quantity in lots. A missing or invalid value fails the named filter."""
+    """Parse field `tag` as a count of `unit` (ticks or lots).
+
+    If the field is missing or invalid, raise VenueReject for a violation of the filter `filter_name`.
+    """
     with contextlib.suppress(ValueError):
         if len(text := message.text(tag)) <= 40:
             return unit.count(text)

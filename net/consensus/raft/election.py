@@ -103,7 +103,7 @@ class RaftElection:
             self._campaign(now, transfer=True)
 
     def _may_be_deposed(self, request: RequestVote, now: float) -> bool:
-        """Return whether `request` may be considered, given the last contact with a leader (thesis §4.2.3, §6.4.1).
+        """Return whether to consider the vote `request`; False while a leader seems alive (thesis §4.2.3, §6.4.1).
 
         The leader's lease depends on this: a node that replied to the leader rejects every other candidate for
         `election_timeout_min_s`. A transfer is exempt, because the leader gave up its lease before requesting it.
@@ -130,7 +130,10 @@ class RaftElection:
         self._reply_vote(request.candidate, state.term, granted, pre_vote=False)
 
     def _grant(self, request: RequestVote, now: float) -> bool:
-        """Vote for the candidate if possible and return whether it got the vote: one per term, synced first (§5.2)."""
+        """Vote for the candidate and return True, unless this node leads or voted for another in this term (§5.2).
+
+        The vote is synced to disk before the reply is sent.
+        """
         state = self._state
         if state.role == "leader" or state.voted_for not in (None, request.candidate):
             return False

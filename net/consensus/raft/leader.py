@@ -81,7 +81,10 @@ class RaftLeader:
 
     @property
     def _transfer(self) -> Transfer | None:
-        """The leadership transfer in progress, or None. Losing leadership drops it, and its proposals are resent."""
+        """The leadership transfer in progress; None if there is none or this node is not the leader.
+
+        When leadership is lost, the proposals that the transfer held are dropped, and their submitters resend them.
+        """
         state = self._state
         return self._begun_transfer if state.role == "leader" else None
 
@@ -383,7 +386,10 @@ class RaftLeader:
             self._out.send(requester, ReadIndexReply(state.epoch.number, message.request_id, False, 0))
 
     def read(self, requester: int, request_id: int, now: float) -> None:
-        """Grant a read at once during the lease, otherwise when a heartbeat round confirms that this node leads."""
+        """Handle a ReadIndex request. Grant it at once if the leader's lease is valid.
+
+        Otherwise it waits until a heartbeat round confirms that this node still leads.
+        """
         state = self._state
         # Everything committed in earlier terms precedes this leader's first entry.
         index = max(state.commit_index, self._own_term_index)

@@ -73,13 +73,19 @@ class Progress:
     """When to send the entries that were delayed because `is_spare` is set; None if there are none."""
 
     def acknowledge(self, round_: int, sent_at: float | None, now: float) -> None:
-        """Record a reply to `round_` that counts in a quorum. The round was sent at `sent_at`, if known."""
+        """Record that the follower replied to heartbeat round `round_`, which was sent at `sent_at` (None: unknown).
+
+        Call this only for replies that count towards a quorum.
+        """
         self.heard_at = now
         if sent_at is not None and round_ > self.acked_round:
             self.acked_round, self.acked_at = round_, sent_at
 
     def probe(self, index: int, round_: int) -> None:
-        """Start probing at `index`, ignoring rejections from before `round_`."""
+        """Start probing from `index` for the point where the follower's log matches the leader's.
+
+        Rejections of messages that were sent before round `round_` will be ignored.
+        """
         self.state = ProgressState.PROBE
         self.next_index = self.probed_to = index
         self.assumed_index = index - 1
@@ -100,7 +106,7 @@ class Progress:
         self.probed_to = self.next_index
 
     def sent(self, entries: int) -> None:
-        """Record the number of `entries` sent. While probing, `next_index` stays, so the probe can be repeated."""
+        """Record that this many `entries` were sent. A probe does not advance `next_index`, so it can be repeated."""
         if self.state is ProgressState.REPLICATE:
             self.next_index += entries
         else:
@@ -149,6 +155,9 @@ class Rounds:
 
 
 def quorum_value(values: Iterable[float], quorum: int) -> float:
-    """Return the highest value that `quorum` nodes have reached. The leader, not in `values`, always counts."""
+    """Return the highest value that at least `quorum` nodes have reached.
+
+    `values` are the followers'. The leader is assumed to have reached every value.
+    """
     others = sorted(values, reverse=True)
     return float("inf") if quorum < 2 else others[quorum - 2]

@@ -107,9 +107,10 @@ class RaftState:
         self._out.persist(record, sync=True)
 
     def commit_to(self, index: int, hint: bool = False) -> None:
-        """Commit the entries up to `index`. With `hint`, also persist the commit index; use it if no append will do so.
+        """Commit the entries up to `index`. With `hint`, also write the commit index to the durable log.
 
-        The index is persisted before the Commit is emitted, because the Commit may cause records of the next epoch.
+        Set `hint` if no append, which stores the index too, is about to follow. The index is persisted before the
+        Commit is emitted, because the Commit may cause records of the next epoch.
         """
         first = self.commit_index + 1
         self.commit_index = index
@@ -118,7 +119,10 @@ class RaftState:
         self._out.add(Commit(tuple([self._committed(each) for each in range(first, index + 1)])))
 
     def hint_commit(self) -> None:
-        """Persist the commit index unless an append already has. This saves a replay after a restart."""
+        """Write the commit index to the durable log, unless it was already stored with appended entries.
+
+        A restarted node then knows which of its entries are committed.
+        """
         if self._hinted_commit < self.commit_index:
             self._hinted_commit = self.commit_index
             self._out.persist(CommitIndexRecord(self.epoch.number, self.commit_index))

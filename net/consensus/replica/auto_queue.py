@@ -62,14 +62,14 @@ class AutoQueue:
         return refused
 
     def sift(self) -> list[Content]:
-        """Remove and return the queued contents that need a Byzantine certificate by now but cannot get one."""
+        """Remove and return the queued contents that currently need a Byzantine certificate but cannot get one."""
         refused = {content for content in self._queue if not self._may_pass(*content)}
         dropped = [content for content in self._queue if content in refused]
         self._queue = deque(content for content in self._queue if content not in refused)
         return dropped
 
     def clear(self) -> None:
-        """Empty the queue, when this node becomes the leader or its submissions are all resent."""
+        """Empty the queue. Call this when the leader changes, before the pending submissions are resent."""
         self._queue.clear()
         self._requested.clear()
 
@@ -129,7 +129,10 @@ class AutoQueue:
                 self._forget(next(iter(self._witnesses)))
 
     def settle(self, content: Content) -> None:
-        """Discard the Byzantine certificate of a committed `content` if the queue is empty, as it is on a follower."""
+        """Discard the stored Byzantine certificate for `content`, which has been committed.
+
+        This applies only if the queue is empty, as it is on a follower.
+        """
         if not self._queue:
             heights = self._by_content.get(content)
             if heights:
@@ -153,9 +156,9 @@ class AutoQueue:
 
     @property
     def used_witnesses(self) -> tuple[int, tuple[int, ...]]:
-        """(floor, heights): Byzantine certificates up to block height `floor`, and at `heights`, count as used.
+        """The Byzantine certificates that have been used, identified by block height, as (floor, heights).
 
-        The value is equal on all nodes after the same entry.
+        All up to `floor` count as used, as do those at `heights`. All nodes have the same value after the same entry.
         """
         return self._used_floor, tuple(sorted(self._used))
 

@@ -124,7 +124,10 @@ class ReplicaCatchUp:
     # -- committed entries -----------------------------------------------------------------------------------------
 
     def fetch(self, peer: int, now: float) -> None:
-        """Record that `peer` seems to be ahead. If a request is due, send it to the next such peer in rotation."""
+        """Record that `peer` seems to have more of the log, and request the missing entries if a request is due.
+
+        The peers that are ahead take turns, so the request may go to another peer.
+        """
         turn = self._fetches.says_it_is_ahead(peer, self._log.peers, now)
         if turn is not None:
             self._ask_for_entries(turn)
@@ -220,7 +223,10 @@ class ReplicaCatchUp:
         self._send_chunk(sender, message.index, message.offset, now)
 
     def _send_chunk(self, peer: int, index: int, offset: int, now: float) -> None:
-        """Send the chunk at `offset` of the checkpoint at `index`. If it is obsolete, start on the stable one."""
+        """Send `peer` the chunk at `offset` of the checkpoint at `index`.
+
+        If that checkpoint is obsolete, send the first chunk of the latest certified checkpoint instead.
+        """
         log = self._log
         if log.stable is not None:
             checkpoint = self._laggards.checkpoint_for(peer, log.stable, log.history.first_index, now)
@@ -232,7 +238,7 @@ class ReplicaCatchUp:
                 self._out.append(Send(peer, chunk))
 
     def _show(self, peer: int, warrant: WarrantRecord | None) -> None:
-        """Send the operator-signed member list `warrant`, if any, to `peer`, which may know no current member."""
+        """Send `warrant`, an operator-signed member list, so that `peer` can learn who the current members are."""
         if warrant is not None:
             self._out.append(
                 Send(peer, CommittedEntries(self._log.epoch, self._log.commit_index, (as_entry(warrant),)))
@@ -269,7 +275,7 @@ class ReplicaCatchUp:
             self._out.append(Send(sender, FetchSnapshot(self._log.epoch, receiver.index, receiver.offset)))
 
     def _warrant_of(self, sender: int, epoch: Epoch) -> WarrantRecord | None:
-        """Return the newer of two operator-signed member lists: this node's, and the one `sender` sent for `epoch`."""
+        """Return the newest operator-signed member list: this node's own, or one that `sender` sent for `epoch`."""
         known = (self._log.warrant, self._warrants.newest_for(sender, epoch))
         return max((each for each in known if each is not None), key=lambda each: each.epoch, default=None)
 

@@ -180,9 +180,10 @@ class CheckpointVotes:
     def certify(
         self, checkpoint: Checkpoint, verifies: Callable[[int, bytes, bytes], bool]
     ) -> tuple[CheckpointCertificate | None, tuple[int, ...]]:
-        """Return the certificate for `checkpoint` (None without a majority) and the voters that signed another state.
+        """Count the votes for `checkpoint`. Return its certificate, and the voters that signed a different state.
 
-        `verifies(node, message, signature)` checks one signature; a vote that fails the check is discarded.
+        The certificate is None unless a majority agrees. `verifies(node, message, signature)` checks one signature; a
+        vote that fails the check is discarded.
         """
         index, statement = checkpoint.index, checkpoint.statement
         voters = checkpoint.epoch.membership.voters

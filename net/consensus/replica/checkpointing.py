@@ -30,7 +30,7 @@ class Checkpointing:
         self._votes = CheckpointVotes()
 
     def on_taken(self, index: int, state: bytes) -> None:
-        """Complete the checkpoint at `index` with the `state` that `TakeCheckpoint` requested, and vote for it."""
+        """Store the application's serialised `state` in the checkpoint at `index`, and broadcast a vote for it."""
         log = self._log
         noted = log.noted.pop(index, None)
         if noted is None or len(state) > STATE_BYTES_MAX:

@@ -266,7 +266,7 @@ class Replica:
 
     @property
     def byzantine_context(self) -> bytes:
-        """The digest that Byzantine votes of this epoch cover."""
+        """The digest included in every signed Byzantine vote, which makes the vote valid only in this epoch."""
         return self.log.byzantine_context
 
     @property

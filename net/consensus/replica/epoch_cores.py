@@ -40,9 +40,10 @@ class EarlyMessages:
 
 
 class EpochCores:
-    """Runs the protocol cores of a `ReplicaLog`. All their effects must pass through this class.
+    """Runs the current epoch's Raft and Byzantine state machines ("cores"), and processes all their effects.
 
-    It removes committed contents from `submissions`, notifies `early` when an epoch begins, and appends to `out`.
+    The resulting effects are appended to `out`. Committed contents are removed from `submissions`, and `early` is
+    notified when an epoch begins.
     """
 
     def __init__(
@@ -90,10 +91,10 @@ class EpochCores:
         return pack(contents, self._settings.batch_payloads)
 
     def give_up(self, content: Content) -> None:
-        """Drop `content`, which this epoch will not order, and report it as `Refused` if this node submitted it.
+        """Stop trying to commit `content`. If this node submitted it, report it as `Refused`.
 
-        A content that ends the epoch stays pending until the epoch ends (`_drop_settled_changes`), unless this node was
-        removed.
+        A mode switch or membership change instead stays pending until the epoch ends (`_drop_settled_changes`), unless
+        this node was removed.
         """
         if (content[0] not in ENDS_EPOCH or self._log.removed) and self._submissions.settle(content):
             self._out.append(Refused(*content))
@@ -174,7 +175,7 @@ class EpochCores:
             self._pump_auto(now)
 
     def _on_commit(self, entries: Sequence[Committed], now: float) -> None:
-        """Record committed entries and emit them as Commit effects, split at checkpoints and at the epoch's end."""
+        """Record committed entries and emit Commit effects for them. A checkpoint or a new epoch ends a Commit."""
         log, out = self._log, self._out
         outward: list[Committed] = []
         denied: list[int] = []

@@ -87,7 +87,10 @@ FETCH_BYTES = 1 << 20
 
 
 class Fetches:
-    """Chooses the peer for each catch-up request, and allows one per `interval_s` unless the last response was full."""
+    """Chooses which peer to ask for missing entries, and limits these requests to one per `interval_s`.
+
+    After a response of the maximum size, the next request may follow at once.
+    """
 
     __slots__ = ("_ahead", "_asked", "_asked_at", "_interval_s", "_questions")
 

@@ -106,7 +106,7 @@ class ReplicaLog:
 
     @property
     def byzantine_context(self) -> bytes:
-        """The digest that Byzantine votes of this epoch cover."""
+        """The digest included in every signed Byzantine vote, which makes the vote valid only in this epoch."""
         return self.running_epoch.witness_context if self.raft is not None else self.running_epoch.context
 
     @property
@@ -210,7 +210,11 @@ class ReplicaLog:
     # -- deciding --------------------------------------------------------------------------------------------------
 
     def decide(self, committed: Committed) -> tuple[Committed, bool, Epoch | None]:
-        """Append a committed entry. Return (the unwrapped entry, whether it is denied, the epoch it starts or None)."""
+        """Append a committed entry, and return (entry, denied, next epoch).
+
+        In AUTO mode, the returned entry is separated from its Byzantine certificate. A denied entry must have no
+        effect. The next epoch is None unless the entry starts one.
+        """
         self.history.append(committed)
         entry, witness, refused = committed.entry, None, False
         if self.running_epoch.mode is Mode.AUTO:
@@ -248,11 +252,11 @@ class ReplicaLog:
         return begun(self.running_epoch, payload, index, digest, self.authorities)
 
     def _unwrap(self, raw: Entry) -> tuple[Entry, Certificate | None, bool]:
-        """AUTO mode: return (the unwrapped entry, its Byzantine certificate or None, whether the entry is denied).
+        """AUTO mode: split a log entry into (inner entry, its Byzantine certificate or None, denied).
 
-        An entry with an invalid certificate is denied. Whether a certificate is required depends on the state after the
-        previous entry, which is not available when several entries commit at once. The state machine therefore checks
-        that (invariant 4 of `net.consensus.replica.core`).
+        An entry with an invalid certificate is denied: it must have no effect. Whether a certificate is required
+        depends on the state after the previous entry, which is not available when several entries commit at once. The
+        state machine therefore checks that (invariant 4 of `net.consensus.replica.core`).
         """
         try:
             entry, witness = unwrapped(raw)
@@ -269,13 +273,19 @@ class ReplicaLog:
     # -- checkpoints -----------------------------------------------------------------------------------------------
 
     def note_checkpoint(self, index: int, epoch: Epoch) -> None:
-        """Record a checkpoint, still without state, at the newly committed `index`; `epoch` orders the next entry."""
+        """Begin a checkpoint at the newly committed `index`. The application's state is added to it later.
+
+        `epoch` is the epoch of entry `index + 1`.
+        """
         floor, used = (0, ()) if self.auto is None or epoch is not self.running_epoch else self.auto.used_witnesses
         digest, term = self.history.digest, self.history.last_term
         self.noted[index] = Checkpoint(epoch, index, digest, term, floor, used, b"", self.warrant)
 
     def adopt(self, certified: CertifiedCheckpoint) -> None:
-        """Take over the log position, used Byzantine certificates and signed member list of this epoch's checkpoint."""
+        """Continue from a certified checkpoint of the running epoch.
+
+        This restores the log position, the record of used Byzantine certificates, and the operator-signed member list.
+        """
         checkpoint = certified.checkpoint
         self.history.restart(checkpoint.index, checkpoint.last_term, checkpoint.digest)
         if self.auto is not None:

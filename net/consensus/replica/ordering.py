@@ -52,7 +52,7 @@ class ReplicaOrdering:
             self._hand_over(contents, now)
 
     def _leader_key(self) -> tuple[int, int, int] | None:
-        """Return (epoch, term, leader) once an entry of that term is committed, otherwise None."""
+        """Return (epoch, term, leader), or None until a leader is known and an entry of its term is committed."""
         log = self._log
         if log.raft is not None:
             # Shortcut, since this runs after every message: a term that is settled stays settled.
@@ -77,7 +77,10 @@ class ReplicaOrdering:
             self._cores.forward(self._log.peers, contents)
 
     def hand_over_waiting(self, now: float) -> None:
-        """Send the pending submissions if the leader has changed, or the next few during a gradual resend."""
+        """Send the pending submissions to the leader if it has changed.
+
+        During a gradual resend (`Submissions.begin_slowly`), send the next few once the previous ones are committed.
+        """
         waiting, auto = self._submissions, self._log.auto
         count, key = len(waiting), self._leader_key()
         if count and waiting.handed_to != key:
@@ -97,7 +100,7 @@ class ReplicaOrdering:
             waiting.hand_over_at = now + self._settings.progress_timeout_s
 
     def hand_over_again(self, now: float) -> None:
-        """Resend submissions that timed out uncommitted, because a forward was lost or the leader ignores them."""
+        """Resend the submissions that were not committed in time. They may have been lost, or ignored by the leader."""
         log = self._log
         self._submissions.hand_over_at = None
         waiting = self._submissions.next()
@@ -140,7 +143,10 @@ class ReplicaOrdering:
             self._cores.order(self._not_in_flight(log.raft, contents), now)
 
     def on_forward(self, sender: int, message: Forward, now: float) -> None:
-        """Handle forwarded payloads. The leader proposes them; other Byzantine replicas check that the leader does."""
+        """Handle payloads that a peer forwarded. The leader proposes them.
+
+        In a Byzantine epoch, any other replica expects the leader to commit them before a timeout.
+        """
         if message.kind not in _FORWARDED:
             return
         log = self._log
@@ -159,7 +165,7 @@ class ReplicaOrdering:
             self._cores.absorb_byzantine(log.bft.on_forward(sender, wanted, now), now)
 
     def note_disks(self, now: float) -> None:
-        """If the epoch has changed since the last call, record which members have a new disk as of `now`."""
+        """After an epoch change, record `now` for each member that registered a new disk. `_is_too_soon` uses this."""
         log = self._log
         if log.running_epoch.number == self._noted_epoch:
             return
@@ -168,7 +174,7 @@ class ReplicaOrdering:
         self._disks, self._noted_epoch = disks, log.epoch
 
     def _is_too_soon(self, kind: EntryKind, payload: bytes, now: float) -> bool:
-        """Return whether the payload is a voter's disk replacement within `NEW_DISK_AFTER_S` of its previous one.
+        """Return whether the payload registers a new disk for a voter that already did so within `NEW_DISK_AFTER_S`.
 
         The voter resends such a request like any uncommitted submission. This check only filters forwarded requests; no
         vote depends on it, because clocks differ.

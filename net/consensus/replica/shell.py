@@ -313,7 +313,10 @@ class ReplicaShell:
                 raise
 
     def _send_run(self, effects: list[Effect], position: int) -> int:
-        """Broadcast one message for all consecutive `Send`s from `position` that share it; return the next position."""
+        """Combine the consecutive `Send` effects of one message, starting at `position`, into a single broadcast.
+
+        Return the position of the first effect after them.
+        """
         first = effects[position]
         assert isinstance(first, Send)
         peers = [first.to]

@@ -25,7 +25,10 @@ class CertifiedCheckpoint:
         return self.checkpoint.index
 
     def with_warrant(self, warrant: WarrantRecord | None) -> CertifiedCheckpoint:
-        """Return a copy with the operator-signed member list `warrant`, for nodes that do not know the signers."""
+        """Return a copy that carries `warrant`, an operator-signed member list.
+
+        A node that does not know the checkpoint's signers needs that list to verify them.
+        """
         return replace(self, checkpoint=replace(self.checkpoint, warrant=warrant))
 
     def chunk(self, epoch: int, offset: int, limit: int) -> SnapshotChunk | None:
@@ -97,7 +100,11 @@ class SnapshotReceiver:
         return certificate == self._certificate
 
     def admits(self, sender: int, now: float) -> bool:
-        """Return whether to accept a chunk from `sender`: it is the source, or the source is missing or overdue."""
+        """Return whether to accept a chunk from `sender`.
+
+        Only one peer is downloaded from at a time. Another may take over if that one is overdue, unless `set_aside` has
+        excluded it.
+        """
         if now < self._aside_until.get(sender, float("-inf")):
             return False
         return self._source in (None, sender) or now >= self._due_at
@@ -151,7 +158,7 @@ class SnapshotReceiver:
         self._data = bytearray()
 
     def asks(self, now: float, again_after_s: float) -> bool:
-        """Return whether to request the next chunk now: for the first time, or again after `again_after_s`."""
+        """Return whether to request the next chunk now. A request is repeated only after `again_after_s`."""
         wanted = (self._source, self.index, self.offset)
         if wanted == self._asked_for and now < self._asked_at + again_after_s:
             return False
@@ -159,7 +166,10 @@ class SnapshotReceiver:
         return True
 
     def set_aside(self, sender: int, now: float) -> None:
-        """Exclude `sender` for a while, because it was too slow or sent invalid data, and double the timeout."""
+        """Refuse chunks from `sender` for a while, because it was too slow or sent invalid data.
+
+        This also doubles the time that a peer is allowed per chunk.
+        """
         if sender == self._source:
             self.give_up()
         self._aside_until[sender] = now + _ASIDE * self._patience_s
@@ -205,7 +215,10 @@ class Laggards:
     def checkpoint_for(
         self, peer: int, stable: CertifiedCheckpoint, first_index: int, now: float
     ) -> CertifiedCheckpoint:
-        """Return the checkpoint being sent to `peer` if the log still holds all later entries, otherwise `stable`."""
+        """Return the checkpoint to send to `peer`, normally the latest certified one, `stable`.
+
+        A transfer in progress keeps its checkpoint as long as the log holds all entries after that checkpoint.
+        """
         laggard = self._laggards.get(peer)
         if laggard is not None and laggard.checkpoint.index + 1 >= first_index:
             laggard.heard_at = laggard.asked_at = now
@@ -226,14 +239,17 @@ class Laggards:
         self._laggards = {}
 
     def has_reached(self, peer: int, index: int, now: float) -> None:
-        """Record that `peer` holds everything up to `index`. Kept for release 0.1, like `kept_from`."""
+        """Record that `peer` holds all entries up to `index`. Exists only for compatibility with release 0.1."""
         laggard = self._laggards.get(peer)
         if laggard is not None:
             laggard.heard_at = now
             laggard.reached = max(laggard.reached, index)
 
     def kept_from(self, index: int, now: float) -> int:
-        """Return how far the log may be cut, at most to `index`, and forget the peers that have reached `index`."""
+        """Return the highest index, at most `index`, up to which the log can be compacted without stranding a peer.
+
+        Transfers to peers that have reached `index` are forgotten. Exists only for compatibility with release 0.1.
+        """
         self._forget_silent(now)
         self._laggards = {peer: each for peer, each in self._laggards.items() if each.reached < index}
         return min((each.reached for each in self._laggards.values()), default=index)

@@ -29,14 +29,17 @@ _KEPT = 2
 
 
 def warrant_for(ended: Epoch, payload: bytes, authorities: Mapping[int, bytes]) -> WarrantRecord | None:
-    """Return the MEMBERSHIP `payload` that ended epoch `ended` as a standalone proof; None if no operator signed it."""
+    """Return a warrant: a proof of the membership change `payload` that can be verified without the log.
+
+    `ended` is the epoch that the change ended. Return None if the change's author is not an operator.
+    """
     if decode_change(payload).author not in authorities:
         return None
     return WarrantRecord(ended.number, ended.mode, ended.base_index, ended.base_digest, ended.rules, payload)
 
 
 def as_entry(warrant: WarrantRecord) -> Committed:
-    """Encode `warrant` as a pseudo-entry for a `CommittedEntries` message."""
+    """Encode a signed member list (`warrant`) as a dummy log entry, so that `CommittedEntries` can carry it."""
     entry = Entry(warrant.base_index, warrant.rules, EntryKind.MEMBERSHIP, warrant.payload)
     certificate = Certificate(
         warrant.mode, warrant.epoch, _NO_ENTRY, Phase.FINALIZE, 0, 0, warrant.base_digest, _NO_ENTRY, (), ()
@@ -56,7 +59,10 @@ def _warrants_in(entries: Iterable[Committed]) -> Iterator[WarrantRecord]:
 
 
 class Warrants:
-    """Operator-signed member lists (warrants) from other nodes, kept per sender so that none can displace another's."""
+    """Stores the operator-signed member lists (warrants) that peers have sent.
+
+    They are kept per sender, so that one peer cannot evict another's.
+    """
 
     def __init__(self, authorities: Mapping[int, bytes], *, fast_path: bool) -> None:
         self._authorities = authorities
@@ -84,7 +90,7 @@ class Warrants:
         return next_epoch(ended, warrant.payload, warrant.base_index + 1, GENESIS_DIGEST, self._authorities).membership
 
     def members(self, sender: int, epoch: int) -> Membership | None:
-        """Return the newest membership that `sender` has proved for an epoch after `epoch`, or None."""
+        """Return the newest operator-signed membership that `sender` sent for an epoch after `epoch`, or None."""
         return next(
             (members for warrant, members in reversed(self._shown.get(sender, ())) if warrant.epoch >= epoch), None
         )
@@ -96,7 +102,7 @@ class Warrants:
         )
 
     def name_signers(self, sender: int, epoch: int, certificate: CheckpointCertificate) -> bool:
-        """Return whether `certificate` is valid for a membership after `epoch` that `sender` has proved."""
+        """Return whether `certificate` is valid under a signed member list that `sender` sent for a later epoch."""
         for warrant, members in self._shown.get(sender, ()):
             if warrant.epoch >= epoch:
                 with suppress(CheckpointError):

@@ -156,7 +156,7 @@ class BftCore:
     nullified = property(attrgetter("state.nullified"))
 
     def take_rare_beat(self) -> bool:
-        """Return True on every tenth call, the rate at which a non-leader sends heartbeats."""
+        """Return whether a non-leader should send this heartbeat. It sends only every tenth one."""
         self._beats += 1
         return self._beats % 10 == 0
 
@@ -178,7 +178,10 @@ class BftCore:
         return self._take(now)
 
     def step(self, sender: int, message: ConsensusMessage, now: float) -> list[Effect]:
-        """Handle a message. Raise `TypeError` for another protocol's, `SafetyViolation` if over f nodes are faulty."""
+        """Handle a message from `sender`. Raises `TypeError` if it is not a Byzantine consensus message.
+
+        Raises `SafetyViolation` if two certificates contradict each other, which takes more than f faulty nodes.
+        """
         state = self.state
         if state.sealed:
             return []
@@ -244,7 +247,7 @@ class BftCore:
         return self._take(now)
 
     def want(self, contents: Iterable[Content], now: float) -> None:
-        """Expect `contents` to be committed in time; if they are not, this node gives up the leader's view."""
+        """Expect the leader to commit `contents` before a timeout; otherwise this node votes for a view change."""
         wanted = self.state.wanted
         for content in contents:
             room = len(wanted) < self._settings.pending_limit

@@ -38,7 +38,7 @@ class BftDeciding:
         known: Decided,
         out: Outbox,
     ) -> None:
-        """Every committed content is added to `known`."""
+        """`known` collects the (kind, payload) of every committed entry, so that duplicates can be detected."""
         self._state = state
         self._views = views
         self._voting = voting
@@ -130,7 +130,10 @@ class BftDeciding:
         state.settle(committed, block)
 
     def remember(self, committed: Committed) -> None:
-        """Record the entry for duplicate detection, except in AUTO mode, where a repeat needs its own certificate."""
+        """Record the entry's payloads, so that duplicates are ignored later.
+
+        This is skipped in AUTO mode, where each repeat of a payload needs a certificate of its own.
+        """
         if not self._state.witness:
             self._known.add(contents_of(committed.entry.kind, committed.entry.payload))
 
@@ -169,7 +172,10 @@ class BftDeciding:
             self._after_decision(now)
 
     def skip_ahead(self, now: float) -> None:
-        """AUTO mode: skip to the highest finalized height. Blocks there only certify payloads, so gaps are harmless."""
+        """AUTO mode: jump to the highest finalized block, without fetching the blocks before it.
+
+        Gaps are harmless, because in this mode blocks only certify payloads for the Raft log.
+        """
         state = self._state
         certificate = state.finalized[max(state.finalized)]
         self._out.persist(CertificateRecord(certificate, True))
@@ -183,9 +189,9 @@ class BftDeciding:
     # -- certificates from peers --------------------------------------------------------------------------------------
 
     def on_notice(self, sender: int, certificate: Certificate, now: float) -> None:
-        """Handle a peer's certificate. Verifying the leader's finalizations is deferred until pending votes are sent.
+        """Handle a certificate from a peer. A finalization from the leader is queued, and verified shortly afterwards.
 
-        The leader is waiting for those votes, whereas nobody waits for the verification.
+        This lets pending votes be sent first: the leader is waiting for them, but nobody waits for the verification.
         """
         state = self._state
         if certificate.phase in DECIDING and sender == state.leader and len(self._unchecked) < _UNCHECKED_MAX:
@@ -232,7 +238,7 @@ class BftDeciding:
         self._voting.vote_where_possible(now)
 
     def _is_mislabelled(self, certificate: Certificate) -> bool:
-        """Return whether the certificate's unsigned epoch or mode contradicts the signed context, which covers both.
+        """Return whether the certificate's `epoch` or `mode` field is wrong. The signatures do not cover these fields.
 
         No honest node sends such a certificate, and a stored record of another epoch would prevent a restart.
         """
@@ -250,7 +256,7 @@ class BftDeciding:
         return certificate if certificate.parent == parent else replace(certificate, parent=parent)
 
     def _verified_votes(self, slot: Slot | None, certificate: Certificate) -> Mapping[int, bytes]:
-        """Return the already verified or own signatures of the certificate's statement, by voter."""
+        """Return the signatures, by voter, that this node already holds and trusts for the same phase and block."""
         if slot is None:
             return {}
         return slot.tally(certificate.phase).signatures.get(certificate.digest, {})

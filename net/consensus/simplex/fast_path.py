@@ -114,7 +114,10 @@ class FastBftState(BftState):
     vote_phase = Phase.FAST
 
     def bind(self, slot: Slot, phase: Phase, digest: bytes) -> None:
-        """Record this node's own vote. Here `finalize_top` is the height of the view's last FAST vote (F1, F4)."""
+        """Record this node's own vote, so that it never casts a conflicting one (F1).
+
+        On the fast path, `finalize_top` tracks the height of its last FAST vote in the current view (F4).
+        """
         if phase is not Phase.FAST:
             slot.finalize_voted = digest
             return
@@ -225,7 +228,10 @@ class FastBftViews(BftViews):
         self._out.persist(self._state.nullify_record(vote))
 
     def _on_second_nullify(self, sender: int, vote: Vote, now: float) -> None:
-        """Store a Byzantine voter's second NULLIFY if another node relayed it, as that node may rely on it (F6)."""
+        """Handle a second NULLIFY vote by the same voter in one view, which only a Byzantine voter casts.
+
+        Store it if another node relayed it, because that node may rely on it (F6).
+        """
         state = self._state
         if sender != vote.voter and state.nullifications.add_other(vote, _OTHERS_PER_NODE * len(state.nodes)):
             self._out.persist(state.nullify_record(vote))
@@ -236,7 +242,7 @@ class FastBftVoting(BftVoting):
     """Voting on the fast path: a proposal's signature is not a vote, and one FAST certificate decides a block."""
 
     def _vote_for_own(self, slot: Slot, block: Block, signature: bytes, now: float) -> None:
-        """Vote for this leader's own block. Unlike the proposal, the vote is sent only after a sync (F1)."""
+        """As the leader, vote for its own block. The vote, unlike the proposal, waits for a disk sync (F1)."""
         slot.notarize.add(self._state.node, block.digest, signature)
         self._vote(slot, block, now)
 
@@ -304,7 +310,7 @@ class FastBftCore(BftCore):
     voting_type = FastBftVoting
 
     def start(self, now: float) -> list[Effect]:
-        """Start the core in the last committed entry's view, if that is later than this node's own stored votes."""
+        """Start the core, in the later of two views: that of its stored votes, and that of the last committed entry."""
         self.state.restore_view(self.state.committed_view)
         return super().start(now)
 
@@ -343,7 +349,10 @@ class Grounds:
         return self._extendable[view]
 
     def _chain(self, vote: Vote) -> Chain | None:
-        """Return the chain that `vote` reports above the decided height, or None if it is unverifiable or invalid."""
+        """Return the digests of the undecided blocks that a NULLIFY `vote` says its voter voted for in that view.
+
+        Return None if this claim is invalid or cannot be verified.
+        """
         state = self._state
         if vote.height <= state.committed_height:
             return ()
@@ -375,6 +384,9 @@ class Grounds:
 
 
 def enough_reports(core: FastBftCore | BftState) -> int:
-    """Return n - 3f + 1: the fewest NULLIFY votes that report a decided block if the leader equivocated (rule F5)."""
+    """Return n - 3f + 1, the threshold of rule F5 for a view whose leader signed conflicting blocks.
+
+    In a quorum of NULLIFY votes without the leader's, at least this many report any block that was decided.
+    """
     state = _state_of(core)
     return len(state.nodes) - 3 * state.faults + 1

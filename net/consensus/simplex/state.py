@@ -37,7 +37,7 @@ _ORDERED = (EntryKind.DATA, EntryKind.BATCH, EntryKind.SWITCH, EntryKind.MEMBERS
 
 
 class BftState:
-    """The slots, blocks and votes above the last decided height, including this replica's own binding votes."""
+    """A Byzantine replica's state above the last decided height: the blocks, the peers' votes and its own votes."""
 
     vote_phase = Phase.NOTARIZE
     """The phase in which a replica votes on a proposal."""
@@ -199,7 +199,10 @@ class BftState:
         return all(self.nullifications.gives_up(view, self.committed_height + 1) for view in between)
 
     def is_sought(self, slot: Slot, digest: bytes) -> bool:
-        """Return whether a certificate or f + 1 votes refer to this block, so that its digest authenticates it."""
+        """Return whether a certificate or f + 1 votes refer to the block `digest`.
+
+        If so, the block can be accepted from any peer, because its digest proves that it is genuine.
+        """
         certified = [cert.digest for cert in (slot.notarization, slot.finalization) if cert is not None]
         votes = len(slot.notarize.signatures.get(digest, ())) + len(slot.finalize.signatures.get(digest, ()))
         return digest in certified or votes > self.faults
@@ -217,7 +220,7 @@ class BftState:
         return not kept or sum(kept) + len(proposal.payload) <= PROPOSED_BYTES_MAX
 
     def _is_under_way(self, slot: Slot) -> bool:
-        """Return whether the leader must finish `slot`, because that leader or an honest node has voted in it.
+        """Return whether a decision in `slot` is expected, because its leader or an honest node has voted in it.
 
         Up to f other votes do not count: they could all be Byzantine, and must not cost an honest leader its view.
         """
@@ -274,7 +277,7 @@ class BftState:
 
     @staticmethod
     def ends_epoch(entry: Entry) -> bool:
-        """Return whether `entry` ends its epoch. The kind is enough, since a quorum validates any committed entry."""
+        """Return whether the committed `entry` ends its epoch. A quorum validated it, so its kind is enough."""
         return entry.kind in ENDS_EPOCH
 
     def move_base(self, certificate: Certificate) -> None:

@@ -72,10 +72,11 @@ class BftViews:
         return self._waiting_since + patience
 
     def _ignored_at(self) -> float | None:
-        """Return when the oldest payload that the leader must commit times out, despite other commits; None if none.
+        """Return the deadline for the leader to commit the oldest waiting payload, or None if none is waiting.
 
-        Each payload's timer starts when those before it are committed (PBFT §4.4), so a long queue does not penalise an
-        honest leader. The timeout doubles with each consecutive view that was abandoned for this reason.
+        Commits of other payloads do not extend it. Each payload's timer starts when those before it are committed (PBFT
+        §4.4), so a long queue does not penalise an honest leader. The timeout doubles with each consecutive view that
+        was abandoned for this reason.
         """
         if self._oldest is None:
             return None
@@ -84,7 +85,7 @@ class BftViews:
         return self._oldest_since + min(settings.progress_timeout_s * stretch, settings.progress_timeout_max_s)
 
     def _silent_at(self) -> float | None:
-        """Return when to give up the view unless its leader sends a message; None if this node is the leader."""
+        """Return the time at which the leader will have been silent for too long; None if this node is the leader."""
         if self._state.leader == self._state.node:
             return None
         settings = self._settings
@@ -146,7 +147,7 @@ class BftViews:
             self.nullify(now)
 
     def repeats(self, now: float) -> bool:
-        """Rebroadcast messages that may have been lost if the resend timer is due, and return whether it was."""
+        """If the resend timer is due, rebroadcast the messages that may have been lost and return True."""
         if self._resend_at is None or now < self._resend_at:
             return False
         self._resend_at = now + self._settings.resend_interval_s
@@ -207,7 +208,10 @@ class BftViews:
         """Ignore a voter's second NULLIFY in one view. The fast path overrides this."""
 
     def _check_nullified(self, now: float) -> None:
-        """Enter the next view on a quorum of NULLIFY votes. Cast one too if the leader or f + 1 nodes have."""
+        """Enter the next view if a quorum has voted to NULLIFY this one.
+
+        Otherwise, cast this node's own NULLIFY vote if the leader or f + 1 nodes have cast theirs.
+        """
         state = self._state
         highest = state.nullifications.highest_view_with(state.quorum)
         if highest is not None and highest >= state.view:
@@ -240,7 +244,10 @@ class BftViews:
     # -- peers that lag -----------------------------------------------------------------------------------------------
 
     def in_range(self, sender: int, view: int, height: int, now: float) -> bool:
-        """Return whether (view, height) is near enough to store messages for. Help `sender` catch up if it lags."""
+        """Return whether a message for (view, height) should be stored: it is neither obsolete nor too far ahead.
+
+        If the message shows that `sender` lags, send it what it needs to catch up.
+        """
         state = self._state
         if height <= state.committed_height:
             if height < state.committed_height or view < state.view:
@@ -302,7 +309,7 @@ def for_everybody(state: BftState) -> Iterator[ConsensusMessage]:
 
 
 def for_laggard(state: BftState, view: int) -> Iterator[ConsensusMessage]:
-    """Yield the certificate and NULLIFY votes that a peer in `view` needs to leave an old view or height."""
+    """Yield what a lagging peer in `view` needs to catch up: the last certificate and the missed NULLIFY votes."""
     if state.last_certificate is not None:
         yield CertificateNotice(state.epoch.number, state.last_certificate)
     for old in range(max(view, state.committed_view), state.view):
