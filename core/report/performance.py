@@ -59,7 +59,7 @@ Quote = Callable[[int, int, int], float]
 
 @dataclass(frozen=True, slots=True)
 class MarketClose:
-    """The account at the close of one market step, before the orders that were decided on it; money in quanta."""
+    """The account at the close of one market step, before that step's orders execute. Money is in quanta."""
 
     step: int
     equity: int
@@ -72,7 +72,7 @@ class MarketClose:
 
 @dataclass(frozen=True, slots=True)
 class EveryStep:
-    """Supplies the closes of every market step, because the venue's events cover only steps with an order."""
+    """The closing prices needed to value the account at every step. Venue events cover only steps with an order."""
 
     closes_of: Callable[[int], NDArray[np.int64]]
     """Returns each instrument's closing price at a step, in ticks."""

@@ -72,9 +72,9 @@ def draw(report: Report) -> dict[str, str]:
 def draw_equity(
     earned: EquityCurve, times_ns: NDArray[np.int64] | None = None, held: NDArray[np.float64] | None = None
 ) -> dict[str, str]:
-    """Draw the equity curve as the plot `earned`, against `times_ns` or else steps. Raises PlotLibraryError.
+    """Draw the equity curve, and return it as `{"earned": svg}`. Raises PlotLibraryError.
 
-    `held` adds the returns of buy and hold for comparison.
+    The x axis shows `times_ns` if given, otherwise step numbers. `held` adds buy-and-hold returns for comparison.
     """
     return {"earned": _drawn(4.6, _earned, earned, times_ns, held)}
 

@@ -29,7 +29,7 @@ STEPS = tuple(name for name in NAMES if name != ROOT and PARENT[name] == ROOT)
 
 
 class Verdict(StrEnum):
-    """Rating of a span's share of wall time: the reference profile's labels, with fixed thresholds."""
+    """A rating of how much of the wall time a span takes. The labels are those of the reference profile."""
 
     CRITICAL = "CRITICAL"
     HIGH = "HIGH"
@@ -76,7 +76,8 @@ class RankedSpan:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A top-level span with its nested spans: mean ms per cycle on the critical path, with a 95 % interval."""
+    """The mean time per cycle that a top-level span, including its nested spans, spends on the critical path.
+    `low_ms` and `high_ms` are the 95 % confidence interval."""
 
     name: str
     ms: float
@@ -147,7 +148,8 @@ class KernelFigure:
 
 @dataclass(frozen=True, slots=True)
 class SettingFigure:
-    """The cycle times under one toggle setting. Settings did not run interleaved, so their times are not comparable."""
+    """The cycle times under one combination of toggles.
+    Combinations ran at different times, not interleaved, so their figures cannot be compared."""
 
     toggles: str
     cycles: int
@@ -219,7 +221,8 @@ def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
 
 
 def ranking(cycles: Sequence[CycleRecord], table: SpanTable) -> tuple[RankedSpan, ...]:
-    """Rank the spans that are not idle by exclusive share, the root last: its own time is 0 by definition."""
+    """Rank the spans by their share of wall time, not counting nested spans. Idle spans are left out.
+    The root span comes last, because its own time is 0 by definition."""
     own = exclusive_times(cycles, own_span_names(cycles), table.tree)
     wall = np.array([record.wall_ms for record in cycles])
     n, idle = len(cycles), table.idle

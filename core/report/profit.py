@@ -79,7 +79,8 @@ class EquityCurve:
 
 
 def equity_curve(session: Session) -> EquityCurve:
-    """Compute a session's equity curve. Raises SessionError if nothing was traded, RecordingError if not recorded."""
+    """Compute a session's equity curve.
+    Raises SessionError if nothing was traded, and RecordingError if the session has no recording."""
     # A backtest uses this module's types, and must not wait for the imports of the recorder and the gateway.
     from core.gateway.release import GatewayJournalError
     from core.report.trading_record import last_recorded_step, performance_of
@@ -118,7 +119,8 @@ class ProfitVerdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProfitDifference:
-    """Two sessions' profits over their common steps, in the quote currency, with a 95 % interval for second - first."""
+    """The profits of two sessions over the steps that both traded, in the quote currency.
+    `low` and `high` are the 95 % confidence interval of `second - first`."""
 
     steps: int
     first: float

@@ -38,7 +38,8 @@ class Recommendation:
 
 @dataclass(frozen=True, slots=True)
 class GpuVerdict:
-    """Whether a GPU is worthwhile. `limit` is the cycle's speed-up if `GPU_CANDIDATES` ran `GPU_SPEEDUP` × as fast."""
+    """Whether a GPU is worthwhile.
+    `limit` is the speed-up of the whole cycle if the spans in `GPU_CANDIDATES` ran `GPU_SPEEDUP` times as fast."""
 
     warranted: bool
     text: str

@@ -25,7 +25,7 @@ class ReferenceProfile:
         return self.total_ms[name] / self.wall_ms
 
     def exclusive_ms(self, name: str) -> float:
-        """Return the span's total time without its nested spans; `untimed` gives the time outside all spans."""
+        """Return a span's total time, excluding nested spans. The name "untimed" selects the time outside all spans."""
         if name == "untimed":
             return self.wall_ms - sum(self.total_ms[child] for child in PARENT if PARENT[child] == ROOT)
         if name == ROOT:
@@ -48,7 +48,7 @@ def reference_profile() -> ReferenceProfile:
 
 
 def known_flaws(reference: ReferenceProfile) -> tuple[str, ...]:
-    """Return caveats where the reference profile's figures contradict its conclusions, computed from its table."""
+    """Return one caveat for each way in which the reference profile is misleading or not comparable with a session."""
     total = reference.total_ms
     coordination, consensus = total["quic_coordination"], total["quic_consensus"]
     send, serialization = total["quic_network_send"], total["quic_message_serialization"]

@@ -61,7 +61,8 @@ class Report:
 
 
 def make_report(evidence: Evidence, days: Mapping[str, float], earned: EquityCurve | None = None) -> Report:
-    """Compute a report. `days` are work estimates by toggle key, which extend or override the reference profile's."""
+    """Compute a session's performance report.
+    `days` estimates the working days to implement each optimisation, by toggle key; it overrides the defaults."""
     profile = make_profile(evidence)
     found = optimisations(evidence, profile, days)
     reference = reference_profile()
@@ -156,7 +157,7 @@ def under_what(evidence: Evidence) -> dict[str, str]:
 
 
 def to_dict(report: Report) -> dict[str, Any]:
-    """Return the report for JSON: times in ms, shares from 0 to 1, ratios above 1 for faster."""
+    """Convert the report to JSON values. Times are in ms, shares are 0 to 1, and a ratio above 1 means faster."""
     evidence, profile = report.evidence, report.profile
     return {
         "session": evidence.session,

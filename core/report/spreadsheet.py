@@ -12,8 +12,8 @@ from core.runtime.plain_text import as_cell as as_cell
 
 
 def write_table(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Cell]], *, overwrite: bool = False) -> None:
-    """Write a CSV file with a header row, creating its folder. Raises OSError, also if it exists without
-    `overwrite`."""
+    """Write a CSV file with a header row, creating its folder if needed.
+    Raises OSError if writing fails, or if the file exists and `overwrite` is false."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w" if overwrite else "x", encoding="utf-8", newline="") as file:
         writer = csv.writer(file)

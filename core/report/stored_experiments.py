@@ -42,7 +42,7 @@ class _Experiment(BaseModel):
 
 
 class _Measured(_Experiment):
-    """An experiment that has contrasts."""
+    """The schema of a stored experiment that has results for at least two toggle combinations."""
 
     cells: Annotated[list[_Cell], Field(min_length=2)]
     spans: list[_Span]
@@ -51,7 +51,7 @@ class _Measured(_Experiment):
 
 
 def read_valid_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
-    """Return the usable experiments, oldest first, and the number of other lines. Raises OSError."""
+    """Return the valid experiments, oldest first, and the number of invalid lines skipped. Raises OSError."""
     found, damaged = read_experiments(file)
     valid = list(filter(_is_valid, found))
     return valid, damaged + len(found) - len(valid)

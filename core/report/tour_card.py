@@ -20,7 +20,7 @@ _BAR_PX, _ROW_PX, _WIDTH_PX = 420, 34, 960
 
 
 class Stair(NamedTuple):
-    """The formatted cells of one tour step's row."""
+    """One row of the guided tour's result table, formatted for display."""
 
     name: str
     time: str
@@ -53,7 +53,7 @@ def summary(tour: Tour) -> list[str]:
 
 
 def footnotes(tour: Tour) -> list[str]:
-    """Return the method, the conditions and the caveats."""
+    """Return the notes shown below the tour's result table: caveats, measurement method and conditions."""
     counts = [each.cycle.cycles for each in tour.results]
     method = f"Medians of {min(counts)} to {max(counts)} cycles per step; bytes are the leader's."
     # A caveat already mentions uncompiled kernels.

@@ -88,7 +88,8 @@ def quotes_of(data: MarketData) -> Quote:
 
 
 def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[VenueEvent]:
-    """Convert reports to venue events: each fill becomes a separate order, at the step on which it was decided."""
+    """Convert execution reports to venue events that `performance` can replay.
+    Each fill becomes an order of its own, placed at the step at which the original order was decided."""
     prices, step = ReplayedPrices(data), -1
     yield AccountOpened(1, 0, TRADER, cash)
     for report in reports:
@@ -106,7 +107,7 @@ def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[
 
 
 def _in_cash(found: Performance, quantum: float) -> tuple[Commission, ...]:
-    """Return the commissions as cash amounts, which is how the session's own venue charges them."""
+    """Return the taker and maker commissions in the quote currency, in which the built-in venue charges them."""
     roles = zip((False, True), found.paid, strict=True)
     return tuple(Commission("", is_maker, fee * quantum, fee, worth) for is_maker, (fee, worth) in roles if worth)
 

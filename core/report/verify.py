@@ -81,7 +81,7 @@ class Verification:
 
 
 def verify(session: Session) -> Verification:
-    """Compare a session's logs, journals and, if it has its own, its venue.
+    """Check that the nodes' logs, the gateways' journals and the built-in venue's records, if any, agree.
 
     Raises SessionError if a file that is needed is missing or unreadable.
     """
@@ -148,7 +148,7 @@ class _Comparison:
         start: Portfolio,
         running: bool,
     ) -> None:
-        """`account` is None without the venue's records. `start` is the portfolio before the first fill."""
+        """`account` is None if the venue's records are missing. `start` is the portfolio before the first fill."""
         self._sources = sources
         self._books = sources.books
         self._longest = longest
@@ -160,7 +160,7 @@ class _Comparison:
         self._verdict = Verification(parameters=longest.state.parameters)
 
     def run(self, without_venue: str = "") -> Verification:
-        """Run all checks. `without_venue` is the reason shown if the venue's records are missing."""
+        """Run all checks. If the venue's records are missing, `without_venue` tells the user why."""
         self._logs_agree()
         self._facts.add(self._decisions())
         self._facts.add(self._journal_rows())
@@ -278,7 +278,7 @@ class _Comparison:
         self._count(reports=reports, fills=fills, fills_that_no_log_counts_yet=uncounted)
 
     def _journal_with(self, sequence: int) -> bool:
-        """Return whether report number `sequence` lies in the valid, unarchived range of some journal."""
+        """Return whether some gateway journal should hold report number `sequence`. Archived reports do not count."""
         return any(
             max(each.reader.reports_before, each.reader.archived.sequence)
             < sequence

@@ -100,7 +100,7 @@ def remarks(console: Console) -> Console:
 
 
 def print_error(error: object, console: Console) -> None:
-    """Print `tradetui: ERROR`, with URLs masked, to the console that `remarks` chooses."""
+    """Print `error` after the prefix `tradetui: `, with the secrets in its URLs masked."""
     remarks(console).print(Text(mask_text(f"tradetui: {error}"), "bold red"))
 
 

@@ -11,7 +11,7 @@ from net.transport.udp import parse_links
 
 
 def timer_scale(settings: Settings) -> float:
-    """Return the factor, at least 1, by which a raised `election_timeout_ms` stretches heartbeats and timeouts."""
+    """Return the factor for heartbeat intervals and timeouts: `election_timeout_ms` over its default, at least 1."""
     default_ms: float = Settings.model_fields["election_timeout_ms"].default
     return max(1.0, settings.election_timeout_ms / default_ms)
 
@@ -82,7 +82,8 @@ def peer_name(peer: int) -> str:
 
 
 def refusal(event: PeerEvent, roster: Roster) -> str:
-    """Describe a refused link. An unauthenticated peer is named by its address, or by the member at that address."""
+    """Return the message that reports a refused connection.
+    A peer that has not authenticated is identified only by its address, or by the member that has that address."""
     from net.transport.link import HandshakeRefusal  # imports QUIC, which most users of this module do not need
 
     if event.peer is not None:

@@ -28,9 +28,10 @@ def unnamed_session_directory() -> Path:
 
 
 def trust_marker(directory: Path, evidence: bytes) -> Path:
-    """Return the marker file whose existence means that a session is trusted as long as `evidence` is unchanged.
+    """Return the path of the file that marks the session in `directory` as trusted.
 
-    The file is outside the session, so a session cannot vouch for itself.
+    The name depends on `evidence`, so changed evidence ends the trust. The file is outside the session, so a session
+    cannot vouch for itself.
     """
     return home_directory() / "trusted" / hashlib.sha256(os.fsencode(directory) + b"\0" + evidence).hexdigest()
 

@@ -54,10 +54,11 @@ async def compile_in_subprocess(say: Callable[[str], None]) -> None:
 
 
 class KernelSwitch:
-    """Runs each kernel on numpy until it is compiled. Create only one per process: the switches are global."""
+    """Switches each kernel from its numpy fallback to compiled code as soon as that is available.
+    Create only one per process, because the choice of implementation is global."""
 
     def __init__(self) -> None:
-        """Load the cached kernels now, before anything waits for this process, and postpone the others."""
+        """Load the kernels that are already compiled. The others use their numpy fallback until `run` loads them."""
         # Imported here, so that the supervisor does not load numba.
         from kernels.warm import KERNELS
 

@@ -32,7 +32,8 @@ def _asked_plain(library: str) -> bool:
 
 
 def path_taken(library: str) -> str:
-    """Describe a library's installed version, and whether its private APIs are used; if not, give the reason."""
+    """Describe a library's installed version and whether the fast path, which uses its private APIs, is on.
+    If the fast path is off, the text says why."""
     installed, known = version(library), ", ".join(KNOWN_VERSIONS[library])
     if fast_path(library):
         return f"{installed}, fast path"

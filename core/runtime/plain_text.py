@@ -36,7 +36,8 @@ Cell = str | float | None
 
 
 def as_cell(value: Cell) -> str:
-    """Format a spreadsheet cell: a number to 12 digits, and text with an apostrophe if it would be a formula."""
+    """Format a value for a spreadsheet cell. A float gets 12 significant digits.
+    Text that would be read as a formula gets a leading apostrophe."""
     if value is None:
         return ""
     if not isinstance(value, str):
@@ -80,7 +81,7 @@ def is_plain_ms(*values_ms: float) -> bool:
 
 
 class _PlainStream:
-    """Removes control characters and masks the secrets of URLs."""
+    """Wraps a text stream, removing control characters and masking the secrets in URLs on every write."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream

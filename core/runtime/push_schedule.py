@@ -33,7 +33,8 @@ class PushSchedule:
         leads: Callable[[], bool] = lambda: False,
         push_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`leads()` returns whether this process is reporting cycles, and `push_bytes()` the size of its last push."""
+        """`leads()` returns whether this process reports cycles; if not, it pushes less often.
+        `push_bytes()` returns the size of the last push; large pushes are also sent less often."""
         self._push = push
         self._leads = leads
         self._push_bytes = push_bytes
@@ -91,7 +92,7 @@ def last_heard(events: Iterable[tuple[int, EventRow]], heard_ns: int) -> int:
 
 
 def _tick_now() -> int:
-    """Return the nearest tick, because a timer may fire slightly early."""
+    """Return the wall clock in ticks of `PUSH_INTERVAL_S`, rounded to the nearest because timers can fire early."""
     return round(time.time() / PUSH_INTERVAL_S)
 
 

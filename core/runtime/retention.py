@@ -112,7 +112,7 @@ def remove_session(stored: StoredSession) -> None:
 
 
 def prune_sessions(kept: int, *, programs: bool = False) -> list[str]:
-    """Remove the disposable sessions beyond the newest `kept` (0 keeps all), and return messages for the user."""
+    """Delete all disposable sessions except the newest `kept`, and return messages for the user. 0 deletes none."""
     if not kept or len(_directories()) <= kept:
         return []
     removed, sentences = [], []

@@ -126,7 +126,8 @@ def _texts(tree: ast.Module) -> Iterator[str]:
 
 
 def _named_files(folder: Path, stem: str, text: str) -> Iterator[Path]:
-    """Yield the files below `folder` that `text` names as a file, a folder, a pattern or a suffix of the module."""
+    """Yield the files below `folder` that a string literal in a strategy, `text`, may refer to.
+    `text` can be a file, a folder, a glob pattern, or a suffix such as `.pkl` for the module's name, `stem`."""
     text = re.sub(r"\*+", "*", text.removeprefix("./").strip("/"))  # as in `dirname(__file__) + "/model.pkl"`
     if not _RELATIVE_PATH.fullmatch(text) or {".", ".."} & set(text.split("/")):
         return

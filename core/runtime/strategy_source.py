@@ -93,7 +93,7 @@ def strategy_sources(text: str) -> tuple[StrategySource, ...]:
 
 
 def strategy_source(text: str) -> StrategySource:
-    """Parse one entry of the setting `strategy`. Raises ValueError unless it names a file or a module's class."""
+    """Parse one entry of the setting `strategy`: `FILE.py[:CLASS]` or `MODULE:CLASS`. Raises ValueError otherwise."""
     place, colon, class_name = text.rpartition(":")
     if not colon or text.endswith(".py"):
         place, class_name = text, ""

@@ -76,7 +76,7 @@ def _code(session: Session, settings: Settings) -> Iterator[Action]:
 
 
 def _files_of_strategies(session: Session) -> Iterator[Action]:
-    """Yield an action for the other files in a strategy's folder, any of which it could import or unpickle."""
+    """Yield one `Action` per strategy folder that holds other files, since a strategy could import or unpickle them."""
     strategies = {source.file for source in session.strategies() if source.file is not None}
     for folder in {file.parent for file in strategies}:
         if others := sorted(set(_files_in(folder, session.directory)) - strategies):
@@ -88,7 +88,8 @@ def _files_of_strategies(session: Session) -> Iterator[Action]:
 
 
 def _files_in(folder: Path, directory: Path) -> Iterator[Path]:
-    """Yield the files below `folder`, following links within `directory` once each. `_links` lists other links."""
+    """Yield the files below `folder`, following symbolic links to folders inside the session `directory`.
+    A linked folder that is outside the session, or was already visited, is yielded itself and not entered."""
     seen: set[Path] = set()
     for parent, folders, files in os.walk(folder, followlinks=True):
         real = Path(os.path.realpath(parent))

@@ -18,7 +18,8 @@ class WebOrigin(NamedTuple):
     port: int | None
 
     def covers(self, origin: WebOrigin) -> bool:
-        """Return whether this pattern matches `origin`. A missing scheme matches both; a missing port, the default."""
+        """Return whether this pattern matches `origin`.
+        A pattern without a scheme matches http and https. A missing port means the scheme's default port."""
         default = _DEFAULT_PORTS.get(origin.scheme)
         return (
             default is not None
@@ -39,7 +40,7 @@ def parse_origin(text: str) -> WebOrigin | None:
 
 
 def parse_proxies(text: str) -> tuple[WebOrigin, ...]:
-    """Parse a list separated by commas or spaces. Raises ValueError that names the invalid entry."""
+    """Parse the proxies' origins, separated by commas or spaces. Raises ValueError naming the invalid entry."""
     proxies = []
     for entry in text.replace(",", " ").split():
         origin = parse_origin(entry.removesuffix("/"))

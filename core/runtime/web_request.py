@@ -16,9 +16,10 @@ from net.transport.proxy import Proxy, ProxyError, proxy_for
 
 
 def post_request(url: str, body: bytes, content_type: str) -> urllib.request.Request:
-    """Build a POST request that sends `user:password@` as basic authentication. Raises ValueError for a bad URL.
+    """Build a POST request. Raises ValueError for a bad URL.
 
-    urllib would treat the credentials as part of the host name, and send them to the name server.
+    A `user:password@` in the URL is moved to a basic authentication header. Otherwise urllib would treat it as part of
+    the host name, and send it to the name server.
     """
     parts = urlsplit(url)
     user, _, host = parts.netloc.rpartition("@")

@@ -34,7 +34,7 @@ class Disks:
 
 
 def damage(folder: Path, chance: random.Random) -> str:
-    """Damage the journal in an unused folder. Return a description, or "" if there is no intact journal."""
+    """Corrupt a stopped gateway's journal at random. Return what was done; "" if it is missing or already corrupt."""
     file, log = folder / JOURNAL_NAME, folder / f"{JOURNAL_NAME}-wal"
     if not file.exists():
         return ""

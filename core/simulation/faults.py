@@ -46,7 +46,9 @@ class Faults:
             self._hosts[gateway_id] = self._start(gateway_id, disks.empty())
 
     def inject(self, *, keeps_journals: bool) -> None:
-        """Inject a random fault. `keeps_journals` excludes the faults that log versions 1 and 2 cannot survive."""
+        """Inject a random fault.
+        `keeps_journals` excludes faults that lose, damage or copy a journal; log versions 1 and 2 cannot survive them.
+        """
         faults = [self._crash, self._freeze, self._freeze, self._cut_from_nodes, self._cut_from_exchange]
         faults += [self._slow_link, self._wrong_clock, self._new_leader, self._lagging_node, self._slow_consensus]
         faults += [self._kill_switch, self._change_limit]
@@ -60,7 +62,7 @@ class Faults:
         self._set_clock(self._nodes[self._log.leader].process, CLOCK_ERRORS_S[-1])
 
     def strike_opinions(self) -> None:
-        """Sometimes delay the peers' votes on proposals, or make the leader falsify them until it is replaced."""
+        """At random, delay the peers' opinions, make the leader falsify them until it is replaced, or do nothing."""
         draw, leader = self._chance.random(), self._nodes[self._log.leader]
         if draw < 0.3:
             leader.lie = self._chance.choice(LIES)
@@ -77,7 +79,8 @@ class Faults:
             self._for_a_while(partial(setattr, self._peers, "delay_s", 0.0), 1.0)
 
     def depose_proposer(self) -> None:
-        """Usually replace the leader before it uses the peers' votes; often restart or freeze a vetoing node."""
+        """With probability 0.7, replace the leader between a commit and the arrival of the peers' opinions.
+        A node that vetoed is then often frozen too, or made to forget its opinions."""
         if self._chance.random() < 0.3:
             return
         leader = self._nodes[self._log.leader]
@@ -110,7 +113,7 @@ class Faults:
             self._repairs.pop(0)()
 
     def is_halt_on_disk(self) -> bool:
-        """Return whether a gateway has confirmed a halt and has kept its disk since."""
+        """Return whether some gateway has confirmed a trading halt and has not lost its disk since."""
         return any(gateway.has_confirmed_halt for gateway in self._hosts.values())
 
     def resume(self) -> None:
@@ -288,7 +291,8 @@ class Faults:
         self._for_a_while(partial(setattr, self._log, "delay_s", 0.0))
 
     def _overtake_entries(self) -> None:
-        """Hold back the leader's entries, and delete the gateway's journal, so that its reappointment commits first."""
+        """Make a gateway's new appointment commit ahead of entries that were proposed earlier.
+        The entries are held back while the gateway loses its journal, which forces the new appointment."""
         self._world.fault("overtaken entries", "until the next appointment")
         self._log.hold()
         self._for_a_while(self._log.release, 12.0)

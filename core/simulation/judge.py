@@ -20,7 +20,8 @@ class BrokenPromiseError(Exception):
 
 
 class Judge:
-    """Records the first violated guarantee. It never raises, because the product would catch the exception."""
+    """Checks the product's guarantees during a simulation, and records the first violation.
+    It never raises, because the code under test would catch the exception."""
 
     def __init__(self, limit_lots: int) -> None:
         self.violation = ""
@@ -55,7 +56,7 @@ class Judge:
         self._proposals[client_id] = proposal
 
     def vetoed(self, proposal: Proposal) -> None:
-        """Record that a proposal was vetoed by enough of the first peers that responded to it."""
+        """Record that a proposal was vetoed, judging by the first quorum of opinions. Its orders must not be sent."""
         self._vetoed.add(proposal)
         for client_id in self._requested:
             self._check_not_vetoed(client_id)
@@ -65,7 +66,7 @@ class Judge:
             self.fail(f"vetoed order sent: {client_id}")
 
     def denied(self, client_id: str) -> None:
-        """Check an order that the log closed as denied without a veto: it is a violation if the peers did veto it."""
+        """Record a violation if the peers vetoed this order. Call it when the log denies an order but shows no veto."""
         if self._proposals.get(client_id) in self._vetoed:
             self.fail(f"veto not recorded: the log closed {client_id} without its veto")
 
@@ -87,7 +88,8 @@ class Judge:
             self.fail(f"exchange flooded: more than {CANCELS_MAX} requests to cancel {client_id}")
 
     def traded(self, trade: Trade) -> None:
-        """Check a trade against its decision, and against the widest limit in force since that decision."""
+        """Check that a trade matches the decided order, and that the position stays within the limit.
+        If the limit has changed since the decision, its highest value applies."""
         order = trade.order
         self._trades[trade.id] = trade
         self._positions[order.symbol] += order.side * trade.quantity

@@ -67,7 +67,7 @@ class Port:
 
 
 class Network:
-    """Connects each node to at most one process for each gateway id."""
+    """The simulated links between nodes and gateways. If two processes share a gateway id, a node links to only one."""
 
     def __init__(self, scheduler: Scheduler, chance: random.Random) -> None:
         self._scheduler, self._chance = scheduler, chance

@@ -124,7 +124,7 @@ class SimulatedNode:
     def submit(self, payload: bytes) -> None:
         """Propose an operator's or a gateway's change if this node leads.
 
-        This does not wait for the commit, because the waiter for a repeated appointment would replace the original's.
+        It does not wait for the commit: if an appointment is proposed twice, the second wait would displace the first.
         """
         if self.leads():
             self._log.propose(self._term, [payload])
@@ -148,7 +148,7 @@ class SimulatedNode:
             self._repeat_old_requests(sender)
 
     def _repeat_old_requests(self, gateway: int) -> None:
-        """Sometimes send a gateway that has just started the latest certified decisions again, as any node could."""
+        """Sometimes replay the latest EXECUTE requests to a gateway that has just started, as any node could."""
         world = self._world
         if self.state.rules >= RULES_OF_GENERATIONS and world.network.executes and world.chance.random() < 0.15:
             world.fault("repeated decisions", f"to gateway {gateway}")
@@ -282,7 +282,7 @@ class SimulatedNode:
         return step, lots, PRICE, 0, 1.0, instrument, side, 0
 
     def _opinion(self, peer: int, rows: NDArray[np.void], deadline_ms: int) -> SignedOpinions:
-        """Return a peer's opinion: it vetoes only a deadline that is too far ahead of its own clock."""
+        """Return a peer's signed opinions. The peer vetoes only if the deadline is too far ahead of its clock."""
         error_s = self._log.followers[peer][0].clock_error_s - self.process.clock_error_s
         is_too_far = self._deadlines.is_too_far(deadline_ms, time.time_ns() // 1_000_000 + round(error_s * 1e3))
         veto = Veto.CLOCK_SKEW if is_too_far else Veto.NONE

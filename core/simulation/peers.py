@@ -33,7 +33,7 @@ LIES: Final = (
 
 
 class Peers:
-    """The shared state of the simulated exchange of opinions: the nodes, their delay and their veto rate."""
+    """The simulated nodes that give opinions on proposals, with their common response delay and veto probability."""
 
     def __init__(self) -> None:
         self.nodes: list[Peer] = []
@@ -93,7 +93,7 @@ class Peer(Opinions):
 
 
 def tampered(message: Application, lie: str, node: int) -> Application:
-    """Return a leader's message to the gateway with its opinions changed according to one of the `LIES`."""
+    """Falsify the opinions in a leader's EXECUTE request. `lie`, one of `LIES`, says how; other messages pass as is."""
     if message.kind != OrderKind.EXECUTE or not (request := Execute.decode(message.body)).opinions:
         return message
     late = decode(request.opinions)

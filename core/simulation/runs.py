@@ -18,7 +18,7 @@ GATEWAY_KINDS: Final = {
 
 
 def run_gateway_seed(name: str, seed: int) -> tuple[Scenario, str]:
-    """Run one seed of kind `name`. Return the finished scenario, and the violation or an empty string."""
+    """Run the scenario `GATEWAY_KINDS[name]` with `seed`. Return it and its failure message, empty if it passed."""
     scenario = Scenario(seed, GATEWAY_KINDS[name])
     try:
         scenario.run()

@@ -31,7 +31,7 @@ _MEMORY: Final = Path("/dev/shm")
 
 @dataclass(frozen=True, slots=True)
 class GatewayKind:
-    """The kind of session that one row of `tradetui sim` simulates."""
+    """The configuration of one kind of gateway simulation. `tradetui sim` prints one row of results per kind."""
 
     gateways: int
     upgrades: bool = False

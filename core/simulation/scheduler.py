@@ -104,7 +104,7 @@ def _reraise(error: BaseException) -> None:
 
 
 class Process:
-    """A simulated process: the part of an event loop that asyncio's tasks, futures and timeouts use. No sockets."""
+    """A simulated process. It acts as an event loop for asyncio's tasks, futures and timeouts, but has no sockets."""
 
     def __init__(self, scheduler: Scheduler, name: str) -> None:
         self.name = name

@@ -74,7 +74,7 @@ class AgreedBars:
             self.causes[at] = Cause(-volume) if volume < 0 else Cause.NONE
 
     def late_steps(self, instrument: int, steps: int) -> int:
-        """Return at how many of the newest `steps` decided steps an instrument was late."""
+        """Count the steps, among the last `steps` decided ones, at which the instrument's bar had not arrived."""
         late = list(absent_bar(Cause.NO_BAR))
         return sum(step.bars[instrument].tolist() == late for step in islice(reversed(self._steps), steps))
 

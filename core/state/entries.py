@@ -153,7 +153,8 @@ class ReportBatch:
 
 @dataclass(frozen=True, slots=True)
 class LateOpinions:
-    """The opinions on a batch that was committed without them. The gateway acts on them; the log only records them."""
+    """The peers' opinions on a batch of decisions that was committed before they arrived.
+    The gateway uses them to decide whether to send the orders; the log only records them."""
 
     index: int
     part: int

@@ -106,7 +106,8 @@ class Generations:
         return ""
 
     def count(self, name: str, trade_id: int, lots: int, price_ticks: int) -> None:
-        """Record a fill of an order that stays open. The first record wins: a later gateway repeats it with 0 lots."""
+        """Record a partial fill of the open order `name`.
+        A known `trade_id` is ignored, because a later gateway reports the same fill again with 0 lots."""
         self.counted.setdefault(name, {}).setdefault(trade_id, (lots, price_ticks))
 
     def close(self, name: str) -> None:

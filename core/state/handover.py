@@ -74,7 +74,8 @@ class Handover:
 
 
 def encode_handover(state: SwarmState, epoch: int) -> bytes:
-    """Encode the `Handover` for the gateway whose appointment, an entry of `epoch`, `state` has just applied."""
+    """Encode the `Handover` for a newly appointed gateway.
+    `state` must have just applied the appointment, and `epoch` is the epoch of that log entry."""
     generations, portfolio = state.generations, state.portfolio
     inherited = [each for each in state.open_decisions.values() if each.generation < generations.current.number]
     filled = state.orders_closed.get(OrderState.FILLED, 0)

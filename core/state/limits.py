@@ -44,7 +44,7 @@ class Holdings(Protocol):
 
 
 class MarkedHoldings(Protocol):
-    """Holdings and their marks as Python integers, which never overflow and are faster here than numpy calls."""
+    """Positions and mark prices for the limit checks, as Python integers: no overflow, and faster here than numpy."""
 
     @property
     def instruments(self) -> int: ...
@@ -283,7 +283,7 @@ def reduces_only(proposals: NDArray[Any], portfolio: Holdings) -> NDArray[np.boo
 def marked(
     marks: NDArray[np.int64], proposals: NDArray[np.void], bars: NDArray[np.void] | None = None
 ) -> NDArray[np.int64]:
-    """Return a copy of `marks` that is updated with the closes of `bars` or, if None, the proposals' limit prices."""
+    """Return a copy of `marks` updated with the closes of `bars`, or without `bars`, the proposals' limit prices."""
     marked = marks.copy()
     if bars is not None:
         if min(bars["volume"].tolist(), default=0) < 0:

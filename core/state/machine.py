@@ -176,7 +176,7 @@ class SwarmState:
 
     @property
     def cycles_done(self) -> int:
-        """Number of cycles in which every instrument was decided. Only a live market can skip steps."""
+        """Number of cycles in which every instrument was decided. Steps that a live market skipped do not count."""
         return int(self.decided_step.min()) + 1 if self.live_bars is None else self.cycles_decided
 
     def is_decided(self, step: int) -> bool:
@@ -397,12 +397,13 @@ class SwarmState:
         return Applied()
 
     def follow_roster(self) -> None:
-        """Take the operators' and gateways' keys from the membership, once the roster has changed."""
+        """Update the operators' and gateways' public keys from the membership's roster, if it has one."""
         if (roster := self.membership.roster) is not None:
             self.trading_keys, self.generations.keys = dict(roster.operators), dict(roster.gateways)
 
     def memberships_still_needed(self) -> tuple[tuple[int, Membership], ...]:
-        """Return the `memberships_before` that open decisions may need. The result is the same on every node."""
+        """Return the past memberships that may be needed to verify the certificates of open decisions.
+        The result is the same on every node."""
         oldest = min((each.committed.epoch for each in self.open_decisions.values()), default=None)
         if oldest is None:
             return ()
@@ -430,7 +431,7 @@ class SwarmState:
         return self.value_is_valid(value, self.membership, signatures)
 
     def value_is_valid(self, value: Payload, members: Membership, signatures: bool) -> bool:
-        """Return `content_is_valid` for a decoded payload. `members` are the nodes whose opinions count."""
+        """Check an already decoded payload as `content_is_valid` does. Only the opinions of `members` count."""
         if not is_supported(value, self.rules):
             return False
         if isinstance(value, DecisionBatch):
@@ -468,8 +469,8 @@ class SwarmState:
     def _assess(
         self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
     ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
-        """Return `core.state.limits.assess` at the prices that the proposals would set. Do not modify the cached
-        result."""
+        """Return each proposal's `Veto` code and whether it is critical, at the prices that the batch would set.
+        The result is cached; do not modify it."""
         portfolio = self.portfolio
         arrays = proposals, self.marks, portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
         inputs = *map(np.ndarray.tobytes, arrays), None if bars is None else bars.tobytes(), self.limits
@@ -553,7 +554,8 @@ class SwarmState:
     def _open(
         self, committed: Committed, part: int, digest: bytes, batch: DecisionBatch, vetoes: list[int]
     ) -> tuple[OpenDecision, ...]:
-        """Open the orders that have no veto. Orders beyond `OPEN_DECISIONS_MAX` get a veto in `vetoes` instead."""
+        """Reserve exposure for each order without a veto, and add it to `open_decisions`. Return the new decisions.
+        Once `OPEN_DECISIONS_MAX` are open, further orders are vetoed by changing `vetoes` in place."""
         rows, opened = batch.proposals.tolist(), []
         epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
         for at in compress(range(len(rows)), batch.proposals["side"].tolist()):
@@ -572,6 +574,6 @@ class SwarmState:
 
 
 def _for_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] | bool = True) -> list[int]:
-    """Return `veto` for each row that is an order and to which it `applies`, and 0 for the others."""
+    """Return a veto code per row: `veto` if the row is not a HOLD and `applies` is true for it, otherwise 0."""
     codes: list[int] = (((rows["side"] != 0) & applies) * veto.value).tolist()
     return codes

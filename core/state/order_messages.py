@@ -46,7 +46,8 @@ class OrderBody(msgspec.Struct, omit_defaults=True):
 
 
 class Prepare(OrderBody):
-    """Asks the gateway to build, but not send, the orders of a payload that should commit at `epoch` and `index`."""
+    """Asks the gateway to build a payload's orders ahead of the commit, without sending them.
+    `epoch` and `index` say where in the log the payload is expected to commit."""
 
     kind = OrderKind.PREPARE
     epoch: int
@@ -55,7 +56,8 @@ class Prepare(OrderBody):
 
 
 class Execute(OrderBody):
-    """Asks the gateway to send the orders in rows `positions` of payload number `part` of a committed entry."""
+    """Asks the gateway to send orders of a committed log entry.
+    `part` is the index of the payload within the entry, and `positions` are row numbers within that payload."""
 
     kind = OrderKind.EXECUTE
     epoch: int
@@ -122,7 +124,8 @@ class Journaled(OrderBody):
 
 
 class Placed(OrderBody):
-    """The venue acknowledged the orders `ids`. The outcome of those `in_doubt` is unknown; the leader must not wait."""
+    """Tells the leader that the venue acknowledged the orders `ids`.
+    The outcome of the orders `in_doubt` is unknown, and the leader must stop waiting for them."""
 
     kind = OrderKind.PLACED
     ids: list[str]

@@ -58,7 +58,7 @@ class Fill:
 
 @dataclass(frozen=True, slots=True)
 class ClosedTrade:
-    """A quantity that was opened by one order and closed by a fill. Money in quanta."""
+    """A round trip: lots that one order opened and a later fill closed. Money is in quanta."""
 
     instrument: int
     side: int
@@ -384,8 +384,8 @@ def cash_quanta(amount: float, tick_size: float, lot_size: float) -> int:
 class TradingResults:
     """The trading results so far, in quanta. They are replicated, so all nodes agree on them, also after a restart.
 
-    Equity is sampled after each entry that changes it, at the prices of the last decisions, so this drawdown depends on
-    when fills arrive. Checkpoints keep it, but monitors show the drawdown from `core.node.results`.
+    `drawdown` depends on when fills arrive, because equity is sampled after each log entry that changes it. It is kept
+    in checkpoints, but monitors show the drawdown from `core.node.results` instead.
     """
 
     equity_high: int = 0
@@ -412,7 +412,7 @@ class TradingResults:
             self.winning_trades += trade.profit > 0
 
     def transferred(self, worth: int) -> None:
-        """Shift the equity high by a deposit or withdrawal, so that it counts as neither gain nor drawdown."""
+        """Add a deposit or withdrawal to `equity_high`, so that the transfer counts as neither gain nor drawdown."""
         self.equity_high += worth
 
     def to_row(self) -> tuple[int | str, ...]:

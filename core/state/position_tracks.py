@@ -13,7 +13,8 @@ from core.model.proposals import STOP_REASONS, ProposalRow
 
 
 class Tracks(NamedTuple):
-    """Each instrument's state after its last decision, in ticks and lots. The lists are shared: do not modify them."""
+    """Each instrument's last signal, target, stop and price extremes, which a user's strategy needs between steps.
+    Prices are in ticks and targets in lots. The lists are shared: do not modify them."""
 
     steps: list[int]
     """Step of the last decision; -1 before the first."""
@@ -39,7 +40,8 @@ class Tracks(NamedTuple):
     def at_close(
         self, steps: list[int], closes: list[int], held: Sequence[int]
     ) -> tuple[list[int], list[int], list[int], list[int]]:
-        """Return the sides, entry steps, highs and lows, updated with later `closes` and the lots `held` at them."""
+        """Return `sides`, `entry_steps`, `highs` and `lows` as they would be at a later close.
+        `steps`, `closes` and `held` (the positions in lots) describe that close, with one value per instrument."""
         sides, entry_steps = self.sides, self.entry_steps
         highs, lows = self.highs.copy(), self.lows.copy()
         for at, close in enumerate(closes):
@@ -67,7 +69,7 @@ class Tracks(NamedTuple):
         reasons: Sequence[int],
         held: Sequence[int],
     ) -> Tracks:
-        """Return the tracks after one more decision for each instrument."""
+        """Return new `Tracks` after one more decision per instrument. Each argument has a value per instrument."""
         course = self.at_close(steps, closes, held)
         signals, stops = self.signals, [0] * len(targets)
         if targets is not self.targets or any(self.stops):
@@ -85,7 +87,7 @@ class Tracks(NamedTuple):
         return Tracks._make([values[at] for at in instruments] for values in self)
 
     def replaced(self, instruments: Sequence[int], part: Tracks) -> Tracks:
-        """Return a copy in which `instruments` have the tracks of `part`."""
+        """Return a copy with new values for `instruments`, taken from `part`, which holds only those instruments."""
         copy = Tracks._make(map(list, self))
         for values, news in zip(copy, part, strict=True):
             for at, new in zip(instruments, news, strict=True):
@@ -94,7 +96,7 @@ class Tracks(NamedTuple):
 
 
 class PositionTracks:
-    """The replicated `Tracks` of all instruments, after their latest decisions and one decision earlier."""
+    """The replicated `Tracks` in two versions: after each instrument's latest decision, and before that decision."""
 
     def __init__(self, instruments: int) -> None:
         self._latest = Tracks.undecided(instruments)
@@ -149,7 +151,7 @@ class PositionTracks:
         self._latest = self._latest.after([step] * len(closes), closes, targets, order_sides, reasons, positions)
 
     def to_row(self) -> tuple[tuple[int, ...], ...]:
-        """Return plain values for the state hash and for snapshots; nothing before the first decision."""
+        """Return plain values for the state hash and for snapshots; an empty tuple until the first decision."""
         return (*zip(*self._latest, strict=True), *zip(*self._previous, strict=True)) if self._is_used else ()
 
     @classmethod

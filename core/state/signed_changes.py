@@ -67,7 +67,7 @@ class ToggleChange:
 def sign_toggles(
     toggles: Toggles, epoch: Epoch, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
 ) -> ToggleChange:
-    """Return a signed change, with a request to switch the consensus mode if `toggles` and `epoch` differ in it.
+    """Return a signed change of the toggles. If they select a new consensus mode, it includes the switch request.
 
     Raises `SwitchError` if the epoch cannot switch to that mode.
     """
@@ -194,13 +194,12 @@ class TradingState(StrEnum):
 
     @property
     def confirmation(self) -> str:
-        """The text with which a gateway's response confirms this state. Monitors of every release match it."""
+        """The text that a gateway sends to confirm this state. Do not reword it: monitors of every release parse it."""
         return f"the gateway is {self}"
 
     @classmethod
     def reported_by(cls, response: str) -> TradingState | None:
-        """Parse the trading state from the end of a gateway's or leader's response, which has no field for the
-        state."""
+        """Return the trading state named at the end of a gateway's or leader's response text, or None."""
         return next((state for state in cls if response.endswith(f" is {state}")), None)
 
 
@@ -291,7 +290,8 @@ def _is_signed(change: SignedChange, keys: Mapping[int, bytes]) -> bool:
 
 
 def _decode(data: bytes, subject: str, build: Callable[[Any, bytes], _Change]) -> _Change:
-    """Return the change that `build` makes of the fields and the signature, if it encodes to exactly `data`."""
+    """Decode a signed change by calling `build(fields, signature)`.
+    Raises ValueError, naming `subject`, if `data` is malformed or not canonically encoded."""
     try:
         change = build(msgpack.unpackb(data[:-SIGNATURE_BYTES], use_list=False), data[-SIGNATURE_BYTES:])
     except (ValueError, TypeError, AttributeError, msgpack.UnpackException) as error:

@@ -108,7 +108,7 @@ def take_snapshot(state: SwarmState) -> bytes:
 
 
 def restore_snapshot(state: SwarmState, data: bytes) -> None:
-    """Restore `state` from the bytes of `take_snapshot`, keeping the proofs that it already holds for open decisions.
+    """Restore `state` from the output of `take_snapshot`. Certificates that it holds for open decisions are kept.
 
     Raises ValueError, and changes nothing, if the bytes are not a snapshot of this market or need a newer log version.
     """
@@ -184,7 +184,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
 
 
 def is_proven(committed: Committed) -> bool:
-    """Return whether the entry's certificate can convince the gateway. Only a Byzantine one needs signatures."""
+    """Return whether the gateway would accept the entry's certificate: in Byzantine mode, it must have signatures."""
     return committed.certificate.mode is not Mode.BFT or bool(committed.certificate.signers)
 
 
@@ -197,10 +197,10 @@ def proofs_of(state: SwarmState) -> bytes:
 
 
 def adopt_proofs(state: SwarmState, data: bytes) -> int:
-    """Restore missing proofs of open decisions from the output of `proofs_of`; return how many entries still lack one.
+    """Fill in the missing signed certificates of open decisions from `data`, the output of `proofs_of`.
 
-    Each signature is verified with the keys of the decision's epoch, because the voters may have changed since. Raises
-    ValueError for invalid bytes.
+    Return the number of entries that still lack a certificate. Each signature is verified with the keys of the
+    decision's epoch, because the voters may have changed since. Raises ValueError for invalid bytes.
     """
     try:
         message = decode(data)

@@ -71,10 +71,10 @@ def decisions_are_valid(
 
 
 def bars_are_valid(batch: DecisionBatch, spec: MarketSpec, rules: int) -> bool:
-    """Return whether the batch has one plausible bar per row, or may omit its bars.
+    """Return whether the batch has one plausible price bar per row, or has no bars and needs none.
 
-    A live market requires bars. A recorded market allows them from log version 2, as release 0.1 cannot read them.
-    An instrument that is not traded at the step must have an absent bar and no order.
+    A live market requires bars. For a recorded market they are optional from log version 2, and forbidden before, as
+    release 0.1 cannot read them. An instrument that is not traded at the step must have an absent bar and no order.
     """
     bars, rows = batch.bars, batch.proposals
     if bars is None:

@@ -106,7 +106,8 @@ _REASONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class RuleNote:
-    """An event to report to the user. It holds no message text, which would become part of the state hash."""
+    """A notice for the user: an instrument's order rules or tick stop changed, or a position is too small to sell.
+    It holds no message text, which would become part of the state hash."""
 
     number: int
     kind: NoteKind
@@ -182,7 +183,8 @@ class VenueRules:
                 self._note(NoteKind.RULES, at, update.time_ms, old, stops)
 
     def _assumed(self, at: int, first: InstrumentRules) -> InstrumentRules:
-        """Return the rules that the session assumed before the `first` update, so that only deviations are noted."""
+        """Return the order rules that the session assumed for instrument `at` before the venue reported any.
+        They are compared with `first`, the first reported rules, so that the user is told only of differences."""
         tick_size, lot_size = session_steps(self._spec, at)
         fits = grid_of(first, self._spec, at).order_lots == self._spec.order_lots[at]
         # A recording's tick comes from its prices, and says nothing about the venue's.
@@ -192,7 +194,9 @@ class VenueRules:
     def decided(
         self, rows: NDArray[np.void], portfolio: Portfolio, marks: NDArray[np.int64], band_bps: int, time_ms: int
     ) -> None:
-        """After the proposals `rows` were applied, note positions too small to sell, and unsuitable tick sizes."""
+        """Update the state after the decisions `rows` were applied.
+        Adds a `RuleNote` if a tick size stops or resumes an instrument's trading, or a position is too small to sell.
+        """
         if self._other_ticks and (found := self._find_stops(marks, band_bps)) != self._stops:
             stops, self._stops = self._stops, found
             self._build_grids()
@@ -232,7 +236,7 @@ class VenueRules:
     def _note(
         self, kind: NoteKind, at: int, time_ms: int, before: InstrumentRules, stops: dict[int, TickStop], lots: int = 0
     ) -> None:
-        """Append a note. `before` and `stops` are the rules and the stops before the event."""
+        """Append a `RuleNote` for instrument `at`. `before` and `stops` are the previous rules and tick stops."""
         number, after = self.notes[-1].number + 1 if self.notes else 1, self.instruments[at]
         stop_before, stop_after = stops.get(at, TickStop.NONE), self._stops.get(at, TickStop.NONE)
         self.notes.append(RuleNote(number, kind, at, time_ms, before, after, stop_before, stop_after, lots))

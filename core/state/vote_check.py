@@ -36,10 +36,10 @@ def judge_entry(
     limits: bool = True,
     index: int | None = None,
 ) -> ContentVerdict:
-    """Combine `judge_content` over an entry's payloads: REFUSE if any is refused, else WAIT if any must wait.
+    """Check all payloads of an entry with `judge_content`, and return the worst verdict: REFUSE, WAIT or ACCEPT.
 
-    `members` is the membership of the entry's epoch. Without `limits`, the verdict depends only on the epoch and the
-    entry, not on when it is computed.
+    `members` is the membership of the entry's epoch. If `limits` is false, the verdict depends only on the epoch and
+    the entry, not on when it is computed.
     """
     if kind is EntryKind.BATCH:
         try:

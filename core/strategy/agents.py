@@ -31,7 +31,7 @@ AGENTS: Final[tuple[Reason, ...]] = (
 
 
 def pattern_signal(forecast: PatternForecast | Forecast) -> NDArray[np.float64]:
-    """Return a signal from the expected return in units of its standard deviation, scaled by the confidence."""
+    """Return a signal that grows with the forecast's confidence and its ratio of expected return to deviation."""
     ratio = forecast.expected_return / np.maximum(forecast.deviation, LEAST)
     signal: NDArray[np.float64] = np.tanh(3.0 * ratio) * np.sqrt(forecast.confidence)
     return signal
@@ -43,12 +43,13 @@ def momentum_signal(inputs: AgentInputs) -> NDArray[np.float64]:
 
 
 def mean_reversion_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Return a signal that opposes an extreme RSI, and a close more than one deviation from its 20-step mean."""
+    """Return a signal that bets on a reversal.
+    It reacts to an extreme RSI, and to a close more than one standard deviation from its 20-step mean."""
     return _price_signal(inputs, Reason.MEAN_REVERSION)
 
 
 def breakout_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Return a signal that follows a close near or beyond the edge of the previous 20 steps' price channel."""
+    """Return a long signal near or above the high of the previous 20 steps, and a short one near or below the low."""
     return _price_signal(inputs, Reason.BREAKOUT)
 
 

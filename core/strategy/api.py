@@ -202,10 +202,8 @@ class Market:
                 )
 
     def _for_strategy(self, history: int, wrap: Callable[[NDArray[Any]], NDArray[Any]]) -> Market | None:
-        """Return a copy with at least `history` bars, whose arrays of bars pass through `wrap`.
-
-        Return None if there are fewer bars.
-        """
+        """Return a copy that holds at least `history` bars, or None if fewer are available.
+        `wrap` is applied to each array of bars before the strategy sees it."""
         closes, past = self.closes, self._past
         if history > (closes.shape[1] if past is None else past.available):
             return None
@@ -327,7 +325,7 @@ class Market:
 
 
 def _borrowed_names() -> AbstractContextManager[None]:
-    """Return a context in which `core` and `kernels` are tradetui's, even if other packages have those names."""
+    """Return a context in which importing `core` or `kernels` gives tradetui's packages, not the user's namesakes."""
     context: AbstractContextManager[None] = _own_packages().borrowed_names()
     return context
 

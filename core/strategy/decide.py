@@ -98,22 +98,23 @@ combined vote seldom gets that high."""
 
 
 def target_weights(combined: Combined, sizing: Sizing, config: DecisionConfig | None = None) -> NDArray[np.float64]:
-    """Return signed target fractions of equity, float64[n]: signal times size, scaled to the gross and VaR limits."""
+    """Return each target position as a signed fraction of equity, float64[n].
+    A target is signal times size, scaled down to meet the gross exposure and value-at-risk limits."""
     chosen = config or DecisionConfig()
     weights, _, gross_scale = _wanted(combined, sizing, chosen)
     return weights * (sizing.scale * gross_scale)
 
 
 def _wanted(combined: Combined, sizing: Sizing, config: DecisionConfig) -> tuple[NDArray[np.float64], float, float]:
-    """Return signal times size for each instrument, its absolute sum, and the factor that fits the sum to
-    `gross_max`."""
+    """Return the unscaled target weights, their gross sum, and the factor that brings that sum within `gross_max`."""
     weights = np.minimum(np.maximum(combined.signal / config.full_signal, -1.0), 1.0) * sizing.weight
     gross = float(np.add.reduce(np.abs(weights)))
     return weights, gross, min(1.0, config.gross_max / gross) if gross > 0.0 else 1.0
 
 
 def unchanged(proposals: NDArray[Any], marks: NDArray[np.int64], portfolio: Portfolio) -> NDArray[Any]:
-    """Return a copy of `proposals`, PROPOSAL_DTYPE[n], in which every row is a HOLD of the expected position."""
+    """Return a copy of `proposals`, PROPOSAL_DTYPE[n], with every row turned into a HOLD.
+    Each target becomes the position that results once the orders in flight are filled."""
     rows = proposals.copy()
     rows["side"], rows["quantity"], rows["confidence"], rows["reason"] = Side.HOLD, 0, 0.0, Reason.NONE
     rows["limit_price"] = np.maximum(marks, 1)

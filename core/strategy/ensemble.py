@@ -52,8 +52,8 @@ class Ensemble:
     def __init__(
         self, sources: Sequence[StrategySource], limit_s: float, event: Callable[[Severity, str], None]
     ) -> None:
-        """Without `sources`, the built-in agents trade. `limit_s` is the time limit for one call of one strategy; if it
-        is infinite, `ask_now` never returns None."""
+        """`sources` are the user's strategies; if there are none, the built-in agents trade.
+        `limit_s` is the time limit for one call of one strategy. If it is infinite, `ask_now` never returns None."""
         self.is_own = bool(sources)
         self.decision = OWN_DECISION if self.is_own else DecisionConfig()
         """The configuration that turns votes into positions."""
@@ -72,14 +72,15 @@ class Ensemble:
         """Whether positions may belong to strategies that have given no signals since this process started."""
 
     def forget(self) -> None:
-        """Forget the last signals when the recording restarts. A strategy that then fails holds no positions."""
+        """Forget the strategies' last signals, when the recording restarts.
+        A strategy that fails after this is treated as holding no positions."""
         self._last = [None] * len(self._members)
         self._options: Options | None = None
         self._may_hold = False
 
     def refuse_options(self, reason: str) -> None:
-        """Reject results with exits or `rebalance=False`, giving `reason` in the error. An empty `reason` allows
-        them."""
+        """Make it an error for the strategy to return exits, such as a stop loss, or `rebalance=False`.
+        `reason` goes into the error message; an empty `reason` lifts the ban."""
         if len(self._members) == 1:  # several strategies can never use them
             self._members[0].options_refusal = reason
 
@@ -129,7 +130,8 @@ class Ensemble:
             member.start_now(history(), parameters, keys, kind)
 
     def _weigh(self, parameters: Mapping[str, float]) -> None:
-        """Update the capital weights. Failing strategies are included, so that an operator can reassign their share."""
+        """Read each strategy's share of the capital from `parameters`.
+        This includes failing strategies, so that an operator can reassign their share."""
         for name in self._weights:
             self._weights[name] = min(max(parameters.get(name, WEIGHT.default), WEIGHT.low), WEIGHT.high)
 
@@ -140,7 +142,7 @@ class Ensemble:
         return self._together(question)
 
     def ask_now(self, question: Question) -> Said | None:
-        """Call the strategies directly on the event loop. Return None if any needs too long; then await `ask`."""
+        """Call the strategies synchronously. Return None if one is too slow; the caller must then await `ask`."""
         if len(self._members) == 1:  # the usual case, and at every bar of a backtest
             answered = self._members[0].is_quick and self._members[0].ask_now(question)
         else:
@@ -190,7 +192,7 @@ class Ensemble:
         )
 
     def _alone(self, answer: Answer) -> Said:
-        """Convert a single strategy's valid result. This is a fast path with the same outcome as `_together`."""
+        """Convert the only strategy's result to `Said`. This is a fast path with the same outcome as `_together`."""
         votes, size, prices, options = answer
         if votes.ndim == 1:
             votes = votes[:, None]
@@ -203,7 +205,7 @@ class Ensemble:
         return Said(votes, constant(columns, 1.0), own_sizes, own_prices, False, options)
 
     def _keep(self, votes: NDArray[np.float64], sizes: NDArray[np.float64]) -> None:
-        """Split the combined `votes` and `sizes` by strategy, and store them as each strategy's last result."""
+        """Store each strategy's columns of `votes` and `sizes` as its last result."""
         ends = np.cumsum([max(1, len(member.agents)) for member in self._members])[:-1]
         self._last = list(zip(np.split(votes, ends, axis=1), np.split(sizes, ends, axis=1), strict=True))
 
@@ -215,9 +217,9 @@ def _held_beside(
     weights: NDArray[np.float64],
     silent: NDArray[np.bool_],
 ) -> NDArray[np.float64]:
-    """Infer each instrument's signal for the agents that have not voted yet, which `silent` marks.
+    """Infer from the current positions the signal of the agents that have not voted yet, which `silent` marks.
 
-    The inferred signal accounts for the part of the current position that the other agents' votes do not explain.
+    These agents are assumed to hold whatever part of each position the other agents' votes do not explain.
     """
     usual = position_sizing(market.inputs).weight[:, None]
     full = weights * np.where(np.isnan(sizes), usual, sizes)

@@ -151,7 +151,7 @@ class _Thread(threading.Thread):
         return next((frame.f_lineno for frame in frames if is_of(source, frame.f_code.co_filename)), None)
 
     def is_compiling(self) -> bool:
-        """Return whether the running call compiles a function or imports a module, which happens only once."""
+        """Return whether the running call is compiling a function or importing a module. Both are one-time costs."""
         return _is_in(COMPILERS, sys._current_frames().get(self.ident or 0))
 
 
@@ -199,9 +199,8 @@ class GuardedStrategy:
         *,
         prefix: str = "",
     ) -> None:
-        """`limit_s` limits one call of `signals`. If it is infinite, the strategy runs unguarded in the caller's
-        thread, as a backtest needs. `prefix` is put before its parameters' names where several strategies trade.
-        """
+        """`limit_s` is the time limit for one call of `signals`. If it is infinite, as in a backtest, the strategy runs
+        unguarded in the caller's thread. `prefix` distinguishes its parameter names from those of other strategies."""
         self._source = source
         self._limit_s = limit_s
         self._event = event
@@ -275,7 +274,7 @@ class GuardedStrategy:
 
     @property
     def is_quick(self) -> bool:
-        """Whether `ask_now` is expected to finish in time, judging by the last call."""
+        """Whether the strategy may be called directly on the event loop, because its last call was fast enough."""
         if self.strategy is None or self._limit_s == math.inf:
             return True
         # The alarm can interrupt only the main thread.
@@ -340,7 +339,8 @@ class GuardedStrategy:
         self._answered(question, said, fault, times)
 
     def ask_now(self, question: Question) -> bool:
-        """Call the strategy on the event loop and set `said`. Return False if it took too long; then await `ask`."""
+        """Call the strategy synchronously, and store its result in `said`.
+        Return False if it was interrupted for taking too long; the caller must then await `ask`."""
         times: list[int] = []
         said, fault = None, ""
         if self.strategy is not None and self._limit_s == math.inf:
@@ -397,7 +397,8 @@ class GuardedStrategy:
         return answer
 
     def _answered(self, question: Question, said: Answer | None, fault: str, times: list[int]) -> None:
-        """Record a step's result, fault and spans. `times` has the start and end of the call, if one was made."""
+        """Store the result and timing of a step's call, and report the error message `fault`, if any.
+        `times` holds the start and end of the call, if one was made."""
         self.said, self.parts = said, ()
         self._steps += 1
         self._silent += said is None

@@ -116,6 +116,7 @@ def _average_true_range(
 
 @lru_cache(maxsize=8)
 def _wilder_weights(count: int) -> NDArray[np.float64]:
-    """Return the weight of each of `count` values in Wilder's average, which starts as the mean of the first ones."""
+    """Return the weights whose dot product with `count` values, oldest first, is Wilder's moving average.
+    The average is seeded with the plain mean of the first `_ATR_BARS` values."""
     ages = np.minimum(np.arange(count - 1, -1, -1), count - _ATR_BARS)
     return np.power(1.0 - 1.0 / _ATR_BARS, ages) / _ATR_BARS

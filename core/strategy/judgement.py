@@ -231,7 +231,7 @@ class PreTradeRisk:
     def _beyond_budget(
         self, adds: dict[int, tuple[int, int]], books: Books, returns: NDArray[np.float64], volatility_max: float
     ) -> list[int]:
-        """Return the rows that the VaR budget refuses. `adds` has the instrument and the signed lots of each row.
+        """Return the rows whose orders would exceed the VaR budget. `adds` maps a row to (instrument, signed lots).
 
         If the rows do not all fit, each is checked together with the earlier rows that passed.
         """

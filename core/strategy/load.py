@@ -80,7 +80,7 @@ HISTORY_MAX: Final = 100_000
 
 
 def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
-    """Return the number of bars that a strategy declares, or 0. Raises ValueError if it cannot be given that many."""
+    """Return the number of past bars that `strategy.history` asks for, or 0. Raises ValueError if out of range."""
     history: object = strategy.history
     # Older strategies may use the name `history` for a method, a parameter or their own data.
     if not isinstance(history, (Real, str)):
@@ -95,7 +95,7 @@ def history_of(strategy: type[Strategy], *, live: bool = False) -> int:
 
 
 def parameters_of(strategy: type[Strategy], prefix: str) -> dict[str, Parameter[Any]]:
-    """Return the strategy's parameters, keyed by their names in the log. For `prefix`, see `with_prefixes`."""
+    """Return the strategy's parameters, keyed by `prefix` plus attribute name, which is how the log names them."""
     return {f"{prefix}{name}": each for name, each in described(strategy, Parameter).items()}
 
 
@@ -162,7 +162,8 @@ def _module_name(relative: Path) -> str:
 
 
 def check_strategies(settings: Settings, toggle_keys: str = "") -> None:
-    """Raise ConfigError if a node could not load the strategies, or they lack a parameter or a `toggle_keys` switch."""
+    """Load the strategies in a child process, and raise ConfigError if a node could not run them.
+    It is also an error if the settings name an unknown parameter, or a key in `toggle_keys` has no switch."""
     with contextlib.closing(_checking(settings, toggle_keys)) as steps:
         for _ in steps:
             time.sleep(POLL_S)
@@ -186,8 +187,8 @@ def _checking(settings: Settings, toggle_keys: str = "") -> Generator[None, None
 
 
 def _copied(sources: Sequence[StrategySource], folder: Path) -> list[StrategySource]:
-    """Copy the files that a session would copy, so that the check fails wherever the nodes would. Raises
-    ConfigError."""
+    """Copy the strategies' files to `folder` as a new session would, and return sources that point to the copies.
+    Checking the copies finds files that the nodes would miss. Raises ConfigError."""
     try:
         files = [each.file for each in sources if each.file is not None and each.file.stat().st_size <= FILE_BYTES_MAX]
         copy_files({Path(file.name): file for file in files} | files_beside(files), folder)
@@ -301,7 +302,7 @@ def told(source: StrategySource, error: BaseException) -> str:
 
 
 def _missing_beside(source: StrategySource, error: FileNotFoundError) -> str:
-    """Return the missing file's path relative to the strategy's folder, or "" if it is somewhere else."""
+    """Return the missing file's path relative to the strategy's folder, or "" if the path is outside that folder."""
     path = Path(str(error.filename))
     if source.file is None or not path.is_relative_to(source.file.parent):
         return ""

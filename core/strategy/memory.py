@@ -96,7 +96,7 @@ class ReasoningBank:
 
     @property
     def problem(self) -> str:
-        """The error of the file's last SQLite checkpoint; empty if there is none."""
+        """The error message if the last SQLite checkpoint of the memory's file failed; otherwise empty."""
         return self._file.problem
 
     @property
@@ -202,7 +202,8 @@ class ReasoningBank:
         return slots
 
     def _worth_least(self, taken: list[int]) -> list[int]:
-        """Return the rows to evict next, least valuable last: older trades with a small outcome and few uses."""
+        """Return the rows to evict next, with the first to evict at the end of the list.
+        They are the trades in the older half of the memory that have the smallest outcomes and the fewest uses."""
         serials = self._serial[: self._count]
         older = serials.argpartition(self._count // 2)[: self._count // 2]
         older = older[~np.isin(older, taken)]
@@ -250,7 +251,7 @@ class ReasoningBank:
 
 @dataclass(frozen=True, slots=True)
 class Trajectories:
-    """The past trades in the k nearest situations of each of n queries. Padding entries have similarity 0."""
+    """The k most similar past trades for each of n market situations. Missing trades are padded with similarity 0."""
 
     similarity: NDArray[np.float32]
     """Cosine similarity, [queries, neighbours]; 0 for padding and for negative cosines."""
@@ -299,9 +300,9 @@ def verdict(trajectories: Trajectories, config: VerdictConfig | None = None) -> 
 def record_of_side(
     trajectories: Trajectories, side: NDArray[np.int8]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return the mean outcome and the evidence, each float64[n], of the similar trades on `side`, int8[n].
+    """Rate `side`, int8[n], by the similar past trades that took the same side.
 
-    The evidence is the sum of those trades' similarities. The mean is 0 if there are none.
+    Return their mean outcome (0 if there are none) and the sum of their similarities, each float64[n].
     """
     similarity, _, sides, outcomes = _checked(trajectories)
     if len(side) != len(sides):

@@ -94,7 +94,7 @@ class LessonFile:
         return int(self._connection.execute("SELECT count(*) FROM lesson").fetchone()[0])
 
     def write(self, rows: Sequence[Row], moved: bool = False) -> None:
-        """Write rows to their slots in one transaction, replacing their contents; `moved` empties the table first.
+        """Insert or replace `rows` in one transaction. If `moved` is set, delete all existing rows first.
 
         Never waits for a lock. Raises MemoryFileError if the write fails; nothing is written then.
         """

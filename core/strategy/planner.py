@@ -89,7 +89,7 @@ class Planner:
     def plan(
         self, books: Books, said: Said, limits: Limits, history: NDArray[np.float64], *, last_of_lap: bool = False
     ) -> Plan:
-        """Return the proposals of a step, with equal memory weights for all agents."""
+        """Run all stages and return the step's plan, without weighting the agents by the trade memory."""
         wishes = self.wishes(books, said, history)
         return self.orders(books, wishes, self.var_scale(wishes, history), limits, last_of_lap=last_of_lap)
 
@@ -132,17 +132,18 @@ class Planner:
         )
 
     def use_window(self, history: NDArray[np.float64], windows: Windows, index: int) -> None:
-        """Declare that the read-only `history` is window `index` of `windows`, to reuse its returns and sizes."""
+        """Reuse the returns and sizes that `windows` computes: the read-only `history` is its window number `index`."""
         self._window = history, windows, index
 
     def _window_of(self, history: NDArray[np.float64]) -> tuple[Windows, int]:
-        """Return the `Windows` and index of `history`. The last result is cached, as up to three stages need it."""
+        """Return a `Windows` that contains `history`, and its index there. Cached, as up to three stages need it."""
         if self._window is None or self._window[0] is not history or history.flags.writeable:
             self._window = history, Windows(history, history.shape[1]), 0
         return self._window[1:]
 
     def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return each agent's full position size per instrument, as a fraction of equity: its own, or the default."""
+        """Return each agent's position size at a full signal, per instrument, as a fraction of equity.
+        Sizes that the strategy did not set get the default."""
         if said.sizes is not None and not math.isnan(said.sizes.sum()):
             return said.sizes
         windows, index = self._window_of(history)
@@ -217,7 +218,8 @@ class Planner:
         time_ns: int,
         previous_time_ns: int,
     ) -> list[int]:
-        """Return the `Veto` code of each row of a step of a recording: the limits, then the risk checks."""
+        """Return a `Veto` code for each proposal of a step of a recorded market.
+        The limits are checked first; orders that pass then go through the pre-trade risk checks."""
         vetoes, _ = assess_rows(proposals, books, limits)
         passed = [at for at, row in enumerate(proposals) if row[_SIDE] and not vetoes[at]]
         windows, index = self._window_of(history)
@@ -262,7 +264,8 @@ def _zero_without_signal(values: list[_Number], signals: list[float]) -> list[_N
 def _order_without_band(
     orders: Orders, books: Books, wishes: Wishes, weights: list[float], *, last_of_lap: bool
 ) -> list[int]:
-    """Order the instruments that skip the no-trade band: close, hold or open them. Return the other instruments."""
+    """Plan the instruments to which the no-trade band does not apply, such as those stopped out or not rebalanced.
+    Return the remaining instruments, for `Orders.rebalance`."""
     tracks, banded = books.tracks, []
     for at, signal in enumerate(wishes.signals):
         if last_of_lap or wishes.stops[at]:
@@ -284,7 +287,8 @@ def _order_without_band(
 def _combined(
     said: Said, sizes: NDArray[np.float64], memory: NDArray[np.float64] | None
 ) -> tuple[list[float], list[float]]:
-    """Return the combined signal and size of several agents; each agent counts by its weight and its size."""
+    """Return each instrument's signal and size as weighted means over the agents.
+    If the agents set their own sizes, their votes are also weighted by size."""
     weights = (np.ones_like(said.votes) if memory is None else memory) * said.weights
     sized = weights * sizes
     signals = combine(said.votes, weights if said.sizes is None else sized, OWN_DECISION).signal

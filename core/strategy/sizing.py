@@ -55,7 +55,7 @@ class ValueAtRisk:
 
 @dataclass(frozen=True, slots=True)
 class Sizing:
-    """The size of each instrument's position at a full signal."""
+    """The size of each instrument's position when its signal is at full strength."""
 
     weight: NDArray[np.float64]
     """Each instrument's size as a fraction of equity; 0 or more."""
@@ -107,10 +107,10 @@ def _full_weights(
 
 
 def is_far_below(floor: float, volatility_max: float, level: float = _DEFAULTS.level) -> bool:
-    """Return True if a root mean square return of at most `volatility_max` guarantees a value at risk below `floor`.
+    """Return True if the value at risk is certain to be below `floor`, so that it need not be computed.
 
-    Neither the historical nor the normal value at risk exceeds the root mean square over sqrt(1 - level) (Chebyshev).
-    This bound settles most intraday steps.
+    `volatility_max` is an upper bound on the root mean square return. Neither the historical nor the normal value at
+    risk exceeds that over sqrt(1 - level) (Chebyshev). This test suffices for most intraday steps.
     """
     return volatility_max * volatility_max < floor * floor * (1.0 - level)
 
@@ -157,7 +157,7 @@ class Windows:
     """
 
     def __init__(self, closes: NDArray[np.float64], length: int) -> None:
-        """`closes` is [instruments, length + k - 1]; the last window ends at its last column."""
+        """Split `closes`, [instruments, length + k - 1], into k overlapping windows of `length` steps."""
         self._closes = closes
         self._length = length
 

@@ -75,7 +75,8 @@ OLD_RULES = (
 
 
 def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
-    """Add time to the two spans that cover the strategy. A cycle does this four times, and counts one call."""
+    """Add the time since `start_ns` to both strategy spans.
+    Four stages of a cycle call this; only one passes `count=1`, so that the spans show one call per cycle."""
     tracer.timed("strategy_signal_generation", start_ns, count)
     tracer.timed("strategy_execution", start_ns, count)
 
@@ -166,26 +167,27 @@ class Trader:
 
     @property
     def takes_time(self) -> bool:
-        """Whether the strategies are slow, so that `foresee` must be awaited before `judge`."""
+        """Whether the strategies are too slow to run inside `judge`, so that `foresee` must be awaited first."""
         return not (self._ensemble.is_quick or self.needs_books)
 
     @property
     def weighs_by_memory(self) -> bool:
-        """Whether the memory of closed trades weights the user strategies' agents; this needs more than one agent."""
+        """Whether the votes of user strategies are weighted by the trade memory. A single agent is never weighted."""
         return self._said is not None and self._ensemble.is_own and len(self._said.weights) > 1
 
     @property
     def needs_books(self) -> bool:
-        """Whether a strategy reads order books. These differ between nodes, so followers then check only the limits."""
+        """Whether a strategy reads order books.
+        Each node sees different order books, so followers then check proposals only against the limits."""
         return self._ensemble.needs("book")
 
     @property
     def names_prices(self) -> bool:
-        """Whether a strategy set its own limit prices at this step, which then do not indicate the market prices."""
+        """Whether a strategy set its own limit prices at this step. If so, they cannot serve as market prices."""
         return self._said is not None and self._said.limit_prices is not None
 
     def logged_cuts(self) -> dict[int, int]:
-        """Return the rules that reduced the orders of the last `propose`, as a bit mask for each such instrument."""
+        """Return, by instrument, a bit mask of the `Cut` rules that reduced its order in the last `propose`."""
         # The no-trade band is part of the built-in agents' own logic, so it counts as a cut only for a user's strategy.
         return {} if self._planned is None else self._planned.cut_masks(None if self._ensemble.is_own else Cut.BAND)
 
@@ -357,7 +359,7 @@ class Trader:
             self._view(leads=False)
 
     def _reach(self, step: int) -> int:
-        """Advance the feed to `step`, unless it is past that already, and return the step it is at."""
+        """Advance the feed to `step`, but never rewind it. Return the feed's current step."""
         return (self._advance(step) if self._step is None or step > self._step.number else self._step).number
 
     async def _ask(self, step: int, *, leads: bool) -> None:
@@ -368,8 +370,8 @@ class Trader:
                 self._asked_at = step
 
     def _view(self, *, leads: bool) -> Said:
-        """Return the strategies' votes for the current step; all 0 if a slow strategy was not awaited with
-        `foresee`."""
+        """Return the strategies' votes for the current step, computing them if needed.
+        If the strategies are slow and `foresee` was not awaited, all votes are 0."""
         step = self.step
         if self._asked_at != step:
             if self._ensemble.is_own:
@@ -403,7 +405,7 @@ class Trader:
         return Question(market, self._state.toggles, self._state.parameters, leads)
 
     def vote(self, tracer: CycleTracer) -> None:
-        """Combine the agents' votes, weighted by the memory, into the signals that `assess_risk` sizes."""
+        """Combine the agents' votes into one signal per instrument, weighting each agent by its past trades."""
         assert self._trajectories is not None
         start_ns = perf_counter_ns()
         said = self._view(leads=True)

@@ -34,7 +34,8 @@ _ENCODING: Final = INDEX["quic_message_serialization"], INDEX["quic_network_send
 
 
 def split_coordination(trace: SwarmTrace, cycle: CycleTrace) -> dict[str, Intervals]:
-    """Return the (start, end) intervals in ns of each of `PARTS`; empty unless all nodes' records cover the cycle."""
+    """Split a cycle's coordination time into the categories in `PARTS`, as (start, end) intervals in ns.
+    The result is empty unless every node's trace covers the cycle."""
     spans = np.array(cycle.intervals, np.int64).reshape(-1, 3)
     whole = spans[spans[:, 0] == _COORDINATION, 1:]
     nodes = {each.node for each in trace.activity}
@@ -78,7 +79,7 @@ def _covered(edges: NDArray[np.int64], intervals: NDArray[np.int64]) -> NDArray[
 async def with_steps_timed(
     work: Coroutine[Any, Any, _Result], record: Callable[[tuple[int, int, int]], None]
 ) -> _Result:
-    """Await `work`, and record (HANDLING, start, end) for each interval in which it runs rather than waits."""
+    """Await `work`, calling `record((HANDLING, start_ns, end_ns))` for each stretch that it runs between awaits."""
     return await _timed_steps(work, record)
 
 

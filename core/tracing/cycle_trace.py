@@ -127,7 +127,7 @@ class SwarmTrace:
     """The nodes' transport activity. Nodes of earlier releases report none."""
 
     def orders_of(self, cycle: CycleTrace) -> list[OrderInterval]:
-        """Return a cycle's order intervals, matched by market step, or by order id for those of the venue."""
+        """Return the intervals in which the gateway and the venue handled the orders of `cycle`."""
         named = {name for each in self.orders if each.step == cycle.step for name in each.orders}
         return [each for each in self.orders if each.step == cycle.step or (each.step < 0 and named & {*each.orders})]
 
@@ -142,14 +142,15 @@ class TraceBuffer:
     activity: deque[tuple[int, int, int]] = field(default_factory=lambda: deque(maxlen=WORK_KEPT))
 
     def add_consensus(self, start_ns: int, end_ns: int, cpu_ns: int) -> None:
-        """Record one run of the replica, and the part of it in which the node waited for the disk or a CPU core."""
+        """Record one run of the consensus replica. Time beyond `cpu_ns` counts as waiting for the disk or a core."""
         self.work.append((_CONSENSUS, start_ns, end_ns, -1))
         if cpu_ns < end_ns - start_ns:
             # Only the wait's length is known. A run sends, syncs and then applies, so put the wait in the middle.
             self.activity.append((OFF_CPU, start_ns + cpu_ns // 2, end_ns - cpu_ns // 2))
 
     def timed(self, work: Work, act: Callable[..., Any], *, names_step: bool = False) -> Callable[..., Any]:
-        """Wrap `act` so that each call is recorded as `work`. If `names_step`, its first argument is the step."""
+        """Wrap `act` so that the time of each call is recorded as `work`.
+        If `names_step` is set, the first argument of each call is recorded as the market step."""
         append, clock, number = self.work.append, time.perf_counter_ns, int(work)
 
         def wrapped(*arguments: Any) -> Any:
@@ -162,7 +163,8 @@ class TraceBuffer:
         return wrapped
 
     def to_dict(self, after_ns: int = 0) -> dict[str, Any]:
-        """Return the intervals that ended after `after_ns`, for MessagePack. A negative value is relative to now."""
+        """Return the intervals that ended after `after_ns`, as plain values for a trace response.
+        A negative `after_ns` means that many nanoseconds ago."""
         if after_ns < 0:
             after_ns += time.perf_counter_ns()
         cycles = [
@@ -226,7 +228,7 @@ def gathered(answers: Iterable[Mapping[str, Any]]) -> SwarmTrace:
 
 
 def merged(answers: Sequence[Mapping[str, Any]]) -> SwarmTrace:
-    """Combine trace responses like `gathered`, but keep only the latest `CYCLES_KEPT` cycles and the work since."""
+    """Combine the processes' trace responses into one trace that covers only the latest `CYCLES_KEPT` cycles."""
     trace = gathered(answers)
     newest = trace.cycles[-CYCLES_KEPT:]
     since_ns = newest[0].start_ns if newest else 0
@@ -274,7 +276,7 @@ def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:
 
 
 def _part_overlapping(events: Iterable[dict[str, Any]]) -> None:
-    """Move each span that overlaps an earlier one on its thread to the next free thread."""
+    """Give overlapping spans of one thread different thread ids, so that a trace viewer draws them on separate rows."""
     ends: dict[tuple[int, int], list[float]] = {}
     for event in sorted((each for each in events if each["ph"] == "X"), key=lambda each: each["ts"]):
         lanes = ends.setdefault((event["pid"], event["tid"]), [])

@@ -40,7 +40,7 @@ class OtlpError(RuntimeError):
 
 
 class SpanKind(IntEnum):
-    """`Span.SpanKind` of trace/v1."""
+    """The values of OpenTelemetry's `Span.SpanKind` enumeration."""
 
     INTERNAL = 1
     SERVER = 2
@@ -181,7 +181,8 @@ def _places(trace: CycleTrace) -> dict[str, list[tuple[int, int, int]]]:
 
 
 def _parent(places: dict[str, list[tuple[int, int, int]]], span: int, start_ns: int, end_ns: int) -> int | None:
-    """Return the index of the shortest enclosing interval of the span's nearest ancestor; None for the root."""
+    """Return the index of the interval that is the parent of this one, or None if its parent is the root span.
+    The parent is the shortest enclosing interval of the nearest ancestor span that has one."""
     name = NAMES[span]
     while name != ROOT and (name := PARENT[name]) != ROOT:
         outer = [(b - a, place) for a, b, place in places.get(name, ()) if a <= start_ns and end_ns <= b]
@@ -315,7 +316,8 @@ def metrics_request(
     since_ns: int,
     starts: CounterStarts | None = None,
 ) -> bytes:
-    """Build an ExportMetricsServiceRequest: durations of all cycles since `since_ns`, and totals. Raises OtlpError."""
+    """Encode an ExportMetricsServiceRequest with a histogram of cycle durations and the swarm's counters.
+    The histogram starts at `since_ns`. Raises OtlpError."""
     starts = starts or CounterStarts()
     _, service, _, metrics_pb, common = _protobufs()
     request = service.ExportMetricsServiceRequest()

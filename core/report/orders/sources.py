@@ -44,7 +44,7 @@ Terms = tuple[int, int, int, int, int]
 
 
 class Report(NamedTuple):
-    """One execution report. The first seven fields are those that both a journal and the log store."""
+    """One execution report. Gateway journals and the log both store the first seven fields, so they can be compared."""
 
     sequence: int
     name: str
@@ -132,7 +132,8 @@ class OrderSources:
         return sorted(journals, key=lambda journal: (journal.generation, journal.reader.last_sequence))
 
     def _limit_journals(self) -> None:
-        """Set each journal's `counts_until` to the log's last report at the time when its gateway was replaced."""
+        """Set `counts_until`, the number of the last valid report, for the journal of each replaced gateway.
+        A report is valid only if it reached the log before the gateway was replaced."""
         for at, journal in enumerate(self.journals):
             later = [other for other in self.journals[at + 1 :] if other.generation > journal.generation]
             # A restored copy overlaps the journal that it was made from, and starts at the same report.
@@ -167,7 +168,7 @@ class OrderSources:
     # The nodes' copy
 
     def covered(self) -> list[tuple[int, int]]:
-        """Return the ranges (after, last] of log entries whose orders are on record, merged and in order."""
+        """Return the log index ranges for which order records exist, as merged and sorted (exclusive start, end)."""
         damaged = {name for name, _ in self.damage}
         files = [(file.after, file.last) for file in self._files if self._name(file) not in damaged]
         merged: list[tuple[int, int]] = []
@@ -212,7 +213,8 @@ class OrderSources:
     # Reports
 
     def reports(self) -> Iterator[Report]:
-        """Yield every report that the log holds or will hold, in order. Lost reports leave a gap in the numbers."""
+        """Yield the execution reports of the log and the journals, each once, by sequence number.
+        Valid reports that have not reached the log yet are included. Lost reports leave a gap in the numbers."""
         # Newer journals first: for equal keys, `merge` keeps the order of its arguments.
         journals = [self._journal_reports(at) for at in reversed(range(len(self.journals)))]
         before = None
@@ -271,7 +273,7 @@ def order_sources(session: Session, *, as_written: bool = False) -> Iterator[Ord
 
 
 def complete_reports(sources: OrderSources) -> Iterator[Report]:
-    """Yield `sources.reports()`. Raises ValueError if a report is missing or a fill cannot be attributed."""
+    """Yield all execution reports in order. Raises ValueError if a report, or the order of a fill, is missing."""
     remedy = "copy the missing `gateway*` or `node-*/history` folders into the session"
     last = 0
     for report in sources.reports():

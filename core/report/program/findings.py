@@ -43,7 +43,8 @@ class ProgramRun:
 
 
 def read_run(session: Session) -> ProgramRun:
-    """Read a program's recording. Raises RecordingError if it is unreadable or empty, SessionError for a swarm's."""
+    """Read the recording of a profiled program.
+    Raises RecordingError if it is unreadable or empty, and SessionError if the session is a swarm."""
     with contextlib.closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         end = recording.snapshot(recording.span_ns()[1], CYCLES_READ, 0, 0)
         if end.program is None:
@@ -114,7 +115,7 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
 
 
 def to_dict(report: ProgramReport) -> dict[str, Any]:
-    """Return the report for JSON: times in ms per cycle, shares from 0 to 1, ratios above 1 for faster."""
+    """Convert the report to JSON values. Times are ms per cycle, shares are 0 to 1; a ratio above 1 means faster."""
     program, table = report.run.program, report.table
     return {
         "session": report.session,

@@ -43,7 +43,7 @@ async def admitted(session: Session, role: str, stopping: asyncio.Event, say: Ca
 
 
 def awaited(session: Session, role: str) -> str:
-    """Describe what this host's process of `role` is waiting for to become a member; empty if it is not waiting."""
+    """Return a message saying what must happen before this host can join as `role`; empty if nothing is pending."""
     if not session.roster_file.exists():
         return "waiting for the first members: run `tradetui invite --found | ssh HOST tradetui join -`"
     is_waiting = joining_key_file(session, role).exists()

@@ -30,7 +30,8 @@ _SESSION_FILES: Final = ("instruments.json", "strategy", "market")
 
 
 class Input(msgspec.Struct, frozen=True):
-    """A file or folder that a setting names."""
+    """Describes input data that an invited host needs: market data, a pattern library or headlines.
+    If the data is not included in the invitation, the host checks its own copy against `digest`."""
 
     name: str
     digest: bytes
@@ -38,7 +39,7 @@ class Input(msgspec.Struct, frozen=True):
 
 
 class Invitation(msgspec.Struct, frozen=True):
-    """Everything that a host needs, except its key and its own secrets."""
+    """Everything that a new host needs to join a swarm, except its private key and the secret settings."""
 
     swarm: str
     settings: dict[str, bool | int | float | str]
@@ -64,7 +65,7 @@ class Invitation(msgspec.Struct, frozen=True):
 
 
 class Seal(msgspec.Struct, frozen=True, array_like=True):
-    """An operator's signature over an invitation. A join request repeats it, to show which invitation it answers."""
+    """An operator's signature over an invitation. A join request includes it to identify the invitation."""
 
     digest: bytes
     author: int
@@ -113,13 +114,14 @@ def invitation_to(session: Session, chain: RosterChain) -> Invitation:
 
 
 def input_path(name: str, value: str) -> Path | None:
-    """Return the file or folder that one of `INPUT_SETTINGS` names; None if it is built in or a URL."""
+    """Return the local path in the `value` of setting `name`; None if the value is empty, built-in data or a URL."""
     is_built_in = value in (SHIPPED_MARKETS if name == "data" else ("sample",))
     return None if not value or is_built_in or "://" in value else Path(value)
 
 
 def included_files(name: str, path: Path) -> dict[str, Path]:
-    """Return an input's files, keyed by their path in a session directory; empty if the input is too large."""
+    """Return the files at `path` to embed in an invitation, keyed by their destination in the session directory.
+    The result is empty if together they exceed `INPUT_BYTES_MAX`."""
     files = {f"inputs/{name}/{file.relative_to(path.parent).as_posix()}": file for file in _files_of(path)}
     return files if sum(file.stat().st_size for file in files.values()) <= INPUT_BYTES_MAX else {}
 

@@ -44,7 +44,8 @@ def own_identities(session: Session, role: str) -> list[tuple[Identity, RosterEn
 
 
 def joined_processes(session: Session, settings: Settings) -> tuple[str, ...]:
-    """Return the processes of a host that ran `tradetui join`, named by role: a member has no name until admitted."""
+    """Return the names of the processes to run on a host that has joined a swarm.
+    The names are roles, such as `node`, because a member gets its own name only when it is admitted."""
     roles = [role for role in ("gateway", "node", "recorder") if usable_key_files(session, role)]
     return ("venue", *roles) if "gateway" in roles and not settings.venue_address else tuple(roles)
 
@@ -61,7 +62,7 @@ def usable_key_files(session: Session, role: str) -> list[Path]:
 
 
 def store_listen_address(session: Session, role: str, listen: str) -> None:
-    """Keep the `--listen` of `tradetui join` for this host's process of `role`; empty means the roster's address."""
+    """Save the `--listen` address given to `tradetui join` for `role`. If empty, the roster's address applies."""
     if listen:
         replace_file(session.directory / f"listen-{role}", listen.encode(), durable=True)
     else:

@@ -26,7 +26,7 @@ COPIES_MAX: Final = 3
 
 
 class Part(StrEnum):
-    """A group of files. For `verify`, the first three must be copied in this order."""
+    """A group of a member's files that a client can download. `verify` needs the first three copied in this order."""
 
     VENUE = "venue"
     LOG = "log"
@@ -94,7 +94,7 @@ A file is listed before the archives that it refers to, so that a snapshot inclu
 
 
 def is_in_part(name: str, part: Part, member: str) -> bool:
-    """Return whether `name` is a relative path that this part of a member's records may contain."""
+    """Return whether the relative path `name` matches one of the file patterns that `FILES` allows for `part`."""
     patterns = (re.escape(pattern.format(member=member)) for pattern, _ in FILES[part])
     return any(re.fullmatch(pattern.replace(r"\*", r"[\w-]{1,80}"), name, re.ASCII) for pattern in patterns)
 
@@ -116,7 +116,7 @@ class Snapshot:
         self._copies.cleanup()
 
     def take(self, part: Part) -> dict[str, int]:
-        """Add the files of a part as they are now, and return their sizes by name."""
+        """Add the current files of the group `part` to the snapshot, and return their sizes by name."""
         sizes = {}
         for pattern, copy in FILES[part]:
             for path in sorted(self._directory.glob(pattern.format(member=self._member))):

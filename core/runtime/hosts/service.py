@@ -57,13 +57,13 @@ def own_version() -> str:
 
 
 class NoteBoard:
-    """The latest message that each recorder left for the other recorders (`core.recorder.notify.peers`), unparsed."""
+    """Lets recorders exchange messages (`core.recorder.notify.peers`): keeps each one's latest note, unparsed."""
 
     def __init__(self) -> None:
         self._notes: dict[int, bytes] = {}
 
     def exchange(self, sender: int, note: object) -> dict[str, object]:
-        """Store a note, and return the response that holds the earlier notes. Raises ValueError."""
+        """Store a recorder's note, and return the notes held before it. Raises ValueError for an invalid note."""
         if not isinstance(note, bytes) or len(note) > NOTE_BYTES_MAX:
             raise ValueError(f"a recorder's note must be at most {NOTE_BYTES_MAX:,} bytes")
         earlier = list(self._notes.values())
@@ -75,7 +75,7 @@ class NoteBoard:
 
 
 class MemberService:
-    """Serves one request at a time per client, and does its file work in threads."""
+    """Handles version, download and stop requests to a member, one at a time per client. File I/O runs in threads."""
 
     def __init__(self, directory: Path, endpoint: Endpoint, stop: Callable[[], None] = stop_this_process) -> None:
         """`directory` is the session directory. `stop` is called on a valid stop request."""

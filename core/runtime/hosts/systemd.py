@@ -60,7 +60,8 @@ def journal(severity: Severity, text: str) -> bool:
 
 @functools.cache
 def _writes_to_journal() -> bool:
-    """Return whether standard error is the journal. Desktop terminals also inherit JOURNAL_STREAM (systemd.exec(5))."""
+    """Return whether standard error goes to the systemd journal.
+    JOURNAL_STREAM must match the stream, because desktop terminals inherit the variable too (systemd.exec(5))."""
     if "JOURNAL_STREAM" not in os.environ:
         return False
     stream = os.fstat(2)

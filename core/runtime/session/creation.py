@@ -115,7 +115,8 @@ def _strategy_code(settings: Settings) -> tuple[dict[Path, bytes], dict[Path, Pa
 
 
 def _market_of(settings: Settings) -> Instruments | OpenedMarket | None:
-    """Return the live market or the recording's instruments; None for unreadable data, which start-up then reports."""
+    """Open the live market, or read the recording's instruments.
+    Return None if the recording is unreadable; that error is reported later, when the session starts."""
     from core.market.errors import MarketDataError
     from core.market.load import load_market
 

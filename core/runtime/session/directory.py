@@ -127,7 +127,7 @@ class Session:
         return self.program_file.exists()
 
     def must_be_swarm(self) -> None:
-        """Raise SessionError for the session of a profiled program."""
+        """Raise SessionError if this session holds a profiled program rather than a swarm."""
         if self.is_program:
             raise SessionError(
                 f"session {self.directory.name} is a profiled program, and this command needs a swarm; use attach, "
@@ -153,7 +153,7 @@ class Session:
 
     @property
     def pause_file(self) -> Path:
-        """The file that records until when this machine must send no requests to the live market's exchange."""
+        """The file that stores the end time of a pause in this machine's requests to the live market's exchange."""
         return self.market_folder / "pause"
 
     @property
@@ -187,7 +187,8 @@ class Session:
 
     @property
     def live_file(self) -> Path:
-        """The file with the outside venue's address that the user confirmed. It must outlive any gateway's folder."""
+        """The file that records the user's permission to trade on an external venue, as that venue's address.
+        It is outside the gateways' folders, so that it survives their loss."""
         return self.directory / "live-permission"
 
     def key_file(self, name: str) -> Path:
@@ -201,7 +202,7 @@ class Session:
             return False
 
     def _birthmark(self) -> bytes:
-        """Return a secret that distinguishes this session from any other later unpacked into the same directory."""
+        """Return a secret unique to this session, so that another session copied to the same path is not trusted."""
         return read_text(self.joined_file if self.is_joined else self.key_file("gateway"), MIB).encode()
 
     def mark_joined(self) -> None:
@@ -215,7 +216,8 @@ class Session:
                 set_trust_marker(self.directory, self._birthmark())
 
     def started_file(self, name: str) -> Path:
-        """Return the marker file that shows that process `name` has run. It is kept with the key, not with the log."""
+        """Return the marker file that shows that process `name` has run before.
+        It is stored with the keys, so that a node can tell a lost log from a first start."""
         return self.directory / "keys" / f"{name}.started"
 
     def folder(self, name: str) -> Path:
@@ -240,7 +242,8 @@ class Session:
         self._strategy_copy(file).write_bytes(code)
 
     def settings(self, *, to_run: bool = False) -> Settings:
-        """Return the session's settings. Raises ConfigError for invalid settings and, if `to_run`, for unknown ones."""
+        """Return the session's settings. Raises ConfigError if one is invalid.
+        Settings that this release does not know are an error only if `to_run` is set."""
         from core.runtime.settings import read_settings
 
         return read_settings(self.settings_file, to_run=to_run)
@@ -356,7 +359,8 @@ class Session:
             return False
 
     def is_remote(self) -> bool:
-        """Return whether the swarm's state must be requested from its members, as no local supervisor runs them all."""
+        """Return whether the swarm runs on several hosts, or runs here without a supervisor.
+        Its status must then be requested from the members."""
         return self.is_spread() or (is_in_use(self.directory) and self.running() is None and not self.is_program)
 
     def must_run(self) -> None:

@@ -36,7 +36,8 @@ def in_use(directory: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def exclusive(directory: Path) -> Iterator[bool]:
-    """Yield False if a process is inside `in_use`. Otherwise yield True, and block `in_use` until the block ends."""
+    """Try to lock the session exclusively, without waiting. Yield False if another process is using it.
+    While the lock is held, `in_use` waits."""
     with _opened(directory) as descriptor:
         free = True
         try:

@@ -20,7 +20,7 @@ _BEFORE_COMMENT = re.compile(r"""(?:"(?:[^"\\]|\\.)*+"|'[^']*+'|[^"'#])*+(?=#)""
 
 
 def with_text(settings: Settings, name: str, text: str) -> Settings:
-    """Return `settings` with one value changed to the typed text. Raises ConfigError naming the allowed values."""
+    """Return a copy of `settings` with `name` parsed from `text`. Raises ConfigError naming the allowed values."""
     if name not in Settings.model_fields:
         raise ConfigError(f"{name}: there is no such setting")
     try:
@@ -35,7 +35,7 @@ def settings_of(path: Path) -> Settings:
 
 
 def overridden(path: Path, changes: Mapping[str, object]) -> tuple[str, ...]:
-    """Return the environment variables that override the written `changes`. Raises ConfigError."""
+    """Return the environment variables that override `changes`, just written to `path`. Raises ConfigError."""
     resolved = settings_of(path)
     return tuple(
         f"{ENVIRONMENT_PREFIX}{name.upper()}" for name, value in changes.items() if getattr(resolved, name) != value

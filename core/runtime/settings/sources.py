@@ -67,7 +67,7 @@ def _parsed(path: Path, text: str) -> dict[str, Any]:
 
 
 def _validated(values: Mapping[str, Any], *, are_complete: bool = False) -> Settings:
-    """Build settings from outside values and, unless they `are_complete`, the environment.
+    """Build settings from untrusted `values`. Missing values come from the environment, unless `are_complete`.
 
     Raises ValidationError or ConfigError.
     """
@@ -124,9 +124,9 @@ def read_settings(path: Path, *, to_run: bool = True) -> Settings:
 
 
 def _stored(written: Mapping[str, Any]) -> Settings:
-    """Build settings from stored values. Every setting is passed explicitly, which overrides the environment.
+    """Build settings from the values stored in a session, ignoring the environment.
 
-    A session without `rules` comes from release 0.1, and one without `data_reading` needs that release's reader.
+    If `rules` or `data_reading` is missing, it gets the value that reproduces the behaviour of release 0.1.
     """
     from net.consensus.certificate import FIRST_RULES  # imports cryptography, which `--help` does not need
 

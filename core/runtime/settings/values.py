@@ -33,7 +33,8 @@ _PAIRS: Final = ("data_reading", "lot_sizes", "strategy_parameters", "starting_h
 
 @functools.cache
 def parsers() -> dict[str, Callable[[Any], object]]:
-    """Return, by setting, the parser that raises ValueError for a bad value. `--help` does not need these imports."""
+    """Return the parsers of the settings that have their own syntax, by name. Each raises ValueError for a bad value.
+    The imports are local so that `--help` does not wait for them."""
     from core.market.live.live_market import parse_market, parse_step
     from core.market.pace import parse_pace
     from core.protocols.fix.party import parse_fields, parse_questions
@@ -71,7 +72,7 @@ def as_text(name: str, value: Any) -> Any:
 
 
 def _flattened(table: dict[str, Any]) -> list[tuple[str, Any]]:
-    """Undo TOML's reading of `BRK.B = 1` and `my_strategy.fast = 20` as nested tables."""
+    """Return a table's (key, value) pairs, restoring dotted keys such as `BRK.B`, which TOML reads as nested tables."""
     pairs = []
     for key, value in table.items():
         inner = value if isinstance(value, dict) else None
@@ -112,7 +113,7 @@ def parse_holdings(text: str) -> tuple[tuple[str, float, float], ...]:
 
 
 def parse_alert_target(text: str) -> str:
-    """Return a webhook URL, or a command whose program is found from any folder.
+    """Validate the webhook URL or command that receives alerts. A command's program path is made absolute.
 
     Raises ValueError, whose message never quotes `text`.
     """

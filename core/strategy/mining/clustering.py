@@ -270,8 +270,8 @@ def _shifted_totals(
 
 
 def _shifts(settings: MiningSettings, steps: int) -> list[int]:
-    """Return distinct circular shifts, counted in candidates, of at least a window plus its horizon in both
-    directions."""
+    """Return up to `SHIFTS` offsets by which to rotate an instrument's `steps` candidates against their returns.
+    Each offset moves them by at least a window plus its horizon, whichever way round it is measured."""
     least = -(-(settings.window + settings.horizon) // settings.stride)
     free = max(0, steps - 2 * least + 1)
     chosen = np.arange(free)
@@ -326,7 +326,7 @@ class Labels:
         return together[first - numbers.start * self.chunk :][: stop - first]
 
     def members(self, clusters: int) -> list[NDArray[np.int64]]:
-        """Return each cluster's candidate numbers in ascending order, sampled evenly down to `MEMBERS_MAX`."""
+        """Return the numbers of each cluster's members, ascending. Large clusters are sampled down to `MEMBERS_MAX`."""
         counts = np.zeros(clusters, np.int64)
         for _, labels in self.parts():
             counts += np.bincount(labels, minlength=clusters)

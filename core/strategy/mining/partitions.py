@@ -34,11 +34,11 @@ _FORMAT: Final = 5
 
 
 def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.float64]:
-    """Return the closes of the library's part of a recording, as a memory-mapped float64[instruments, rows].
+    """Return the closes from which patterns are mined, as a memory-mapped float64[instruments, rows].
 
-    `digest`, unless empty, is the recording's expected digest. For `reading`, see `core.market.load.load_market`.
-    Raises MarketDataError if the recording is refused, ValueError if this machine's copy has another digest, and
-    OSError if the cache cannot be written.
+    `digest`, unless empty, is the recording's expected digest. `reading` is the setting `data_reading`. Raises
+    MarketDataError if the recording is invalid, ValueError if this machine's copy has another digest, and OSError if
+    the cache cannot be written.
     """
     found = partitions_of(source, reading)
     if digest and found.digest != digest:
@@ -50,7 +50,8 @@ def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.fl
 
 
 def partitions_of(source: str, reading: str = "") -> Partitions:
-    """Return this machine's partitions of the recording, creating them if needed. Raises MarketDataError or OSError."""
+    """Return the recording's closes, split by instrument, from this machine's cache, which is filled if needed.
+    Raises MarketDataError or OSError."""
     return _partitions(source, reading, _key(source, reading))
 
 

@@ -31,7 +31,8 @@ Numbers = NDArray[np.int32] | NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """The candidate windows of a recording: for each instrument, those ending at range(first_end, stop_end, stride)."""
+    """The price windows of a recording that are candidates for patterns.
+    Each instrument has one window ending at each row in `range(first_end, stop_end, stride)`."""
 
     source: str
     window: int
@@ -194,7 +195,7 @@ class DaskCluster:
             raise WorkersError(mask_text(f"no Dask scheduler answers at {address}: {error}", address)) from None
 
     def results(self, tasks: Sequence[Any]) -> Iterator[tuple[int, Any]]:
-        """Yield each task's index and result. Only a few are submitted at a time, as each carries the medoids."""
+        """Yield each task's index and result. Tasks are submitted a few at a time, as each holds all the medoids."""
         futures: dict[Any, int] = {}
 
         def submit(number: int, task: Any) -> Any:

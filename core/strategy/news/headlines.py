@@ -82,9 +82,9 @@ def load_sample() -> tuple[LabelledHeadline, ...]:
 
 
 class SampleHeadlines:
-    """Serves the sample headlines with a fixed stride, so that every node gets the same ones at the same step.
+    """Serves the sample headlines in a fixed order, so that every node gets the same ones at the same step.
 
-    A headline about an instrument that is not traded is assigned to one that is, so that every market gets news.
+    A headline about an instrument that is not traded is reassigned to a traded one, so that every market gets news.
     """
 
     caption = SAMPLE_CAPTION
@@ -215,7 +215,7 @@ class RssHeadlines:
         return entries
 
     def _parse(self, document: bytes, content_type: str = "") -> list[FeedEntry]:
-        """Parse each version of the document only once, because parsing can be slow. A repeat yields no entries."""
+        """Return the document's entries, or an empty list if it is unchanged since the last call: parsing is slow."""
         version = hash((document, content_type))
         if self._parsed is None or self._parsed[0] != version:
             try:

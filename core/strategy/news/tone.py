@@ -115,7 +115,8 @@ def score(text: str) -> float:
 
 
 def _value(words: list[str], at: int, spoken_for: set[int]) -> float:
-    """Score a word such as "rises" at index `at` by its subject, and add the subject's index to `spoken_for`."""
+    """Score the direction word `words[at]` by its subject: "profit rises" is good, "loss rises" is bad.
+    The subject's index is added to `spoken_for`, so that the subject is not scored again."""
     word = words[at]
     comparison = word == "more" and at + 1 < len(words) and words[at + 1] == "than"
     if not comparison:

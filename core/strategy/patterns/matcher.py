@@ -58,7 +58,7 @@ class PatternMatcher:
         return True
 
     async def forecast(self, closes: NDArray[np.float64], kernel: DtwKernel, tracer: CycleTracer) -> PatternForecast:
-        """Forecast returns from what followed the patterns nearest to `closes`, [instruments, window steps]."""
+        """Find the patterns most similar to `closes`, [instruments, window steps], and forecast from their returns."""
         live = self._live_windows(closes)
         neighbours = self._neighbours
         if kernel is DtwKernel.AUTO:
@@ -70,7 +70,7 @@ class PatternMatcher:
         return forecast_from_neighbours(indices, distances, self._forward_return)
 
     def _live_windows(self, closes: NDArray[np.float64]) -> SlidingWindows:
-        """Slide the previous windows if `closes` are one step later; otherwise build new ones."""
+        """Return the price windows to match. If `closes` advanced by one step, the previous windows are updated."""
         live = self._live
         if live is not None and live.values[:, 1:].tobytes() == closes[:, :-1].tobytes():
             slide(live, closes[:, -1])

@@ -39,7 +39,8 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Books:
-    """A copy of the account, so that another thread may read it. Lists are by instrument, in ticks and lots."""
+    """A copy of the account at one step, safe to read from another thread.
+    The lists have one value per instrument; prices are in ticks and quantities in lots."""
 
     step: int
     closes: list[int]
@@ -108,8 +109,8 @@ class Books:
         return spec.quantity(np.array(self.expected_lots, np.int64))
 
     def courses(self) -> list[Course]:
-        """Return each position's entry price, bars held, and best and worst price. An unfilled one opens at the
-        close."""
+        """Return each position's entry price, bars held, best price and worst price.
+        A position whose opening order is still in flight counts as entered at the current close."""
         step, courses = self.step, []
         tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
         each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)

@@ -33,7 +33,8 @@ _LOT_SIZE: Final = Cut.LOT_SIZE
 
 @dataclass(slots=True)
 class Plan:
-    """The decisions of one step, and the rules that reduced them. Lists are by instrument, except for `orders`."""
+    """The targets and orders of one step, and the rules that made them smaller than the strategy wanted.
+    All lists except `orders` have one value per instrument."""
 
     step: int
     closes: list[int]
@@ -48,7 +49,8 @@ class Plan:
     cut_instruments: Mapping[Cut, set[int]]
 
     def cut_masks(self, ignored: Cut | None = None) -> dict[int, int]:
-        """Return a bit mask, for each instrument that has any, of the rules other than `ignored` that cut its order."""
+        """Return, by instrument, a bit mask of the `Cut` rules that reduced its order, leaving out `ignored`.
+        Instruments whose mask would be 0 are omitted."""
         masks: dict[int, int] = {}
         for cut, instruments in self.cut_instruments.items():
             bit = 1 << (cut - 1)
@@ -89,9 +91,10 @@ class OrderRules(Protocol):
 
 
 class Orders:
-    """Builds the plan of one step: set `targets`, call `rebalance` or `reach` for what may be traded, then `plan`.
+    """Builds the `Plan` of one step. Set the targets with `aim`, create orders with `rebalance` or `reach`, call
+    `plan`.
 
-    `aim` and `rebalance` take many instruments, because a call for each would cost more than its arithmetic.
+    `aim` and `rebalance` take many instruments at once, because the call overhead would exceed the arithmetic.
     """
 
     def __init__(
@@ -102,7 +105,7 @@ class Orders:
         order_lots: Sequence[int],
         grids: Sequence[OrderGrid] = (),
     ) -> None:
-        """Quantities are multiples of `order_lots`, by instrument, unless the venue's rules are known as `grids`."""
+        """`order_lots` is each instrument's quantity step. `grids`, the venue's order rules, override it if given."""
         self._books = books
         self._limits = limits
         self._config = config
@@ -124,7 +127,8 @@ class Orders:
         """Instruments whose position the VaR limit shrinks although the signal still favours it."""
 
     def set_scale(self, var_scale: float, gross_scale: float, equity_max: float) -> None:
-        """Scale all weights for value at risk and for leverage, and apply them to at most `equity_max` quanta."""
+        """Set how target weights are converted to money.
+        Each weight is multiplied by both scales and by the equity, which is capped at `equity_max` quanta."""
         equity = self._books.equity
         self._scale = var_scale * gross_scale
         self._equity = equity_max if equity > equity_max else equity if equity > 0 else 0
@@ -167,7 +171,7 @@ class Orders:
         return lots - rest if lots > 0 else lots + rest
 
     def still_allowed(self, at: int, target: int) -> int:
-        """Reduce an earlier, unreached target to what the position limits allow at the current close."""
+        """Cap `target`, an earlier step's target for instrument `at`, at the position limit for the current close."""
         side = 1 if target > 0 else -1
         value_max = self._position_max if side > 0 else self._short_max
         allowed = int(value_max / self._books.closes[at])
@@ -178,8 +182,8 @@ class Orders:
         return side * allowed
 
     def rebalance(self, instruments: Iterable[int], sizes: Sequence[float], signals: Sequence[float]) -> None:
-        """Trade `instruments` to the edge of the no-trade band around their targets. `sizes` are full position
-        weights."""
+        """Order enough of each instrument to bring its position to the edge of the no-trade band around its target.
+        The band's width is proportional to `sizes`, the fractions of equity held at a full signal."""
         closes, positions, targets = self._books.closes, self._books.expected_lots, self.targets
         scale, equity, longest, is_risk_scaled = self._scale, self._equity, self._position_max, self._is_risk_scaled
         band, order_lots, cuts = self._config.rebalance_fraction, self._order_lots, self._cuts

@@ -26,7 +26,7 @@ class AnswerError(Exception):
 
 
 class Options(NamedTuple):
-    """The exits and the rebalancing rule of `Targets`. The fractions are float64[n], NaN where there is no exit."""
+    """The validated exit and rebalancing fields of `Targets`, one value per instrument. NaN means no exit."""
 
     stop_loss: NDArray[np.float64]
     take_profit: NDArray[np.float64]
@@ -205,7 +205,7 @@ def _aligned_signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) 
 
 
 def _aligned(field: str, value: Any, names: Sequence[str], missing: float, kind: str = "symbol") -> Any:
-    """Return a labelled value as a list in the order of `names`, and any other value unchanged."""
+    """Convert a dict, Series or DataFrame to a list in the order of `names`. Return any other value unchanged."""
     pairs = _labelled(value)
     return value if pairs is None else _in_order(field, pairs, names, missing, kind)
 

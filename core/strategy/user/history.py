@@ -53,7 +53,7 @@ class _Block:
 
 
 class BarHistory:
-    """Converts each bar to quote currency and units once, when a strategy first needs it."""
+    """The price history for strategies. Each bar is converted from ticks and lots on first use, and then cached."""
 
     def __init__(self, data: MarketData) -> None:
         self._data = data
@@ -99,7 +99,7 @@ class BarHistory:
 
 @dataclass(frozen=True, slots=True)
 class PastBars:
-    """The history at one step; implements `core.strategy.api.Past`."""
+    """The bars that are available at one step; implements `core.strategy.api.Past`."""
 
     close_block: _Block
     bar_block: _Block

@@ -39,9 +39,10 @@ _TIMERS: Final = {signal.SIGPROF: signal.ITIMER_PROF, signal.SIGALRM: signal.ITI
 
 
 def run_trial(module: str, arguments: Sequence[str], sources: Sequence[StrategySource]) -> Generator[None, None, None]:
-    """Run `module`, which calls `serve_trial`, and yield while it runs. Closing the generator ends the child.
+    """Test-load the strategies in a child process that runs `module`, which must call `serve_trial`.
 
-    Raises ConfigError with the child's refusal, or with the place where it was stopped.
+    Yields repeatedly while the child runs; closing the generator kills it. Raises ConfigError if the child rejects a
+    strategy, crashes or times out.
     """
     request = {"arguments": arguments, "path": list(map(str, sys.path)), "limits_s": (IMPORT_CPU_MAX_S, IMPORT_MAX_S)}
     deadline_s = time.monotonic() + _START_MAX_S + len(sources) * IMPORT_MAX_S
@@ -84,7 +85,8 @@ def _drain(pipe: IO[bytes], printed: bytearray) -> None:
 
 
 def _stopped(source: StrategySource, code: int | None, stack: str) -> str:
-    """Explain why the child gave no verdict. `code` is None if the parent ended it."""
+    """Return the error message for a strategy whose import timed out or crashed the child process.
+    `code` is the child's exit code, or None if the parent killed it."""
     place = source.module
     if source.file is not None:
         frame = re.search(rf'File "(?:.*/)?{re.escape(source.file.name)}", line (\d+)', stack)
