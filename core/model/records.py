@@ -26,6 +26,7 @@ from core.model.phase import RunState
 from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
 from core.model.toggles import Toggles
+from core.model.traced_cycles import TracedCycle
 from core.model.trade_changes import ChangeCount, TradeChanges, kind_of_veto
 from net.frozen import dataclass
 
@@ -333,6 +334,9 @@ class SwarmSnapshot:
     """`host:port` of each member by its name, such as `node-1`; empty for a swarm on one machine."""
     program: ProgramStatus | None = None
     """Set if the cycles come from a program under `tradetui profile`; there are then no nodes, venue or orders."""
+    traced: tuple[TracedCycle, ...] | None = None
+    """The slow and usual cycles that `core.model.traced_cycles.worth_keeping` selects, by cycle number. They arrive a
+    second or two after their records. None if the source traces no cycles, like a recording of an earlier release."""
 
     @property
     def loop(self) -> Loop:

@@ -535,7 +535,7 @@ _SNAPSHOTS = msgspec.msgpack.Encoder(enc_hook=plain_number)
 
 def pack_snapshot(snapshot: SwarmSnapshot) -> bytes:
     """Encode a snapshot, without its cycles, as a MessagePack map."""
-    return _SNAPSHOTS.encode(replace(snapshot, cycles=()))
+    return _SNAPSHOTS.encode(replace(snapshot, cycles=(), traced=None))
 
 
 def snapshot_from_dict(values: dict[str, Any]) -> SwarmSnapshot:
