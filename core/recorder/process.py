@@ -144,7 +144,7 @@ class Recorder:
 
 
 def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -> None:
-    """Add the cycles of `snapshot` that a stopped session's recording lacks.
+    """Add the cycles and traces of `snapshot` that a stopped session's recording lacks.
 
     The recorder may have been killed, or starved of CPU time. Raises RecordingError if the file cannot be written.
     """
@@ -154,6 +154,10 @@ def complete_recording(session: Session, snapshot: SwarmSnapshot, mb_max: int) -
         if recorder.lacks(snapshot):
             recorder.take(snapshot)
             recorder.write()
+        elif snapshot.traced:
+            recording.add_traced(snapshot.traced)
+            if recording.bytes_on_disk() > mb_max * 1_000_000:
+                recording.drop_older_half()
     except duckdb.Error as error:
         raise RecordingError(
             f"the recording {recording.path} is missing cycles and cannot be written: {error}"

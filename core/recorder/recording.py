@@ -2,6 +2,7 @@
 
 Cycles are plain columns, one for each span and kind of time, so any SQL or Parquet reader can use them
 (`core.recorder.cycle_table`). The state of the swarm or program is stored once per second as MessagePack, for replay.
+Slow cycles are also stored with their traces (`core.recorder.traced_table`).
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ from core.market import sql
 from core.model.loop import Span, SpanTree
 from core.model.messages import plain_number
 from core.model.price_chart import ChartFill, PriceChart
-from core.model.records import INJECTED_FAULT, CycleRecord, EventRow, OrderRow, SwarmSnapshot
+from core.model.records import INJECTED_FAULT, CycleRecord, EventRow, OrderRow, Severity, SwarmSnapshot
 from core.model.toggles import Toggles, from_dict
+from core.model.traced_cycles import TracedCycle
 from core.recorder.cycle_table import ARRAYS as ARRAYS
 from core.recorder.cycle_table import (
     NULLABLE,
@@ -42,6 +44,7 @@ from core.recorder.cycle_table import (
 )
 from core.recorder.cycle_table import SCALARS as SCALARS
 from core.recorder.masking import mask_state, masked_query
+from core.recorder.traced_table import TRACED_TABLE, TracedReader, damage_sentence, store_traced
 from core.runtime.masking import mask_text
 
 _ENDED_NS = "started_ns + CAST(floor(wall_ms * 1e6) AS BIGINT)"
@@ -112,6 +115,7 @@ class SessionRecording:
         self.path = path
         self._read_only = read_only
         self._shown: _Shown | None = None
+        self.traced = TracedReader(self._query_traced)
         try:
             self._db = self._connect()
             try:
@@ -142,7 +146,7 @@ class SessionRecording:
     def _refuse_views(self) -> None:
         """Raise RecordingError if a table is really a view, whose stored query could run forever."""
         views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
-        if any(name in (*TABLES, "dropped", SPANS_TABLE) for (name,) in views):
+        if any(name in (*TABLES, "dropped", SPANS_TABLE, TRACED_TABLE) for (name,) in views):
             self._db.close()
             raise RecordingError(
                 f"{self.path} is not a recording: the database holds a stored query in place of a table"
@@ -220,6 +224,18 @@ class SessionRecording:
         assert row is not None
         return row[0]
 
+    def _query_traced(self, query: str, *values: object) -> list[Any]:
+        try:
+            return self._db.execute(query, values).fetchall()
+        except duckdb.Error as error:
+            reason = str(error).partition("\n")[0]
+            raise RecordingError(f"the slow cycles in {self.path} are damaged and cannot be read: {reason}") from None
+
+    def add_traced(self, traced: Sequence[TracedCycle]) -> None:
+        """Store those of `traced` that are neither stored already nor among the cycles that were deleted."""
+        dropped = self.newest_dropped_cycle()
+        store_traced(self._db, (each for each in traced if each.cycle > dropped))
+
     def append(self, moments: Sequence[Moment]) -> None:
         """Write `moments` in one transaction."""
         self._shown = None
@@ -239,6 +255,8 @@ class SessionRecording:
         if orders:
             seen_ns = np.repeat([moment.state.taken_ns for moment in moments], [len(m.orders) for m in moments])
             self._insert("orders", {"seen_ns": seen_ns} | _order_columns(orders))
+        if traced := [moment.state.traced for moment in moments if moment.state.traced is not None]:
+            self.add_traced([each for kept in traced for each in kept])
         self._db.commit()
         if self._wal_bytes() < wal_bytes:
             # DuckDB has merged its log into the file. It would cache those blocks until it reaches its memory limit,
@@ -287,6 +305,9 @@ class SessionRecording:
             self._db.execute(f"CREATE TABLE half.{SPANS_TABLE} AS SELECT * FROM {SPANS_TABLE}")
         gone = f"SELECT cycle FROM cycles WHERE NOT {is_newer['cycles']} UNION ALL SELECT cycle FROM dropped"
         self._db.execute(f"CREATE TABLE half.dropped AS SELECT max(cycle) AS cycle FROM ({gone})")
+        if self.traced.exists():
+            newer = "cycle > (SELECT coalesce(max(cycle), 0) FROM half.dropped)"
+            self._db.execute(f"CREATE TABLE half.{TRACED_TABLE} AS SELECT * FROM {TRACED_TABLE} WHERE {newer}")
         self._db.execute("CHECKPOINT half")
         self._db.execute("DETACH half")
         self._db.close()
@@ -302,7 +323,8 @@ class SessionRecording:
     def export_parquet(self, directory: Path) -> list[Path]:
         """Write each table to `directory` as a Parquet file. Cycles and orders get a column `market_time` (UTC)."""
         directory.mkdir(parents=True, exist_ok=True)
-        tables = TABLES if self.tree.is_swarm else ("cycles", SPANS_TABLE, "states", "events")
+        tables = [*TABLES] if self.tree.is_swarm else ["cycles", SPANS_TABLE, "states", "events"]
+        tables += [TRACED_TABLE] if self.traced.exists() else []
         paths = {table: directory / f"{table}.parquet" for table in tables}
         self._db.close()  # The files that a connection may write are fixed when it is opened.
         self._db = self._connect(list(paths.values()))
@@ -377,7 +399,8 @@ class SessionRecording:
     def snapshot(self, at_ns: int, keep_cycles: int, keep_events: int, keep_orders: int) -> SwarmSnapshot:
         """Return the swarm's snapshot as of Unix time `at_ns`, or the first state if `at_ns` precedes it.
 
-        Raises RecordingError if the recording uses toggles that this release does not know.
+        A damaged trace is left out, and reported in an event. Raises RecordingError if the recording uses toggles that
+        this release does not know.
         """
         try:
             return self._snapshot(at_ns, keep_cycles, keep_events, keep_orders)
@@ -394,7 +417,7 @@ class SessionRecording:
         assert packed is not None
         state = snapshot_from_dict(msgpack.unpackb(mask_state(packed[0])))
         cycles = self._cycles(at_ns, keep_cycles)
-        cycles_total = cycles[-1].cycle if cycles else 0
+        cycles_total = last_cycle = cycles[-1].cycle if cycles else 0
         if (program := state.program) is not None:
             cycles_total = max(cycles_total, state.cycles_total) if cycles else 0  # not every cycle is timed
             if cycles and program.open_spans and cycles[-1].started_ns >= program.open_spans[0].started_ns:
@@ -412,6 +435,8 @@ class SessionRecording:
         )
         for row in orders:
             del row["place"]
+        traced, damaged = self.traced.kept(last_cycle) if self.traced.exists() else (None, [])
+        notes = [EventRow(state.taken_ns, Severity.WARNING, "replay", damage_sentence(damaged))] if damaged else []
         return replace(
             state,
             taken_ns=at_ns,
@@ -419,7 +444,8 @@ class SessionRecording:
             cycles=cycles,
             cycles_total=cycles_total,
             toggles=cycles[-1].toggles if cycles else state.toggles,
-            events=tuple(event_from_dict(row) for row in reversed(events)),
+            events=(*map(event_from_dict, reversed(events)), *notes),
+            traced=traced,
             orders=tuple(order_from_dict(row) for row in orders),
         )
 
