@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -23,6 +23,7 @@ from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
     from core.report.layout import Document
+    from core.report.slow_causes import SlowCauses
     from core.runtime.session import Session
 
 _WITHOUT_PLOTS = "To get the plots, install matplotlib (the extra 'report') and write the report again."
@@ -64,6 +65,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     from core.report.plots import draw
     from core.report.profit import equity_curve
     from core.report.report import make_report, to_dict
+    from core.report.slow_causes import read_slow_causes, with_slow_causes
     from core.runtime.hosts.records import Part
 
     session = newest_session(arguments.session, console, ended=True, programs=True)
@@ -72,26 +74,37 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
         found.warn(console)
         evidence = read_evidence(found.session, toggles_of(arguments.toggles))
+        slow = read_slow_causes(found.session)
         try:
             earned = equity_curve(found.session)
         except (SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.
             earned = None
     report = make_report(evidence, parse_days(arguments.days), earned)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    return _write(document_of(report), lambda: to_dict(report), lambda: draw(report), about, arguments, console)
+    document = with_slow_causes(document_of(report), slow)
+    return _write(
+        document, lambda: to_dict(report) | _slow_field(slow), lambda: draw(report), about, arguments, console
+    )
 
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
     from core.report.plots import draw_program
     from core.report.program.document import document_of, short_names
     from core.report.program.findings import make_program_report, to_dict
+    from core.report.slow_causes import read_slow_causes, with_slow_causes
 
     if arguments.days:
         raise ConfigError("--days ranks a swarm's optimisations, and this session is a profiled program; omit it")
     report = make_program_report(session, toggles_of(arguments.toggles))
     about = f"{len(report.cycles):,} cycles of {report.session}"
     plots = partial(draw_program, report, short_names(report))
-    return _write(document_of(report), partial(to_dict, report), plots, about, arguments, console)
+    slow = read_slow_causes(session)
+    document = with_slow_causes(document_of(report), slow)
+    return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
+
+
+def _slow_field(slow: SlowCauses | None) -> dict[str, Any]:
+    return {"slow_causes": None if slow is None else asdict(slow)}
 
 
 def _write(

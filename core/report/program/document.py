@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Final
 
 from core.analysis.experiment_log import ExperimentState
+from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
 from core.model.loop import UNTIMED, function_of
@@ -104,10 +105,12 @@ def _stages(report: ProgramReport) -> Section:
 
 def _slowest(report: ProgramReport) -> Section:
     names, items = short_names(report), []
+    explained = {each.cycle: sentence(each) for each in report.run.end.traced or () if each.verdict is not None}
     for record in report.slowest:
         shares = [(name, own_ms / record.wall_ms) for name, own_ms in cycle_parts(record)[:PARTS_SHOWN]]
         parts = ", ".join(f"{names[name]} {share:.0%}" for name, share in shares if share >= PART_SHARE_MIN)
-        items.append(f"Cycle {record.cycle:,} took {duration(record.wall_ms)}: {parts or 'no stage stands out'}.")
+        opening = explained.get(record.cycle, f"Cycle {record.cycle:,} took {duration(record.wall_ms)}.")
+        items.append(f"{opening} By stage, including pauses and waits: {parts or 'none stands out'}.")
     return Section("Slowest cycles", (Figure("cycles", f"Each cycle's time. {_footing(report)}."), Items(tuple(items))))
 
 
