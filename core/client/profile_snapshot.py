@@ -18,6 +18,7 @@ from typing import Any, Protocol
 
 from core.analysis.experiment_run import ToggledSwarm, put_back
 from core.analysis.statistics import span_summary, under
+from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles, in_words
 from core.runtime.plain_text import as_cell
@@ -157,6 +158,7 @@ _OPENED_BY = {
     "profile.pyisession": ("the same in pyinstrument's format", "`pyinstrument --load FILE`"),
     "diff.csv": ("what each function costs in `a` and in `b`, µs per decision", "a spreadsheet"),
     "trace.json": ("the last cycles on one time axis, with every process", "<https://ui.perfetto.dev>"),
+    SLOW_CYCLES_FILE: ("slow and usual cycles, with causes and critical paths", "<https://ui.perfetto.dev>"),
     "spans.csv": ("how long each part of a cycle takes", "a spreadsheet"),
     "spans.parquet": ("the same table", "DuckDB, pandas, Polars"),
     "toggles.json": ("which optimisations were on", "any editor"),
@@ -215,6 +217,10 @@ def write_export(
     write_spans(folder / "spans.csv", snapshot)
     if any(record.toggles == snapshot.toggles for record in snapshot.cycles):
         write_spans_parquet(folder / "spans.csv", folder / "spans.parquet")
+    if snapshot.traced:
+        (folder / SLOW_CYCLES_FILE).write_text(slow_cycle_trace(snapshot.traced), encoding="utf-8")
+    else:
+        about += f". There is no `{SLOW_CYCLES_FILE}`, because no cycle had been traced"
     write_index(folder, f"{about}.")
     return folder
 

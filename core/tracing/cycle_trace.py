@@ -260,16 +260,20 @@ def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:
     events += [{"ph": "M", "pid": n, "name": "process_name", "args": {"name": name}} for n, name in names.items()]
     for cycle in trace.cycles:
         root = {"cycle": cycle.cycle}
-        events.append(_event(cycle.leader, 0, tree.root, cycle.start_ns, cycle.end_ns, origin_ns) | {"args": root})
+        events.append(
+            complete_event(cycle.leader, 0, tree.root, cycle.start_ns, cycle.end_ns, origin_ns) | {"args": root}
+        )
         events += [
-            _event(cycle.leader, 1 + span, tree.names[span], start, end, origin_ns)
+            complete_event(cycle.leader, 1 + span, tree.names[span], start, end, origin_ns)
             for span, start, end in cycle.intervals
         ]
         events += [
-            _event(cycle.leader, _OWN_TRACK + name.count("/"), name, start, end, origin_ns)
+            complete_event(cycle.leader, _OWN_TRACK + name.count("/"), name, start, end, origin_ns)
             for name, start, end in cycle.own
         ]
-    events += [_event(w.node, 100 + w.work, WORK_NAMES[w.work], w.start_ns, w.end_ns, origin_ns) for w in trace.work]
+    events += [
+        complete_event(w.node, 100 + w.work, WORK_NAMES[w.work], w.start_ns, w.end_ns, origin_ns) for w in trace.work
+    ]
     events += [_order_event(each, origin_ns) for each in trace.orders]
     _part_overlapping(events)
     return json.dumps({"traceEvents": events, "displayTimeUnit": "ms"})
@@ -287,10 +291,11 @@ def _part_overlapping(events: Iterable[dict[str, Any]]) -> None:
 
 def _order_event(each: OrderInterval, origin_ns: int) -> dict[str, Any]:
     pid = VENUE_PID if each.stage is Stage.MATCH else GATEWAY_PID
-    event = _event(pid, 100 + each.stage, STAGE_NAMES[each.stage], each.start_ns, each.end_ns, origin_ns)
+    event = complete_event(pid, 100 + each.stage, STAGE_NAMES[each.stage], each.start_ns, each.end_ns, origin_ns)
     return event | {"args": {"step": each.step, "orders": list(each.orders)}}
 
 
-def _event(node: int, track: int, name: str, start_ns: int, end_ns: int, origin_ns: int) -> dict[str, Any]:
+def complete_event(node: int, track: int, name: str, start_ns: int, end_ns: int, origin_ns: int) -> dict[str, Any]:
+    """Return a slice of Chrome's trace event format for process `node` and thread `track`, timed from `origin_ns`."""
     times = {"ts": (start_ns - origin_ns) / 1e3, "dur": (end_ns - start_ns) / 1e3}
     return {"ph": "X", "pid": node, "tid": track, "name": name, **times}

@@ -1,4 +1,4 @@
-"""`tradetui export`: writes a session's recording and settled orders to Parquet files."""
+"""`tradetui export`: writes a session's recording and settled orders as Parquet, and slow cycles for Perfetto."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from rich.console import Console
 from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import FINISHED, add_session_argument, named_session, newest_session
+from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
 
 if TYPE_CHECKING:
+    from core.recorder.traced_table import TracedReader
     from core.runtime.session import Session
 
 
 def add_export_command(commands: Commands) -> None:
-    export = commands.add_parser("export", help="export a session's recording as Parquet files")
+    export = commands.add_parser("export", help="export a session's recording as Parquet files and a Perfetto trace")
     add_session_argument(export, f"{FINISHED}; or a recording.duckdb")
-    export.add_argument(
-        "directory", type=Path, metavar="DIR", help="directory for the Parquet files; created if missing"
-    )
+    export.add_argument("directory", type=Path, metavar="DIR", help="directory for the files; created if missing")
     add_local_flag(export)
     export.set_defaults(run=_export)
 
@@ -59,9 +59,10 @@ def recording_to_open(path: Path | None, console: Console) -> Path:
 
 
 def export_recording(path: Path, directory: Path, console: Console) -> None:
-    """Export the recording's tables to `directory` as Parquet. Raises RecordingError or SessionError.
+    """Export the recording's tables to `directory` as Parquet, and its slow cycles as a Chrome trace.
 
-    If the recording is still in its session directory, the settled orders are exported too.
+    If the recording is still in its session directory, the settled orders are exported too. Raises RecordingError or
+    SessionError.
     """
     from core.recorder.recording import SessionRecording
     from core.runtime.session import Session
@@ -70,12 +71,32 @@ def export_recording(path: Path, directory: Path, console: Console) -> None:
     try:
         for written in recording.export_parquet(directory):
             console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+        for remark in _export_slow_cycles(recording.traced, directory, console):
+            remarks(console).print(remark, style="yellow", highlight=False)
     finally:
         recording.close()
     session = Session(recording_of(path).resolve().parent)
     if session.settings_file.exists() and any(session.directory.glob("node-*/log")):
         written = _export_orders(session, directory)
         console.print(f"{written}  {written.stat().st_size:,} bytes", highlight=False)
+
+
+def _export_slow_cycles(table: TracedReader, directory: Path, console: Console) -> list[str]:
+    """Write the slowest and the latest slow cycles as a Chrome trace, and return a message for each omission."""
+    from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
+    from core.recorder.traced_table import TRACED_TABLE, damage_sentence
+
+    if not table.exists():
+        return [f"{SLOW_CYCLES_FILE} was not written: the recording is from a release that did not trace slow cycles"]
+    (traced, damaged), (_, slow, _), path = table.kept(), table.totals(), directory / SLOW_CYCLES_FILE
+    path.write_text(slow_cycle_trace(traced), encoding="utf-8")
+    console.print(f"{path}  {path.stat().st_size:,} bytes", highlight=False)
+    messages = [damage_sentence(damaged)] if damaged else []
+    if (count := sum(each.verdict is not None for each in traced)) + len(damaged) < slow:
+        messages.append(
+            f"{path.name} has the {count} slowest or latest of {slow:,} slow cycles in {TRACED_TABLE}.parquet"
+        )
+    return messages
 
 
 def _export_orders(session: Session, directory: Path) -> Path:
