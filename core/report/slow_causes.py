@@ -39,13 +39,14 @@ _REMEDIES: Final = {
     CycleCause.UNKNOWN: "Run `tradetui export`, and open slow_cycles.json in Perfetto to see what surrounds the wait.",
 }
 _SWARM_REMEDIES: Final = _REMEDIES | {
-    CycleCause.COMPUTING: "If the place is in your strategy, cache or vectorise its work. Otherwise turn on all"
-    " optimisations (key 9), or trade fewer instruments.",
+    CycleCause.COMPUTING: "If the place is in your strategy, cache or vectorise its work. Otherwise check that"
+    " all optimisations are on (key 9), or trade fewer instruments.",
     CycleCause.GARBAGE_COLLECTION: "If you run your own strategy, keep its history in arrays instead of many small"
-    " objects. Otherwise turn on batching (key b), which creates fewer messages.",
-    CycleCause.DISK: "Put the session on a local SSD that nothing else writes to. Batching (key b) needs fewer syncs.",
-    CycleCause.NETWORK: "Check the link to that process for delay and loss. Batching (key b) and optimistic execution"
-    " (key o) need fewer round trips; asynchronous confirmation (key c) does not wait for the venue.",
+    " objects. Otherwise check that batching is on (key b), which creates fewer messages.",
+    CycleCause.DISK: "Put the session on a local SSD that nothing else writes to. Check that batching is on (key b),"
+    " which needs fewer syncs.",
+    CycleCause.NETWORK: "Check the link to that process for delay and loss. Batching (key b), optimistic execution"
+    " (key o) and asynchronous confirmation (key c) each save round trips, so turn on any that is off.",
 }
 
 
@@ -104,7 +105,7 @@ def with_slow_causes(document: Document, slow: SlowCauses | None) -> Document:
     first, second, *others = document.sections
     if slow is not None and slow.causes:
         top = slow.causes[0]
-        summary = f"The largest cause of slow cycles: {CAUSE_NAMES[top.cause]}, with {top.share:.0%} of their excess."
+        summary = f"Main cause of slow cycles: {CAUSE_NAMES[top.cause]}, with {top.share:.0%} of their extra time."
         first = replace(first, blocks=(*first.blocks, Paragraph(summary)))
     return replace(document, sections=(first, second, Section("Why cycles were slow", _blocks(slow)), *others))
 

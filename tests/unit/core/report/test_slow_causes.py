@@ -51,7 +51,7 @@ def test_a_swarms_causes_are_ranked_by_their_excess(tmp_path, report):
         ["cpu_queue", 0.75, 1, "node-0", None],
         ["disk", 0.25, 3, "node-2", "log:sync:7"],
     ]
-    assert "The largest cause of slow cycles: waiting for a CPU, with 75% of their excess." in text
+    assert "Main cause of slow cycles: waiting for a CPU, with 75% of their extra time." in text
     assert "holds 4 slow cycles. To limit the cost of tracing, 4 more went untraced" in text
     assert "| disk | 25.0% | 100 ms | 3 | node 2 | sync (log, line 7) |" in text
     assert "- Cycle 4 took 70 ms, 60 more than usual: the gateway waited 60 ms for its disk" in text
