@@ -243,7 +243,7 @@ class MonitorApp(
         is_starved = self._pacer is not None and self._pacer.is_starved
         self._notice_starvation(is_starved)
         if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
-            self._poll(now_ns, is_starved)
+            self._poll(now_ns)
         self._history.add(live)
 
     def _notice_starvation(self, is_starved: bool) -> None:

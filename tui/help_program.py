@@ -17,7 +17,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "adds those. All own shares add up to 100 %, with “untimed” for time that no stage covers. “Mean” and “max” "
          "are per cycle and include nested stages. “+3” means that three nested stages are folded into the row; select "
          "a row to unfold them. ▶ marks a stage that has been running for a second or more. The figures cover up to "
-         "2,000 timed cycles with the current switches."),
+         "2,000 timed cycles with the current switches. " + help_texts.WAITING_BARS),
+        help_texts.TAIL,
         ("Slowest cycles", "This table lists the slowest timed cycles with the current switches since this monitor "
          "opened, each with its largest stages. A cycle is heavy if it takes more than three times the median."),
         ("Tries", "Each --try shows whether the new function's results were equal, its speed-up per call with a 95 % "
@@ -43,10 +44,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Flame view", help_texts.FLAME_VIEW),
         help_texts.HOTTEST,
     ),
-    "cycle": (
-        ("Timelines", "The slowest cycle and the latest one are each shown on a time axis, with a row for each "
-         "stage. Stages that are busy in the same column run concurrently. Refreshed every two seconds."),
-    ),
+    "cycle": help_texts.CYCLE,
 }  # fmt: skip
 
 EVERYWHERE: Final[Rows] = (
@@ -89,7 +87,9 @@ _KEYS: Final[dict[str, tuple[Key, ...]]] = {
     "Look": (
         Key("1 2 5 6", "screens", "screens: monitor, compare, profile, cycle",
             "screen_monitor screen_compare screen_profile screen_cycle"),
-        Key("[ ]", "previous, next", "profile screen: show the previous or next stage", "one_before next_one"),
+        Key("[ ]", "previous, next", "show the previous or next stage (profile screen) or cycle (cycle screen)",
+            "one_before next_one"),
+        Key("- +", "time range", "double or halve the time range of a cycle's timeline", "more_steps fewer_steps"),
         Key("space", "freeze", "freeze or unfreeze the figures; the program keeps running", "freeze"),
         Key("q", "quit", "leave the monitor; asks whether the program should keep running", "leave"),
     ),
@@ -102,7 +102,7 @@ _SWITCH_KEYS: Final = (
     Key("a", "experiment", "start an interleaved experiment on a switch; press again to stop it", "experiment"),
     Key("enter", "accept", "compare screen: keep the setting that is significantly faster", ""),
 )
-_SHARED: Final = ("next pane", "other panel", "zoom", "look back", "help", "all commands")
+_SHARED: Final = ("next pane", "other panel", "zoom", "slow cycles", "look back", "help", "all commands")
 """The short labels of the keys in the group `Look` whose description fits a program too."""
 
 

@@ -75,10 +75,14 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "panel_before next_panel"),
         Key("Z", "zoom", "enlarge the focused panel to the whole screen, or show all panels again", "zoom"),
         Key("[ ]", "previous, next",
-            "orders screen: show the previous or next instrument; profile screen: the previous or next span",
+            "show the previous or next instrument (orders screen), span (profile screen) or cycle (cycle screen)",
             "one_before next_one"),
-        Key("- +", "chart steps", "orders screen: double or halve the number of market steps on the chart",
+        Key("- +", "time range", "double or halve the time range of the price chart or of a cycle's timeline",
             "more_steps fewer_steps"),
+        Key("{ } W", "slow cycles",
+            "show the previous, the next or the slowest slow cycle; press W again for the next slowest. While a cycle"
+            " is selected, ← and → select its neighbours",
+            "previous_slow_cycle next_slow_cycle slowest_cycle"),
         Key("D", "denials", "list the latest denied decisions, with the reason and the nodes that voted no", "denied"),
         Key("space", "freeze",
             "freeze or unfreeze the figures; the swarm keeps trading, and toggles and warnings stay live", "freeze"),
@@ -160,6 +164,35 @@ HOTTEST: Final = (
     "graph; enter goes there.",
 )
 
+TAIL: Final = (
+    "Slowest 1 %",
+    "The second line splits by cause the time that the slowest 1 % of cycles took beyond a usual cycle. It covers up "
+    "to 2,000 cycles with the present settings. If those are too few, or none of the slowest has a trace, it names the "
+    "latest slow cycles instead.",
+)
+WAITING_BARS: Final = (
+    "The shaded part of a bar (░) is waiting, including waiting for other processes or a CPU; it is estimated from "
+    "recent traced cycles."
+)
+CYCLE: Final[Rows] = (
+    ("Cycles", "“All” shows the slowest cycle of each column's range; below it, each bar is one cycle. Click either to "
+     "select a cycle. ! marks a slow cycle: one that took twice the recent median or 20 ms more, and lies outside the "
+     "usual scatter. Slow cycles are traced, and a usual one about every two seconds. Beyond the latest 2,000 cycles, "
+     "only traced ones remain (┄ marks the usual ones): the 100 slowest and the 200 latest slow cycles. The title "
+     "counts slow cycles that were skipped to limit the cost of tracing. Without a selection, the screen follows the "
+     "latest slow cycle; escape returns to that."),
+    ("Explanation", "The sentence names the largest part of the extra time, its process and, if known, the line of "
+     "code. Below is the time by cause on the critical path, which is the chain of work and waiting that determined "
+     "the cycle's length; + is the time beyond a usual cycle. For a cycle without a trace, the panel says why it has "
+     "none."),
+    ("Timeline", "The critical path and a usual cycle share one scale. Each process, thread or task has a lane, and "
+     "the stages follow. █ and capital letters are on the critical path, ▂ and small letters off it, and · is idle or "
+     "not measured. █ computing, G garbage collection, T another thread held the interpreter lock, E another task "
+     "blocked the event loop, Q waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. "
+     "T and E are drawn in the culprit's lane. + or a click on the axis zooms in, and ← → then pan. ↓ reaches rows "
+     "that do not fit."),
+)  # fmt: skip
+
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
         ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
@@ -167,7 +200,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "and clearly more than they computed, it says "
          "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
+        TAIL,
         ("Time per stage", "Each stage has its median time and its share of all time; a full bar is the whole cycle. "
+         f"{WAITING_BARS} "
          "“Other” is time that no span covers. U unfolds the stages into spans, each indented below its parent: “self” "
          "is a span's share without its nested spans, “+3” means that three spans are folded into the row, and “async” "
          "marks work that continued after the cycle. The figures cover up to 200 cycles since the toggles changed, "
@@ -250,7 +285,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
          "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
          "(Amdahl's law). “Worth it” marks 10 % of the cycle or more. A span “stalls” if its p99 is over five times "
-         "its p50 and it accounts for most of the delay of slow cycles."),
+         "its p50 and it accounts for most of the delay of slow cycles. On an overloaded machine no span gets a "
+         "verdict."),
         ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "
          "each row a latency range; the darker a cell, the more trading cycles had that latency."),
         ("Flame view", f"{FLAME_VIEW} The leader's idle time is excluded. After an A/B profile the graph shows B: ▼ is "
@@ -258,14 +294,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "not accounted for."),
         HOTTEST,
     ),
-    "cycle": (
-        ("The last cycle", "One time axis shows the leader's spans, then the other nodes' work, then the gateway's "
-         "and the venue's work on this cycle's orders, or on the previous cycle's if these leave later. A gap across "
-         "all rows is waiting. Refreshed every two seconds."),
-        ("Coordination", "Four rows add up to quic_coordination. Transport: encoding, encrypting, sending and "
-         "receiving. Remote work: other nodes judge, vote and apply. Leader's work: building and applying entries. "
-         "Waiting: for the network, the disk or a CPU core. Where work and transport overlap, work counts."),
-    ),
+    "cycle": CYCLE,
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (
@@ -333,6 +362,7 @@ GLOSSARY: Final[Rows] = (
     ("certificate", "the signatures that prove the nodes agreed; the gateway sends no order without one"),
     ("checkpoint", "a state certified by the nodes, so that earlier log entries can be deleted"),
     ("commit index", "the index of the last log entry that the nodes agreed on"),
+    ("critical path", "the chain of work and waiting that determined how long a cycle took"),
     ("cycle", "one pass from a market step to its orders"),
     ("decision", "a proposal after the vote: accepted or denied"),
     ("drawdown", "how far equity fell from an earlier high"),

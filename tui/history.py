@@ -8,12 +8,21 @@ from bisect import bisect_right
 from dataclasses import replace
 
 from core.analysis.experiment_log import ExperimentState
+from core.model.records import SwarmSnapshot
+from core.model.traced_cycles import TracedCycle, worth_keeping
 from tui.view import View
 
 KEPT = 480
 INTERVAL_NS = 1_000_000_000
 ORDERS_KEPT = 60
 """Newest orders kept per view: as many as a tall window shows. All 200 would take half of a view's memory."""
+
+
+def _last_traces(traced: tuple[TracedCycle, ...]) -> tuple[TracedCycle, ...]:
+    """Return the latest slow cycle, the usual cycle with which it is compared, and the latest usual cycle."""
+    latest = {each.verdict is None: each for each in traced}.values()
+    kept = {number for each in latest for number in (each.cycle, each.usual_cycle)}
+    return tuple(each for each in traced if each.cycle in kept)
 
 
 class ViewHistory:
@@ -24,6 +33,7 @@ class ViewHistory:
     """
 
     def __init__(self) -> None:
+        self._latest: SwarmSnapshot | None = None
         self._times_ns: list[int] = []
         self._packed: list[tuple[bytes, tuple[ExperimentState, ...]]] = []
 
@@ -31,11 +41,13 @@ class ViewHistory:
         return len(self._packed)
 
     def add(self, view: View) -> None:
-        """Store `view`, at most once per second. Only its last cycle and its newest orders are kept."""
+        """Store `view`, at most once per second. Only its last cycle, last traces and newest orders are kept."""
+        self._latest = view.snapshot
         if not view.snapshot.cycles or (self._times_ns and view.now_ns - self._times_ns[-1] < INTERVAL_NS):
             return
         shown = view.snapshot
-        snapshot = replace(shown, cycles=shown.cycles[-1:], orders=shown.orders[:ORDERS_KEPT])
+        traced = shown.traced and _last_traces(shown.traced)
+        snapshot = replace(shown, cycles=shown.cycles[-1:], orders=shown.orders[:ORDERS_KEPT], traced=traced)
         only = "not available for past views"
         # The chart is dropped, because its prices can be requested again.
         past = replace(
@@ -59,10 +71,19 @@ class ViewHistory:
             del times[spared], self._packed[spared]
 
     def at(self, position: int) -> View:
-        """Return the view at `position`, where 0 is the oldest. Raises IndexError if it is out of range."""
+        """Return the view at `position`, where 0 is the oldest. Raises IndexError if it is out of range.
+
+        The view gets back those of its cycles' records and traces that the latest snapshot still has.
+        """
         packed, results = self._packed[position]
         view: View = pickle.loads(zlib.decompress(packed))
-        return replace(view, results=results)
+        past, latest = view.snapshot, self._latest
+        if latest is not None and latest.session == past.session:
+            last = past.cycles[-1].cycle
+            cycles = (*(record for record in latest.cycles if record.cycle < last), *past.cycles)
+            traces = (each for each in (*(past.traced or ()), *(latest.traced or ())) if each.cycle <= last)
+            past = replace(past, cycles=cycles, traced=None if latest.traced is None else worth_keeping(traces))
+        return replace(view, snapshot=past, results=results)
 
     def position_of(self, now_ns: int) -> int:
         """Return the position of the last view taken at or before `now_ns`, or 0 if there is none."""

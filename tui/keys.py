@@ -56,6 +56,9 @@ BINDINGS: Final = (
     Binding("right_square_bracket", "choose(1)", "next", show=False, id="next_one"),
     Binding("minus", "zoom_chart(1)", "more steps on the chart", show=False, id="more_steps"),
     Binding("plus,equals_sign", "zoom_chart(-1)", "fewer steps on the chart", show=False, id="fewer_steps"),
+    Binding("right_curly_bracket", "slow_cycle(1)", "next slow cycle", show=False, id="next_slow_cycle"),
+    Binding("left_curly_bracket", "slow_cycle(-1)", "previous slow cycle", show=False, id="previous_slow_cycle"),
+    Binding("W", "slowest", "slowest cycle", show=False, id="slowest_cycle"),
     Binding("question_mark", "help", "help", show=False, id="help"),
     Binding("e", "export", "profile snapshot", show=False, id="profile"),
     Binding("q", "leave", "quit", show=False, id="leave"),
@@ -218,9 +221,7 @@ def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) ->
     return {title: tuple(map(own, keys)) for title, keys in groups.items()}
 
 
-SWARM_ACTIONS: Final = frozenset(
-    ("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault", "zoom_chart")
-)
+SWARM_ACTIONS: Final = frozenset(("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault"))
 """The actions that need nodes, orders or a swarm's settings."""
 
 FORMER: Final = {"k": ("fault", "k moves the cursor up; press f to inject a fault")}

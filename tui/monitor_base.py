@@ -66,7 +66,6 @@ class MonitorBase(App[bool]):
         self._pairing = False
         self._profile: ProfileShown | None = None
         self._trace = TraceTaken(None)
-        self._trace_asked_ns = 0
         self._book = LadderTaken("", None)
         self._quotes_of, self._quotes = "", QuoteReader()
         self._book_asked_ns = 0

@@ -106,9 +106,8 @@ class View:
     strategies_silent: bool = False
     """True if all of the user's strategies failed at each of the leader's latest steps."""
     trace: SwarmTrace | None = None
-    """The latest cycle trace received; polled only while a screen shows it."""
+    """Unused, like `trace_note`: screens draw `snapshot.traced`. Kept for programs written for release 0.2."""
     trace_note: str = ""
-    """Why there is no trace."""
     instrument: str = ""
     """The instrument whose order book is shown; empty while nothing is traded."""
     ladder: BookLadder | None = None

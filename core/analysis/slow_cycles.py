@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from bisect import bisect_left
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from typing import Final
+from heapq import nlargest
+from itertools import pairwise
+from operator import attrgetter
+from statistics import median
+from typing import Final, NamedTuple
 
-from core.model.traced_cycles import PROGRAM, CycleCause, TracedCycle
+from core.model.loop import UNTIMED
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.traced_cycles import PROGRAM, CycleCause, StageCall, TracedCycle
 
 CAUSE_NAMES: Final = {
     CycleCause.COMPUTING: "computing",
@@ -35,6 +42,16 @@ _CLAUSES: Final = {
 }
 MOSTLY: Final = 0.8
 """A process is the subject of the sentence if it accounts for at least this share of the cause's time."""
+ARRIVAL_NS: Final = 5_000_000_000
+"""The time after a cycle's end by which its trace has normally arrived."""
+MEDIAN_CYCLES: Final = 100
+TAIL_CYCLES: Final = 20
+
+
+def record_of(cycles: Sequence[CycleRecord], number: int) -> CycleRecord | None:
+    """Return the record of the cycle `number` from `cycles`, which are in ascending order; None if it is missing."""
+    at = bisect_left(cycles, number, key=attrgetter("cycle"))
+    return cycles[at] if at < len(cycles) and cycles[at].cycle == number else None
 
 
 def process_name(process: str) -> str:
@@ -78,6 +95,27 @@ def sentence(traced: TracedCycle) -> str:
     return f"{opening}: {clause}{place}{', and the quorum needed its vote' if is_follower else ''}."
 
 
+def untraced_sentence(record: CycleRecord, snapshot: SwarmSnapshot) -> str:
+    """Say how long a cycle took, and why `snapshot` has no trace of it."""
+    took = f"Cycle {record.cycle:,} took {_ms(record.wall_ms)} ms"
+    if snapshot.traced is None:
+        return f"{took}. This session has no traces: it comes from an earlier release."
+    end = bisect_left(snapshot.cycles, record.cycle, key=attrgetter("cycle"))
+    before = snapshot.cycles[max(0, end - MEDIAN_CYCLES) : end]
+    if not (times_ms := [each.wall_ms for each in before if each.toggles == record.toggles]):
+        return f"{took}. It has no trace, and no earlier cycle is left to compare it with."
+    usual_ms = median(times_ms)
+    took += f"; the median before it was {_ms(usual_ms)} ms"
+    if record.wall_ms < min(2 * usual_ms, usual_ms + 20):
+        return f"{took}. It has no trace because it was not slow; only a sample of usual cycles is traced."
+    later = next((each for each in snapshot.traced if each.cycle > record.cycle and each.verdict is not None), None)
+    if later is None and snapshot.taken_ns - record.started_ns - record.wall_ms * 1e6 < ARRIVAL_NS:
+        return f"{took}. Its trace has not arrived yet."
+    if later is not None and later.skipped:
+        return f"{took}. It has no trace: slow cycles were skipped at that time, to limit the cost of tracing."
+    return f"{took}. It has no trace: either it was within the usual scatter, or its trace was not kept."
+
+
 def _shares(totals: dict[CycleCause, float]) -> list[tuple[CycleCause, float]]:
     whole = sum(totals.values())
     return sorted(((cause, ms / whole) for cause, ms in totals.items() if ms > 0), key=lambda each: -each[1])
@@ -101,19 +139,55 @@ def time_shares(traced: Iterable[TracedCycle]) -> list[tuple[CycleCause, float]]
     return _shares(totals)
 
 
-def waiting_shares(traced: Sequence[TracedCycle]) -> dict[str, float]:
-    """Return, by stage name, the share of the stage's time in which the cycle's own process was not computing."""
-    whole: dict[str, int] = defaultdict(int)
-    working: dict[str, int] = defaultdict(int)
-    for each in traced:
-        busy = [
-            segment
-            for segment in each.path
-            if segment.process == each.process
-            and segment.cause in (CycleCause.COMPUTING, CycleCause.GARBAGE_COLLECTION)
-        ]
-        for call in each.stages:
-            whole[call.name] += call.end_ns - call.start_ns
-            overlaps = (min(call.end_ns, part.end_ns) - max(call.start_ns, part.start_ns) for part in busy)
-            working[call.name] += sum(overlap for overlap in overlaps if overlap > 0)
-    return {name: 1 - working[name] / ns for name, ns in whole.items() if ns}
+class Tail(NamedTuple):
+    """The causes of the slowest cycles."""
+
+    cycles: str
+    """Names exactly the cycles that were summed up, such as `Slowest 1 %`."""
+    shares: list[tuple[CycleCause, float]]
+    """Each cause's share of those cycles' time beyond a usual cycle, largest first."""
+
+
+def tail(snapshot: SwarmSnapshot) -> Tail | None:
+    """Sum up the slowest 1 % of the recorded cycles with the present toggles. If there are too few records, or none of
+    the slowest has a trace, sum up the latest slow cycles instead. Return None if no slow cycle is kept."""
+    traced = snapshot.traced or ()
+    if not (slow := {each.cycle: each for each in traced if each.verdict is not None}):
+        return None
+    # The traces of later cycles may not have arrived yet.
+    same = [each for each in snapshot.cycles if each.cycle <= traced[-1].cycle and each.toggles == snapshot.toggles]
+    slowest = nlargest(len(same) // 100, same, key=attrgetter("wall_ms"))
+    if found := [slow[each.cycle] for each in slowest if each.cycle in slow]:
+        name = "Slowest 1 %" if len(found) == len(slowest) else f"Slowest 1 % ({len(found)} of {len(slowest)} traced)"
+    else:
+        found = list(slow.values())[-TAIL_CYCLES:]
+        name = "Last slow cycle" if len(found) == 1 else f"Last {len(found)} slow cycles"
+    return Tail(name, excess_shares(found))
+
+
+class StageTime(NamedTuple):
+    whole_ns: int
+    waiting_ns: int
+    """The part of `whole_ns` in which the critical path was not computing or collecting garbage in the cycle's own
+    process."""
+
+
+def stage_times(traced: TracedCycle, *, is_own_time: bool = False) -> dict[str, StageTime]:
+    """Return the time of each stage of a cycle, and of `UNTIMED`. With `is_own_time`, each instant counts only for the
+    deepest stage that was running."""
+    work = (CycleCause.COMPUTING, CycleCause.GARBAGE_COLLECTION)
+    calls = [StageCall(UNTIMED, 0, 0, round(traced.ms * 1e6)), *traced.stages]
+    working = (each for each in traced.path if each.process == traced.process and each.cause in work)
+    calls += [StageCall("", -1, each.start_ns, each.end_ns) for each in working]  # depth -1 marks work
+    edges = sorted((ns, at) for at, call in enumerate(calls) for ns in (call.start_ns, call.end_ns))
+    whole, waiting = Counter[str](), Counter[str]()
+    running: set[int] = set()
+    for (start_ns, at), (end_ns, _) in pairwise(edges):
+        running ^= {at}
+        stages = [calls[each] for each in running if calls[each].depth >= 0]
+        if end_ns > start_ns and stages:
+            deepest = max(stages, key=attrgetter("depth", "end_ns"))
+            for name in {deepest.name, *(each.name for each in stages if each.depth and not is_own_time)}:
+                whole[name] += end_ns - start_ns
+                waiting[name] += (end_ns - start_ns) * (len(stages) == len(running))
+    return {name: StageTime(ns, waiting[name]) for name, ns in whole.items()}

@@ -20,6 +20,7 @@ from core.recorder.process import Recorder, recording_file
 from core.recorder.recording import SessionRecording
 from core.runtime.session import Session
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace
+from tests.support.tui.traces import InventedTracer
 
 START_NS = 1_790_000_000_000_000_000
 PROCESS = "freqtrade.freqtradebot:FreqtradeBot.process"
@@ -92,6 +93,7 @@ class FakeProgram:
         self.toggles = BASELINE
         self.cycles: deque[CycleRecord] = deque(maxlen=2_000)
         self.total = 0
+        self.tracer = InventedTracer()
         self.kept: list[dict[str, object]] = []
         self._random = np.random.default_rng(seed)
 
@@ -117,7 +119,7 @@ class FakeProgram:
         return self
 
     def snapshot(self) -> SwarmSnapshot:
-        return program_snapshot(
+        snapshot = program_snapshot(
             self.status,
             taken_ns=self.now_ns,
             session="20260921-141320",
@@ -126,6 +128,7 @@ class FakeProgram:
             cycles_total=self.total,
             events=(EventRow(START_NS, Severity.INFO, "probe", "started with Python 3.11.2"),),
         )
+        return replace(snapshot, traced=self.tracer.traced(self.cycles))
 
     def record(self, directory: Path, cycles: int, cycles_a_state: int = 50) -> Session:
         """Run `cycles` more, and write them to the recording of the session in `directory`."""

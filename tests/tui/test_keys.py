@@ -86,9 +86,9 @@ def test_a_key_that_moved_or_does_nothing_says_so():
         await pilot.press("i")
         assert "i does nothing here" in await settle(app, pilot)
         await pilot.press("minus")
-        assert "zoom the chart on the “orders” screen" in await settle(app, pilot)
+        assert "zoom the chart on “orders”" in await settle(app, pilot)
         await pilot.press("left_square_bracket")
-        assert "on the “orders” screen and a span on “profile”" in await settle(app, pilot)
+        assert "on “orders”, a span on “profile”" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 

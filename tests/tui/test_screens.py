@@ -444,6 +444,7 @@ def test_the_history_of_a_long_sitting_is_bounded_and_reaches_its_start():
     assert len(history) <= KEPT
     assert history.at(0).now_ns == session.now_ns
     assert history.at(len(history) - 1).now_ns == session.now_ns + (3 * KEPT - 1) * 1_000_000_000
+    history.add(replace(history.at(0), snapshot=replace(history.at(0).snapshot, cycles=())))
     assert len(history.at(0).snapshot.cycles) == 1
 
 

@@ -1,4 +1,4 @@
-"""Polls the swarm for cycle traces, the venue's book and prices, but only while a screen shows them."""
+"""Polls the swarm for the venue's book and prices while a screen shows them, and moves the screens' selections."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
 from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
 from tui.view import View
+from tui.widgets.cycle.selection import CycleSelection
 from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
-STARVED_TRACE_NS = 15_000_000_000
-"""Polling interval for traces while the monitor gets little CPU time: decoding one costs as much as five frames."""
+"""Unused: traces arrive with the snapshots. Kept for programs written for release 0.2."""
 BOOK_INTERVAL_NS = 1_000_000_000
 BOOK_LEVELS = 25
 STEPS_A_COLUMN_MAX = 16
+_SIDES = ("earlier", "later")
 
 
 class Asking(MonitorBase):
@@ -43,27 +44,14 @@ class Asking(MonitorBase):
             steps_a_column=self._steps_a_column,
         )
 
-    def _poll(self, now_ns: int, is_starved: bool) -> None:
+    def _poll(self, now_ns: int) -> None:
         """Request the data of the current screen, if it is due."""
-        if isinstance(self.front, CycleScreen):
-            self._ask_for_trace(now_ns, STARVED_TRACE_NS if is_starved else TRACE_INTERVAL_NS)
-        elif isinstance(self.front, OrdersScreen):
+        if isinstance(self.front, OrdersScreen):
             self._ask_for_book(now_ns)
             self._ask_for_chart(now_ns)
 
-    def _ask_for_trace(self, now_ns: int, interval_ns: int) -> None:
-        if self._frozen is None and abs(now_ns - self._trace_asked_ns) >= interval_ns:
-            self._trace_asked_ns = now_ns
-            self._take_trace()
-
-    @work(group="trace", exclusive=True, exit_on_error=False)
-    async def _take_trace(self) -> None:
-        try:
-            self.post_message(TraceTaken(await self._client.trace()))
-        except Exception as error:  # report any error and keep the monitor running
-            self.post_message(TraceTaken(None, f"no trace: {error}"))
-
     def on_trace_taken(self, message: TraceTaken) -> None:
+        """Put a trace into the view. No screen shows it; kept for programs written for release 0.2."""
         self._trace = message
         self.redraw()
 
@@ -134,8 +122,11 @@ class Asking(MonitorBase):
         self.redraw()
 
     def action_zoom_chart(self, steps: int) -> None:
-        """Multiply the chart's time range by 2 ** `steps`; negative values zoom in."""
-        if isinstance(self.front, OrdersScreen):
+        """Multiply the time range of the price chart or the timeline by 2 ** `steps`; negative values zoom in."""
+        if isinstance(self.front, CycleScreen):
+            self.front.selection.move_window(2.0**steps)
+            self._say("")
+        elif isinstance(self.front, OrdersScreen):
             wanted = int(self._steps_a_column * 2.0**steps)
             self._steps_a_column = min(STEPS_A_COLUMN_MAX, max(1, wanted))
             self._chart_asked_ns = 0
@@ -143,7 +134,7 @@ class Asking(MonitorBase):
             self._ask_anew()
             self.redraw()
         else:
-            self._say("- and + zoom the chart on the “orders” screen")
+            self._say("- and + zoom " + "the chart on “orders” and " * self.is_swarm + "the timeline on “cycle”")
 
     def _ask_anew(self) -> None:
         """Request the prices of a frozen view again."""
@@ -166,8 +157,10 @@ class Asking(MonitorBase):
             self._ask_anew()
 
     def action_choose(self, steps: int) -> None:
-        """Move the selection by `steps`: the instrument on the orders screen, or the span on the profile screen."""
-        if isinstance(self.front, OrdersScreen):
+        """Move the selection by `steps`: the instrument, span or cycle, depending on the screen."""
+        if isinstance(self.front, CycleScreen):
+            self._say("" if self.front.selection.step(steps) else f"no {_SIDES[steps > 0]} cycle is kept")
+        elif isinstance(self.front, OrdersScreen):
             names = [row.instrument for row in self._live.snapshot.positions]
             if names:
                 at = names.index(self._book.instrument) if self._book.instrument in names else 0
@@ -180,7 +173,26 @@ class Asking(MonitorBase):
             names = [name for name in tree.family(tree.root) if name not in idle or name == chosen]
             self._heat_of = names[(names.index(chosen) + steps) % len(names)]
         elif not self.is_swarm:
-            self._say("[ and ] choose a stage on the “profile” screen")
+            self._say("[ and ] choose a stage on the “profile” screen and a cycle on “cycle”")
         else:
-            self._say("[ and ] choose an instrument on the “orders” screen and a span on “profile”")
+            self._say("[ and ] choose an instrument on “orders”, a span on “profile”, a cycle on “cycle”")
         self.redraw()
+
+    def _cycle_selection(self) -> CycleSelection:
+        """Switch to the cycle screen, and return its selection among the cycles of the shown view."""
+        if not isinstance(self.front, CycleScreen):
+            self.action_show(CycleScreen.MODE)
+        screen = self.front
+        assert isinstance(screen, CycleScreen)
+        screen.selection.update(self.shown().snapshot)
+        return screen.selection
+
+    def action_slow_cycle(self, steps: int) -> None:
+        """Select the next (`steps` 1) or previous (-1) slow cycle on the cycle screen."""
+        exists = self._cycle_selection().step(steps, only_slow=True)
+        self._say("" if exists else f"no {_SIDES[steps > 0]} slow cycle is kept")
+
+    def action_slowest(self) -> None:
+        """Select the slowest cycle on the cycle screen or, if repeated, the next slowest."""
+        self._cycle_selection().select_slowest()
+        self._say("")

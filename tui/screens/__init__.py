@@ -17,7 +17,7 @@ from tui.screens.swarm import SwarmScreen as SwarmScreen
 STYLESHEETS = [
     *(
         Path(__file__).with_name(f"{name}.tcss")
-        for name in ("common", "monitor", "compare", "swarm", "orders", "profile")
+        for name in ("common", "monitor", "compare", "swarm", "orders", "profile", "cycle")
     ),
     Path(__file__).parents[1] / "dialogs" / "dialogs.tcss",
 ]

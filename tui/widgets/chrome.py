@@ -266,6 +266,17 @@ class KeyBar(Panel):
     """The bar that lists the available keys, other than toggles. After a key press it briefly shows the response."""
 
     mode = Mode()
+    is_cycle_selected = is_zoomed = False
+    """The state of the cycle screen, which decides what the arrow keys and escape do there."""
+
+    def _cycle_keys(self) -> list[tuple[str, str, str]]:
+        keys = [("{", "", "app.slow_cycle(-1)"), ("}", "slow", "app.slow_cycle(1)"), ("W", "slowest", "app.slowest")]
+        if self.is_cycle_selected:
+            keys.append(("← →", "pan" if self.is_zoomed else "cycle", ""))
+        else:
+            keys += [("[", "", "app.choose(-1)"), ("]", "cycle", "app.choose(1)")]
+        keys += [("-", "", "app.zoom_chart(1)"), ("+", "zoom", "app.zoom_chart(-1)")]
+        return keys + [("esc", "back", "screen.release")] * self.is_cycle_selected
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         mode = self.mode
@@ -279,23 +290,27 @@ class KeyBar(Panel):
             keys += [("Z", "zoom", "screen.zoom"), ("esc", "back", "focused.leave")]
         elif view.tour is not None:
             keys += [("esc", "stop the tour", "app.guide()"), ("K", "kill switch", "app.twice('halted')")]
+        elif mode.started and mode.screen == "cycle":
+            keys += self._cycle_keys()
         elif mode.started and not mode.read_only and view.snapshot.program is None:
             keys.append(("T", "tour", "app.guide"))
         if mode.next_tab:
             keys.append(("tab", mode.next_tab, "app.next_tab"))
-        if mode.started or frozen:
+        has_room = mode.screen != "cycle" or width >= WIDE_CELLS
+        if (mode.started and (has_room or width >= 100)) or frozen:
             keys.append(("space", "continue" if frozen else "freeze", "app.freeze"))
+        has_extras = has_room and mode.started and not (mode.choosing or view.tour)
         if mode.replaying:
-            keys.append(("← →", "seek", ""))
-        elif mode.started and not mode.read_only and not (mode.choosing or view.tour) and view.snapshot.loop.keys:
+            keys += [("← →", "seek", "")] * (not self.is_cycle_selected)
+        elif has_extras and not mode.read_only and view.snapshot.loop.keys:
             keys.append(
                 ("a", "stop" if mode.experimenting else "A/B test" if width >= 100 else "A/B", "app.experiment")
             )
         keys.append(("?", "help", "app.help"))
-        if mode.started and mode.may_export and mode.profiling_s is None and not (mode.choosing or view.tour):
+        if has_extras and mode.may_export and mode.profiling_s is None:
             keys.append(("e", "profile", "app.export"))
         keys.append(("q", "quit" if mode.replaying else "quit…" if mode.owns_swarm else "leave…", "app.leave"))
-        if not mode.choosing and width >= 100:
+        if not mode.choosing and has_room and width >= 100:
             keys.append(("^p", "commands", "app.command_palette"))
         keys = [each for each in keys if mode.own_keys.get(each[2]) != NO_KEY]
         gap = "   " if width >= 100 else " "

@@ -43,14 +43,18 @@ def saved_only(name: str, value: Callable[[Item], Value]) -> DrawnColumn[Item]:
 
 
 def table_rows(
-    table: Table[Item], columns: Sequence[DrawnColumn[Item]], items: Sequence[Item], height: int
+    table: Table[Item],
+    columns: Sequence[DrawnColumn[Item]],
+    items: Sequence[Item],
+    height: int,
+    above: Sequence[Row] = (),
 ) -> list[Row]:
-    """Set the columns of `table`, and return a header row followed by as many of `items` as fit in `height` lines.
+    """Set the columns of `table`, and return the rows `above`, a header, and as many `items` as fit in `height` lines.
 
     Columns with the same name count as one for sorting and saving, at the position of the first.
     """
     table.columns = tuple({each.name: Column(each.name, each.value) for each in columns if each.name}.values())
-    shown = table.show(items, 1, height - 1)
+    shown = table.show(items, 1 + len(above), height - 1 - len(above))
     drawn = [each for each in columns if each.heading]
     heading = tuple(table.head(each.name, each.heading) if each.name else Part(each.heading, "muted") for each in drawn)
-    return [heading, *(tuple(part for each in drawn for part in each.cell(item)) for item in shown)]
+    return [*above, heading, *(tuple(part for each in drawn for part in each.cell(item)) for item in shown)]

@@ -6,9 +6,9 @@ time.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 from core.analysis.stages import STAGES, Group, stage_of_span
 from core.analysis.statistics import SpanRow, SpanTable
@@ -20,6 +20,7 @@ from tui.view import View
 from tui.widgets.panel import NO_KEY, Part, Row, fit, key_part, row_cells, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
+from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend
 
 _CHILDREN: dict[str, tuple[str, ...]] = {
     name: tuple(child for child, parent in PARENT.items() if parent == name) for name in NAMES
@@ -152,6 +153,10 @@ class SpansPanel(TablePanel):
 
     is_unfolded = False
 
+    @cached_property
+    def _waiting(self) -> WaitingTracker:
+        return WaitingTracker()
+
     def new_table(self) -> Table[ShownSpan]:
         return Table(
             lambda shown: RowKey("span", shown.span.name),
@@ -181,20 +186,23 @@ class SpansPanel(TablePanel):
         key = self.own_keys.get("app.unfold", "U")
         has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
         hint = "" if has_header or key == NO_KEY else f" ({key} unfolds)"
-        return f"Time per stage, last {cycles} cycle{'s' * (cycles > 1)}{hint}"
+        legend = waiting_legend("▇") if self._waiting.shares(view.snapshot) and not self.remark() else ""
+        title = f"Time per stage, last {cycles} cycle{'s' * (cycles > 1)}"
+        titles = (f"{title}{hint}{legend}", f"Time per stage{hint}{legend}", f"Stages{hint}{legend}")
+        return next((each for each in titles if len(each) <= self.size.width - 2), titles[-1])
 
     def _hint(self, label: str) -> Row:
         action = "app.unfold"
         return () if self.own_keys.get(action) == NO_KEY else (key_part("U", action), Part(label, "muted", action))
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        table = self.table
+        table, waiting = self.table, self._waiting.shares(view.snapshot)
         if self.is_unfolded or table.is_arranged:
             has_all = table.is_arranged or table.cursor is not None
             spans = all_spans(view.table) if has_all else shown_spans(view.table, height - 1)
             name_cells = 39 if width >= WIDE_CELLS else min(34, width - 20)
             rows = [
-                _span_row(each, view.table, name_cells, width, not table.sorted_by)
+                _span_row(each, view.table, name_cells, width, not table.sorted_by, waiting)
                 for each in table.show(spans, 1, height - 1)
             ]
             return [_span_header(table, name_cells, self._hint(" fold" * (width >= 56)), width), *rows]
@@ -202,14 +210,15 @@ class SpansPanel(TablePanel):
         has_header = height > len(stages)
         largest = max(stages, key=lambda stage: stage.exclusive_ms)
         shown = table.show(stages, has_header, height - has_header)
-        rows = [_stage_row(stage, width, is_largest=stage is largest and stage.exclusive_ms > 0.0) for stage in shown]
+        is_blamed = largest.exclusive_ms > 0.0 and view.overload_share is None
+        rows = [_stage_row(stage, width, waiting, is_largest=is_blamed and stage is largest) for stage in shown]
         return [_stage_header(table, self._hint(" unfold"), width), *rows] if has_header else rows
 
 
-def _share_bar(share: float, cells: int, group: Group) -> list[Part]:
-    """Draw a bar `cells` wide that is filled to `share`, a fraction of the cycle time."""
+def _share_bar(share: float, cells: int, group: Group, waiting: float) -> list[Part]:
+    """Draw a bar `cells` wide for `share` of the cycle time. The fraction `waiting` of the bar is shaded."""
     length = min(cells, round(share * cells))
-    solid = "▇" * length if length else "▏" * (share > 0.0)
+    solid = ("▇" * round(length * (1 - waiting))).ljust(length, WAITING) if length else "▏" * (share > 0.0)
     return [Part(solid, group), Part("·" * (cells - len(solid)), "time-below")]
 
 
@@ -218,7 +227,7 @@ def _stage_header(table: Table[ShownSpan], hint: Row, width: int) -> Row:
     return row_of(heads, hint, width)
 
 
-def _stage_row(shown: ShownSpan, width: int, *, is_largest: bool) -> Row:
+def _stage_row(shown: ShownSpan, width: int, waiting: Mapping[str, float], *, is_largest: bool) -> Row:
     row, stage = shown.span, STAGES[shown.span.name]
     style, ran = "strong" if is_largest else "plain", row.inclusive_ms > 0.0
     median = f"{milliseconds(row.p50_ms)} ms" if row.p50_ms < 1e4 else duration(row.p50_ms)
@@ -226,7 +235,7 @@ def _stage_row(shown: ShownSpan, width: int, *, is_largest: bool) -> Row:
         Part(f"{stage.name:<17}", style),
         Part(f"{median if ran else '–':>8}", style),
         Part(f"{percent(shown.exclusive_share) if ran else '':>6} ", style),
-        *_share_bar(shown.exclusive_share, width - 32, stage.group),
+        *_share_bar(shown.exclusive_share, width - 32, stage.group, waiting.get(row.name, 0.0)),
     )
 
 
@@ -237,7 +246,9 @@ def _span_header(table: Table[ShownSpan], name_cells: int, hint: Row, width: int
     return row_of((*heads, Part(" share", "muted")), hint, width)
 
 
-def _span_row(shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool) -> Row:
+def _span_row(
+    shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool, waiting: Mapping[str, float]
+) -> Row:
     """Draw one span. `is_nested` means that the rows are in the cycle's order, and are indented by depth."""
     row, is_wide = shown.span, width >= WIDE_CELLS
     ran, share = row.count > 0 and row.inclusive_ms > 0.0, row.inclusive_ms / (table.wall_ms or 1.0)
@@ -255,5 +266,5 @@ def _span_row(shown: ShownSpan, table: SpanTable, name_cells: int, width: int, i
     if row.background_ms > 0.0 and row.inclusive_ms == 0.0:
         parts.append(Part(f"{milliseconds(row.background_ms / max(1, table.cycles))} ms async", "muted"))
     elif row.depth:
-        parts += _share_bar(share, width - row_cells(parts), stage_of_span(row.name).group)
+        parts += _share_bar(share, width - row_cells(parts), stage_of_span(row.name).group, waiting.get(row.name, 0.0))
     return tuple(parts)

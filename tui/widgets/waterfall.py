@@ -1,22 +1,35 @@
-"""One cycle as a waterfall: what each node did when, on a common axis."""
+"""The timeline of one cycle: its critical path, a usual cycle, each process, thread or task, and the stages."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Iterable, Sequence
+from itertools import count
+from math import ceil, floor, log10
+from typing import Final, NamedTuple
 
-from core.analysis.statistics import OWN_PARENT
-from core.model.loop import SWARM_SPANS, SpanTree
+from textual import events
+
+from core.analysis.slow_cycles import CAUSE_NAMES
+from core.analysis.stages import STAGES
+from core.analysis.statistics import span_table
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.traced_cycles import CycleCause, Segment, StageCall, TracedCycle
 from core.runtime.plain_text import duration
-from core.tracing.coordination import split_coordination
-from core.tracing.cycle_trace import STAGE_NAMES, WORK_NAMES, CycleTrace, Stage, SwarmTrace, Work
-from tui.figures import milliseconds, shortened
+from tui.figures import plain
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
-from tui.widgets.panel import Part, Row
+from tui.widgets.cycle.causes import STYLE_CLASSES, cause_lane, packed, symbol
+from tui.widgets.cycle.selection import CycleSelection, ShownCycle
+from tui.widgets.panel import EMPTY, Part, Row, fit
 from tui.widgets.program.words import name_cell
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
+
+TIME_CELLS: Final = 9
+TICK_CELLS_MIN: Final = 9
+STAGE_ROWS_MIN: Final = 3
+"""Rows that processes and threads leave to the stages if not everything fits."""
+_THIN: Final = str.maketrans("█▌·", "━╍ ")
 
 Intervals = list[tuple[int, int]]
 
@@ -31,7 +44,7 @@ def covered_ns(intervals: Iterable[tuple[int, int]]) -> int:
 
 
 def lane(intervals: Iterable[tuple[int, int]], start_ns: int, end_ns: int, width: int) -> str:
-    """Draw `intervals` on `width` cells from `start_ns` to `end_ns`: `█` mostly busy, `▌` partly busy, `·` idle."""
+    """Draw `intervals` on `width` cells from `start_ns` to `end_ns`: `█` mostly covered, `▌` partly, `·` not."""
     scale = width / max(1, end_ns - start_ns)
     filled = [0.0] * width
     for a, b in intervals:
@@ -42,7 +55,7 @@ def lane(intervals: Iterable[tuple[int, int]], start_ns: int, end_ns: int, width
 
 
 class Lane(NamedTuple):
-    """One row of the waterfall: the intervals in which a span or another activity ran."""
+    """One row of the timeline. `intervals` are a stage's calls, or the time of a thread on the critical path."""
 
     key: RowKey
     label: str
@@ -51,139 +64,181 @@ class Lane(NamedTuple):
 
     @property
     def busy_ms(self) -> float:
+        """The time that the intervals cover, whether it was spent computing or waiting."""
         return covered_ns(self.intervals) / 1e6
 
 
+def axis(window: tuple[int, int], width: int) -> str:
+    """Draw an axis of `width` cells across `window`, which is in ns, with ticks at round numbers of ms."""
+    start_ms, cell_ms = window[0] / 1e6, (window[1] - window[0]) / 1e6 / width
+    power = floor(log10(TICK_CELLS_MIN * cell_ms))
+    step_ms = next(k * 10.0**power for k in (1, 2, 5, 10) if k * 10.0**power >= TICK_CELLS_MIN * cell_ms)
+    text, decimals = "", max(0, -floor(log10(step_ms) + 1e-9))
+    for tick in count(ceil(start_ms / step_ms)):
+        x, label = int((tick * step_ms - start_ms) / cell_ms), f"╷{tick * step_ms:,.{decimals}f}{'' if text else ' ms'}"
+        if x + len(label) > width:
+            break
+        text = text.ljust(x) + label if x >= len(text) else text
+    return text.ljust(width)
+
+
 class WaterfallPanel(TablePanel):
-    """The timeline of the last traced cycle.
+    """Shows the selected cycle on a time axis. If the rows do not fit, the shortest are hidden until the user selects
+    a row. Of a cycle without a trace, it shows only how long each stage took."""
 
-    Rows show the leader's spans in starting order, then the other nodes' work, then the cycle's orders at the gateway
-    and the embedded venue. A profiled program has only spans, and a second panel for its slowest cycle.
-    """
+    COMPONENT_CLASSES = STYLE_CLASSES
 
-    def __init__(self, *, id: str | None = None, classes: str | None = None, shows_slowest: bool = False) -> None:
+    def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:
         super().__init__(id=id, classes=classes)
-        self._shows_slowest = shows_slowest
-
-    def _cycle(self, trace: SwarmTrace) -> CycleTrace:
-        return (
-            max(trace.cycles, key=lambda each: each.end_ns - each.start_ns) if self._shows_slowest else trace.cycles[-1]
-        )
+        self.selection = CycleSelection()
+        self._built_for: object = None
+        """The cycle, time range and width for which `_lanes`, `_drawn` and `_legend` were built."""
+        self._lanes: list[Lane] = []
+        self._drawn: dict[RowKey, Row] = {}
+        self._legend: list[Row] = []
+        self._hidden = self._axis_x = 0
 
     def new_table(self) -> Table[Lane]:
         return Table(lambda lane: lane.key, ())
 
+    def all_rows(self) -> Sequence[Lane]:
+        return self.table.rows if self.table.is_arranged else self._lanes
+
+    def draw(self, view: View) -> None:
+        self.selection.update(view.snapshot)
+        super().draw(view)
+
     def heading(self, view: View) -> str:
-        trace = view.trace
-        if trace is None or not trace.cycles:
-            return "Slowest cycle" if self._shows_slowest else "One cycle"
-        cycle = self._cycle(trace)
-        if view.snapshot.program is not None:
-            which = "Slowest" if self._shows_slowest else "Latest"
-            return f"{which} cycle, #{cycle.cycle:,}: █ busy ▌ partly"
-        took = milliseconds((cycle.end_ns - cycle.start_ns) / 1e6)
-        return f"Cycle {cycle.cycle:,} on node {cycle.leader}, {took} ms: █ busy ▌ partly"
+        shown, zoomed = self.selection.shown, self.selection.zoomed
+        title = "Timeline" if shown is None or shown.trace else "Time per stage, without start times"
+        return title if zoomed is None else f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
+
+    def remark(self) -> str:
+        return super().remark() + (f" · {self._hidden} more rows (↓)" if self._hidden else "")
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        trace = view.trace
-        if trace is None or not trace.cycles:
-            asking = "requesting the nodes' timelines …" if view.snapshot.program is None else "no timeline yet"
-            return [(Part(view.trace_note or asking, "muted"),)]
-        cycle, tree, is_swarm = self._cycle(trace), view.snapshot.loop.spans, view.snapshot.program is None
-        took_ms = (cycle.end_ns - cycle.start_ns) / 1e6
-        if is_swarm:
-            spans, work = _spans(cycle), [*_coordination(trace, cycle), *_work(trace, cycle), *_orders(trace, cycle)]
-            title, name, end = "what", 33 if width >= 100 else 26, f"{milliseconds(took_ms)} ms"
-            busy: DrawnColumn[Lane] = figures("busy ms", lambda each: each.busy_ms, 8, milliseconds)
-        else:
-            spans, work = _spans(cycle, tree), []
-            title, name, end = "stage", min(56, width * 2 // 5 + 4), duration(took_ms)
-            busy = figures("busy ms", lambda each: each.busy_ms, 9, duration, title="busy")
-        if not self.table.is_arranged and (is_swarm or self.table.cursor is None):
-            spans = _largest(spans, max(1, height - 1 - len(work)))
-        room = max(8, width - name - len(busy.heading) - 1)
+        if (shown := self.selection.shown) is None:
+            return []
+        name = min(44, max(18, width // 4)) if view.snapshot.program is None else min(56, width // 3)
+        self._axis_x, window = name + TIME_CELLS + 1, self.selection.window
+        room = max(8, width - self._axis_x)
+        key = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None, window, width)
+        if key != self._built_for:
+            self._built_for = key
+            self._build(shown, view.snapshot, room)
+            self._legend = _legend(shown, width)
+        legend = self._legend[: max(0, height - 4)]
+        lanes, height = self._lanes, height - len(legend)
+        if not self.table.is_arranged and self.table.cursor is None:
+            lanes = _longest(lanes, height - 1)
+        self._hidden = len(self._lanes) - len(lanes)
 
-        def label(each: Lane) -> list[Part]:
-            if is_swarm:
-                return [Part(f"{shortened(each.label, name - 1)} ")]
-            return name_cell(each.key.name, name, indent=tree.depths[tree.index[each.key.name]] - 1)
-
-        def timeline(each: Lane) -> Row:
-            return Part(" "), Part(lane(each.intervals, cycle.start_ns, cycle.end_ns, room), each.style)
+        def label(each: Lane) -> Sequence[Part]:
+            text = each.label.lstrip(" ")
+            if each.key.kind == "span":
+                return name_cell(text, name, each.style, len(each.label) - len(text))
+            return (*fit((Part(plain(each.label), each.style),), name - 1), Part(" "))
 
         columns: list[DrawnColumn[Lane]] = [
-            DrawnColumn("what", lambda each: each.label.strip(), title.ljust(name), label),
-            busy,
-            drawn_only(f" 0 {'─' * (room - len(end) - 3)} {end}", timeline),
+            DrawnColumn("what", lambda each: each.label.strip(), " " * name, label),
+            figures("ms", lambda each: each.busy_ms, TIME_CELLS, duration, title="on path" if shown.trace else "time"),
+            drawn_only(f" {axis(window, room)}", lambda each: (Part(" "), *self._drawn[each.key])),
         ]
-        return table_rows(self.table, columns, [*spans, *work], height)
+        rows = table_rows(self.table, columns, lanes, height)
+        return [*rows, *[EMPTY] * (height - len(rows)), *legend]
+
+    def _build(self, shown: ShownCycle, snapshot: SwarmSnapshot, room: int) -> None:
+        """Build the lanes of `shown`, and draw each on `room` cells."""
+        self._lanes, self._drawn, window = [], {}, self.selection.window
+
+        def add(key: RowKey, label: str, style: str, path: Sequence[Segment], others: Sequence[Segment] = ()) -> None:
+            self._lanes.append(Lane(key, label, [(each.start_ns, each.end_ns) for each in path], style))
+            self._drawn[key] = cause_lane(path, others, window, room)
+
+        if (trace := shown.trace) is not None:
+            add(RowKey("path", "shown"), "critical path", "strong", trace.path)
+            if shown.usual is not None:
+                add(RowKey("path", "usual"), "a usual cycle", "strong", shown.usual.path)
+            elif trace.verdict is not None:
+                self._lanes.append(Lane(RowKey("path", "usual"), "usual", [(0, round(trace.usual_ms * 1e6))], "strong"))
+                self._drawn[self._lanes[-1].key] = (Part("no usual cycle was traced before this one", "muted"),)
+            for (process, thread), (path, others) in _threads(trace, snapshot).items():
+                role = ", leader" if process == trace.process and snapshot.program is None else ""
+                label = f" {thread}" if thread else process.replace("-", " ") + role
+                is_node = not thread and process.startswith("node-") and process[5:].isdecimal()
+                key = RowKey("node", process[5:]) if is_node else RowKey("thread", f"{process} {thread}")
+                add(key, label, "plain", path, others)
+        calls = trace.stages if trace is not None else _totals(shown.record)
+        for each in stage_lanes(calls, is_swarm=snapshot.program is None):
+            self._lanes.append(each)
+            self._drawn[each.key] = (Part(lane(each.intervals, *window, room).translate(_THIN), "inside"),)
+
+    async def on_click(self, event: events.Click) -> None:
+        """Zoom in on the time at which the user clicks the axis."""
+        offset = event.get_content_offset(self)
+        if offset is not None and offset.y == 0 and offset.x >= self._axis_x:
+            self.selection.move_window(0.5, (offset.x - self._axis_x) / (self.size.width - self._axis_x))
+            await self.app.run_action("screen.redraw")
 
 
-def _spans(cycle: CycleTrace, tree: SpanTree = SWARM_SPANS) -> list[Lane]:
-    by_span: dict[tuple[int, str], Intervals] = {}
-    for span, start, end in cycle.intervals:
-        if 0 < span < len(tree):  # a frozen view does not know the spans that were found later
-            by_span.setdefault((tree.depths[span], tree.names[span]), []).append((start, end))
-    for name, start, end in cycle.own:
-        by_span.setdefault((tree.depths[tree.index[OWN_PARENT]] + 1 + name.count("/"), name), []).append((start, end))
-    began = {name: min(intervals)[0] for (_, name), intervals in by_span.items()}
+def _threads(trace: TracedCycle, snapshot: SwarmSnapshot) -> dict[tuple[str, str], tuple[list[Segment], list[Segment]]]:
+    """Return the segments on and off the critical path by (process, thread). Idle members of a swarm are included, so
+    that each lane has the same place in every cycle."""
+    segments = (*trace.path, *trace.others)
+    processes = {trace.process, *(each.process for each in segments), *(f"node-{each.node}" for each in snapshot.nodes)}
+    if snapshot.program is None and not any(name.startswith("gateway") for name in processes):
+        processes.add("gateway")
+    keys = {(name, "") for name in processes} | {(each.process, each.thread) for each in segments}
+    order = sorted(keys, key=lambda key: (not key[0].startswith("node"), key[0] == "venue", len(key[0]), key))
+    found: dict[tuple[str, str], tuple[list[Segment], list[Segment]]] = {key: ([], []) for key in order}
+    for at, each in enumerate(segments):
+        found[each.process, each.thread][at >= len(trace.path)].append(each)
+    return found
 
-    def place(name: str) -> list[tuple[int, str]]:
-        """Return a sort key that puts a span under its parent, and orders siblings by start time."""
-        if name == tree.root:
-            return []
-        above = place(tree[name].parent if name in tree else name.rpartition("/")[0] or OWN_PARENT)
-        return [*above, (began[name], name)] if name in began else above
 
-    order = sorted(by_span, key=lambda span: place(span[1]))
-    return [
-        Lane(
-            RowKey("span", name),
-            " " * (depth - 1) + (name if name in tree else name.rpartition("/")[2]),
-            by_span[depth, name],
-            "own" if depth == 1 else "inside",
-        )
-        for depth, name in order
+def _totals(record: CycleRecord | None) -> list[StageCall]:
+    """Return one call per stage of `record` that starts at 0 and lasts as long as all the stage's calls."""
+    rows = span_table([record]).rows[1:] if record is not None else ()
+    return [StageCall(row.name, row.depth, 0, round(row.inclusive_ms * 1e6)) for row in rows if row.inclusive_ms > 0]
+
+
+def stage_lanes(calls: Sequence[StageCall], *, is_swarm: bool) -> list[Lane]:
+    """Return one lane per stage, each below its caller. Siblings are in the order of their first calls."""
+    lanes: dict[str, Lane] = {}
+    places: dict[str, tuple[int, ...]] = {}
+    for at, call in enumerate(calls):
+        if call.name not in lanes:
+            callers = (each for each in reversed(calls[:at]) if each.depth < call.depth and each.end_ns >= call.end_ns)
+            caller = next(callers, None)
+            places[call.name] = (*(places[caller.name] if caller else ()), at)
+            name = call.name
+            if is_swarm:  # a part of the user's strategy is named STRATEGY/PART
+                name = STAGES[name].name if name in STAGES else name.rpartition("/")[2]
+            label = " " * (len(places[call.name]) - 1) + name
+            lanes[call.name] = Lane(RowKey("span", call.name), label, [], "muted" if caller else "plain")
+        lanes[call.name].intervals.append((call.start_ns, call.end_ns))
+    return [lanes[name] for name in sorted(lanes, key=places.__getitem__)]
+
+
+def _longest(lanes: list[Lane], room: int) -> list[Lane]:
+    """Return at most `room` of `lanes` in their order, dropping the shortest stages and then the shortest threads."""
+    if len(lanes) <= room:
+        return lanes
+    ranked = sorted(lanes, key=lambda each: (each.key.kind != "path", -each.busy_ms))
+    stages = [each for each in ranked if each.key.kind == "span"]
+    others = [each for each in ranked if each.key.kind != "span"]
+    others = others[: room - min(len(stages), STAGE_ROWS_MIN, room // 4)]
+    kept = {each.key for each in (*others, *stages[: room - len(others)])}
+    return [each for each in lanes if each.key in kept]
+
+
+def _legend(shown: ShownCycle, width: int) -> list[Row]:
+    if shown.trace is None:
+        return []
+    used = {each.cause for each in (*shown.trace.path, *shown.trace.others, *(shown.usual.path if shown.usual else ()))}
+    items: list[Row] = [
+        (symbol(cause), symbol(cause, is_on_path=False), Part(f" {CAUSE_NAMES[cause]}", "muted"))
+        for cause in CycleCause
+        if cause in used
     ]
-
-
-def _coordination(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
-    return [
-        Lane(RowKey("coordination", part), f"coordination: {part}", intervals, "inside")
-        for part, intervals in split_coordination(trace, cycle).items()
-    ]
-
-
-def _within(cycle: CycleTrace, start_ns: int, end_ns: int) -> tuple[int, int]:
-    return max(start_ns, cycle.start_ns), min(end_ns, cycle.end_ns)
-
-
-def _work(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
-    found: dict[tuple[int, Work], Intervals] = {}
-    for each in trace.work:
-        if each.end_ns >= cycle.start_ns and each.start_ns <= cycle.end_ns and each.node != cycle.leader:
-            found.setdefault((each.node, each.work), []).append(_within(cycle, each.start_ns, each.end_ns))
-    return [
-        Lane(RowKey("work", f"{node} {work}"), f"node {node} {WORK_NAMES[work]}", intervals, "rate")
-        for (node, work), intervals in sorted(found.items())
-    ]
-
-
-def _orders(trace: SwarmTrace, cycle: CycleTrace) -> list[Lane]:
-    found: dict[int, Intervals] = {}
-    shown = trace.orders_of(cycle)
-    if all(each.start_ns >= cycle.end_ns for each in shown):
-        # With asynchronous confirmation, gateway and venue work on the previous cycle's orders during this one.
-        shown = [each for each in trace.orders if each.end_ns > cycle.start_ns and each.start_ns < cycle.end_ns]
-    for each in shown:
-        found.setdefault(each.stage, []).append(_within(cycle, each.start_ns, each.end_ns))
-    return [
-        Lane(RowKey("stage", STAGE_NAMES[Stage(stage)]), STAGE_NAMES[Stage(stage)], intervals, "rate")
-        for stage, intervals in sorted(found.items())
-    ]
-
-
-def _largest(lanes: list[Lane], count: int) -> list[Lane]:
-    """Return the `count` lanes with the most busy time, in their original order."""
-    kept = sorted(range(len(lanes)), key=lambda k: -lanes[k].busy_ms)[:count]
-    return [lanes[k] for k in sorted(kept)]
+    return packed([*items, (Part("(on, off path)", "muted"),)], width)

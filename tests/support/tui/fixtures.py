@@ -41,6 +41,7 @@ from core.state.signed_changes import TradingState
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
+from tests.support.tui.traces import InventedTracer
 
 START_NS = 1_763_217_000_000_000_000
 PRICES = {
@@ -154,6 +155,7 @@ class FakeSession:
         """Marks and equity behind each cycle."""
         self.realised = dict.fromkeys(PRICES, 0.0)
         self.sent = self.filled = self.rejected = self.denied = self.committed = 0
+        self.tracer = InventedTracer()
         self.event("supervisor", "4 nodes, gateway and venue started")
         self.event("node 2", "leads term 4")
         self.advance(cycles)
@@ -325,6 +327,7 @@ class FakeSession:
             trading=self.trading, trading_reason=self.trading_reason,
             in_control=self.in_control, results=self._results(equity),
             denials=(("exposure limit", 41), ("var budget", 7)) if self.denied else (),
+            traced=self.tracer.traced(self.cycles),
         )  # fmt: skip
 
 

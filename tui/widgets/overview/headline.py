@@ -1,4 +1,4 @@
-"""The top of the first screen: one sentence that names the bottleneck, and the cycle before and now as stacked bars."""
+"""The top of the first screen: the bottleneck, the causes of the slowest cycles, and the cycle as stacked bars."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from core.analysis.advice import suggestion
 from core.analysis.before_after import LOOKS
+from core.analysis.slow_cycles import CAUSE_NAMES, Tail, tail
 from core.analysis.stages import CONSENSUS, STAGES, Group
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
@@ -15,16 +16,35 @@ from tui.view import View
 from tui.widgets.chrome import Mode, trading_word
 from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
 from tui.widgets.program.words import label
+from tui.widgets.waiting import overload_line
 
 LABEL_CELLS: Final = 19
 
 
 class HeadlinePanel(Panel):
     mode = Mode()
+    _tail: tuple[object, Tail | None] = (None, None)
+    """The last summary of the slowest cycles, and the state of the snapshot for which it was computed."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or headline(view, self.mode, width)
-        return [sentence, *(_bars(view, width) if height > 1 else ()), legend(LABEL_CELLS)]
+        bars = _bars(view, width) if height > 2 else ()
+        return [sentence, self._tail_line(view, width), *bars, legend(LABEL_CELLS)]
+
+    def _tail_line(self, view: View, width: int) -> Row:
+        snapshot = view.snapshot
+        if (traced := snapshot.traced) is None:
+            return (Part("Slow cycles are not explained: this session comes from an earlier release.", "muted"),)
+        state = (snapshot.toggles, len(traced), traced and traced[-1].started_ns, len(snapshot.cycles) > 1)
+        if state != self._tail[0]:
+            self._tail = (state, tail(snapshot))
+        link = (Part(" "), key_part("6", "app.show('cycle')"))
+        if (found := self._tail[1]) is None:
+            return (Part("No slow cycle has been traced.", "muted"), *link, Part(" shows a usual one.", "muted"))
+        causes = [f"{percent(share)} {CAUSE_NAMES[cause]}" for cause, share in found.shares if share >= 0.1]
+        forms = ((f"{found.cycles}, extra time", 3), (found.cycles, 2), (found.cycles, 1))
+        texts = (f"{name}: {', '.join(causes[:count])}." for name, count in forms)
+        return first_fitting(width, *((Part(text), *link, Part(" shows why.", "muted")) for text in texts))
 
 
 def _tour_line(view: View, width: int) -> Row:
@@ -40,9 +60,7 @@ def headline(view: View, mode: Mode, width: int) -> Row:
     if program is None and not view.cycles_per_s:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
     if view.overload_share is not None:
-        waited = f"The machine is overloaded: cycles wait {percent(view.overload_share)} of their time for a CPU."
-        advice = " All times are inflated."
-        return first_fitting(width, (Part(waited, "warning"), Part(advice, "muted")), (Part(waited, "warning"),))
+        return overload_line(view.overload_share, width)
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     if program is None:

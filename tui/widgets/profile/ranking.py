@@ -16,6 +16,7 @@ from tui.widgets.spans import HIDDEN_SHARE
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import value_name
+from tui.widgets.waiting import overload_line
 
 LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
@@ -58,6 +59,11 @@ def remedy(name: str, toggles: Toggles) -> str:
     return ""
 
 
+def overload_rows(view: View, width: int) -> list[Row]:
+    """Return the line that replaces the verdicts on an overloaded machine; an empty list under normal load."""
+    return [] if view.overload_share is None else [overload_line(view.overload_share, width)]
+
+
 class RankingPanel(TablePanel):
     """Spans by exclusive time, the largest first."""
 
@@ -75,7 +81,8 @@ class RankingPanel(TablePanel):
         name = min(33, width - 85) if wide else 24
         bar = width - name - (85 if wide else 50)
         ranked = sorted((row for row in table.rows[1:] if row.name not in idle), key=lambda row: -row.exclusive_ms)
-        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 else None
+        warning = overload_rows(view, width)
+        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 and not warning else None
 
         def style(row: SpanRow) -> str:
             return "largest" if row is largest else "plain"
@@ -101,9 +108,9 @@ class RankingPanel(TablePanel):
             percentile("max", "max_ms", wide),
             figures("", lambda row: amdahl(row.exclusive_share, 2.0), 6 + wide, _gain, title="÷2"),
             figures("", lambda row: amdahl(row.exclusive_share, inf), 7 * wide, _gain, title="gone"),
-            drawn_only("  verdict     try", lambda row: _advice(row, view, bar, row is largest)),
+            drawn_only("  verdict     try", lambda row: () if warning else _advice(row, view, bar, row is largest)),
         ]
-        return table_rows(self.table, columns, ranked, height)
+        return table_rows(self.table, columns, ranked, height, warning)
 
 
 def _gain(ratio: float) -> str:

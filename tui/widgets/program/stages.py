@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Final
 
 from core.analysis.statistics import SpanRow, SpanTable
@@ -17,10 +18,11 @@ from tui.figures import percent
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
-from tui.widgets.profile.ranking import RankingPanel, verdict
+from tui.widgets.profile.ranking import RankingPanel, overload_rows, verdict
 from tui.widgets.program.words import name_cell, running_for
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
+from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend
 
 TIME_CELLS: Final = 9
 NAME_CELLS_MAX: Final = 64
@@ -75,10 +77,15 @@ class StagesPanel(SpansPanel):
     """Shows a profiled program's stages as a tree. Stages that do not fit are folded into their parents, unless the
     user selects a row, filters or sorts."""
 
+    @cached_property
+    def _waiting(self) -> WaitingTracker:
+        return WaitingTracker(is_own_time=True)
+
     def heading(self, view: View) -> str:
-        return (
-            f"Share of total time in {_cycles_words(view)}" if view.table.cycles else "No cycle with these switches yet"
-        )
+        if not view.table.cycles:
+            return "No cycle with these switches yet"
+        legend = waiting_legend("█") if self._waiting.shares(view.snapshot) and not self.remark() else ""
+        return f"Share of total time in {_cycles_words(view)}{legend}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         table, has_calls = view.table, width >= 96
@@ -86,9 +93,10 @@ class StagesPanel(SpansPanel):
         name = min(NAME_CELLS_MAX, free - 14)
         is_whole = self.table.is_arranged or self.table.cursor is not None
         spans = ranked_tree(table, len(table.rows) if is_whole else height - 1)
-        timed = (span for span in spans[1:] if span.exclusive_ms > 0.0)
+        timed = (span for span in spans[1:] if span.exclusive_ms > 0.0 and view.overload_share is None)
         largest = max(timed, key=lambda span: span.exclusive_ms, default=None)
         whole, running, cycles = shares(table), running_for(view.snapshot), max(1, table.cycles)
+        waiting = self._waiting.shares(view.snapshot)
 
         def label(span: ShownSpan) -> list[Part]:
             row = span.span
@@ -111,7 +119,12 @@ class StagesPanel(SpansPanel):
             if row.background_ms and not row.inclusive_ms:
                 return [Part(f"{duration(row.background_ms / cycles)} async", "muted")]
             cells = free - name if row.depth else 0
-            return bar(span.exclusive_share, whole.get(row.name, 0.0), 0.0, 1.0, cells, span is largest)
+            parts = bar(span.exclusive_share, whole.get(row.name, 0.0), 0.0, 1.0, cells, span is largest)
+            if parts and span.exclusive_share * cells >= 0.5:  # the first part is the stage's own time
+                solid = parts[0].text
+                text = solid[: round(len(solid) * (1 - waiting.get(row.name, 0.0)))].ljust(len(solid), WAITING)
+                parts[0] = parts[0]._replace(text=text)
+            return parts
 
         columns: list[DrawnColumn[ShownSpan]] = [
             DrawnColumn("stage", lambda span: span.span.name, "stage".ljust(name), label),
@@ -134,7 +147,8 @@ class StageRankingPanel(RankingPanel):
         table, wide = view.table, width >= 104
         name = min(NAME_CELLS_MAX, width - 41 - 26 * wide)
         ranked, cycles = sorted(table.rows[1:], key=lambda row: -row.exclusive_ms), max(1, table.cycles)
-        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 else None
+        warning = overload_rows(view, width)
+        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 and not warning else None
 
         def style(row: SpanRow) -> str:
             return "largest" if row is largest else "plain"
@@ -151,9 +165,9 @@ class StageRankingPanel(RankingPanel):
             _times("p50", lambda row: row.p50_ms, "muted", wide),
             _times("max", lambda row: row.max_ms, "muted", wide),
             figures("share of cycles", lambda row: row.cycles_run / cycles, 8 * wide, percent, "muted", "runs in"),
-            drawn_only("    ÷2 verdict", lambda row: _advice(table, row, row is largest)),
+            drawn_only("    ÷2 verdict", lambda row: () if warning else _advice(table, row, row is largest)),
         ]
-        return table_rows(self.table, columns, ranked, height)
+        return table_rows(self.table, columns, ranked, height, warning)
 
 
 def _advice(table: SpanTable, row: SpanRow, is_largest: bool) -> Sequence[Part]:

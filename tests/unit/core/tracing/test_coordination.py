@@ -16,7 +16,6 @@ from core.tracing.coordination import split_coordination, with_steps_timed
 from core.tracing.cycle_trace import WORK_KEPT, CycleTrace, SwarmTrace, TraceBuffer, gathered
 from net.transport.settings import HANDLING, RECEIVING, SENDING
 from tests.support.recorded.sitting import load
-from tui.widgets.waterfall import _coordination
 
 MS = 1_000_000
 
@@ -53,16 +52,6 @@ def test_each_instant_of_coordination_belongs_to_exactly_one_part() -> None:
         "leader's work": [10, 12, 28, 29],
         "waiting": [13, 14, 19, 22, 25, 26, 27],
     }
-
-
-def test_the_cycle_screen_has_a_row_for_each_part() -> None:
-    trace = trace_of(*nodes())
-    assert [(lane.label, lane.busy_ms) for lane in _coordination(trace, trace.cycles[0])] == [
-        ("coordination: transport", 4.0),
-        ("coordination: remote work", 5.0),
-        ("coordination: leader's work", 4.0),
-        ("coordination: waiting", 7.0),
-    ]
 
 
 def test_a_cycle_is_not_split_if_a_node_no_longer_has_its_intervals() -> None:

@@ -25,7 +25,7 @@ from core.tracing.cycle_trace import (
     merged,
 )
 from core.tracing.tracer import CycleTracer
-from tui.widgets.waterfall import _orders, covered_ns, lane
+from tui.widgets.waterfall import covered_ns, lane
 
 
 def buffer(node: int, cycles: int, first: int = 1) -> TraceBuffer:
@@ -107,17 +107,6 @@ def orders_of_cycle_7() -> SwarmTrace:
 def test_a_cycles_orders_are_found_by_step_and_the_venues_by_their_order():
     trace = orders_of_cycle_7()
     assert trace.orders_of(trace.cycles[0]) == list(trace.orders[:3])
-    lanes = {each.label: each.intervals for each in _orders(trace, trace.cycles[0])}
-    assert lanes == {
-        "gateway releases orders": [(10, 20)], "gateway awaits venue": [(20, 40)], "venue handles orders": [(25, 30)],
-    }  # fmt: skip
-
-
-def test_a_cycle_whose_orders_leave_after_its_end_shows_the_work_on_earlier_orders():
-    orders = (OrderInterval(Stage.PLACE, 90, 130, 5, ("a",)), OrderInterval(Stage.EXECUTE, 210, 220, 6, ("b",)))
-    cycle = CycleTrace(7, 0, 100, 200, (), step=6)
-    lanes = {each.label: each.intervals for each in _orders(SwarmTrace((cycle,), (), orders), cycle)}
-    assert lanes == {"gateway awaits venue": [(100, 130)]}
 
 
 def test_spans_of_one_thread_of_the_chrome_trace_do_not_overlap():

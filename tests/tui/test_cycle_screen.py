@@ -1,0 +1,168 @@
+"""The cycle screen as a user drives it, and what the other screens say about slow cycles and waiting."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+import pytest
+from msgspec.structs import replace as replace_trace
+
+from core.model.traced_cycles import CycleCause, Segment, StageCall, slowest
+from tests.support.tui.pilot import drive, settle
+from tui.widgets.cycle.strip import LABEL_CELLS, StripPanel
+from tui.widgets.waterfall import WaterfallPanel
+
+pytestmark = pytest.mark.slow
+
+
+def on_screen(body, size=(120, 40), cycles=300):
+    """Run `body(app, session, press)` on screen 6. `press(*keys)` returns the screen's text after those keys."""
+
+    async def run(app, client, pilot):
+        async def press(*keys):
+            await pilot.press(*keys)
+            return await settle(app, pilot)
+
+        press.pilot = pilot
+        await press("6")
+        await body(app, client.session, press)
+
+    drive(size, run, cycles=cycles)
+
+
+def number(text: str) -> int:
+    return int(re.search(r"Cycle ([\d,]+) took", text)[1].replace(",", ""))
+
+
+def slow_numbers(session) -> list[int]:
+    return [each.cycle for each in session.snapshot().traced if each.verdict]
+
+
+def test_the_screen_follows_the_latest_slow_cycle_until_one_is_selected():
+    async def body(app, session, press):
+        before = slow_numbers(session)
+        assert number(await press()) == before[-1]
+        assert number(await press("{")) == before[-2]
+        session.advance(200)
+        session.snapshot()
+        session.tracer.kept = tuple(each for each in session.tracer.kept if each.cycle > before[-1])
+        text = await press()
+        assert number(text) == before[-2]
+        assert "for its disk, and the quorum needed its vote" in text
+        assert number(await press("escape")) == slow_numbers(session)[-1]
+        assert "no later slow cycle is kept" in await press("}")
+
+    on_screen(body)
+
+
+def test_w_walks_down_the_slowest_cycles_from_any_screen_even_without_their_records():
+    async def body(app, session, press):
+        ranked = [each.cycle for each in slowest(session.snapshot().traced)]
+        while len(session.cycles) > 2:
+            session.cycles.popleft()
+        assert [number(await press("1", "W")), number(await press("W"))] == ranked[:2]
+
+    on_screen(body)
+
+
+def test_a_cycle_without_a_trace_says_why_and_shows_its_record():
+    async def body(app, session, press):
+        slow = number(await press())
+        text = await press("left_square_bracket", "left")
+        assert number(text) == slow - 2
+        assert "it was not slow" in text
+        assert "leader node 2  rounds 20" in text
+        assert re.search(r"quic_consensus +[\d.]+ ms ━", text)
+        session.tracer.kept = None
+        assert "an earlier release" in await press("escape")
+        assert "an earlier release" in await press("1")
+
+    on_screen(body)
+
+
+def test_a_click_selects_a_bar_or_the_slowest_cycle_of_a_range():
+    async def body(app, session, press):
+        strip = app.screen.query_one(StripPanel)
+        room = strip.size.width - LABEL_CELLS
+        await press.pilot.click(strip, offset=(2 + LABEL_CELLS + room - 5, 3))
+        assert number(await press()) == session.cycle - 4
+        first = slow_numbers(session)[0]
+        await press.pilot.click(strip, offset=(2 + LABEL_CELLS + (first - 1) // 3, 1))
+        assert number(await press()) == first
+
+    on_screen(body)
+
+
+def test_the_timeline_zooms_and_pans_within_the_cycle():
+    async def body(app, session, press):
+        selection = app.screen.selection
+        _, whole = selection.window
+        assert "zoomed to" in await press("plus", "plus")
+        await press(*["right"] * 9)
+        assert selection.window == pytest.approx((0.75 * whole, whole), abs=2)
+        await press.pilot.click(WaterfallPanel, offset=(45, 1))
+        assert selection.window[1] - selection.window[0] == pytest.approx(whole / 8, abs=2)
+        await press(*["plus"] * 20, "escape")
+        assert (selection.window, selection.is_selected) == ((0, whole), True)
+
+    on_screen(body)
+
+
+def test_a_past_view_shows_the_cycles_of_its_time():
+    async def body(app, session, press):
+        then = slow_numbers(session)
+        session.advance(2_100)
+        session.snapshot()
+        session.tracer.kept = tuple(each for each in session.tracer.kept if each.cycle > 300)
+        await press()
+        text = await press("ctrl+home")
+        assert "FROZEN" in text
+        assert number(text) == then[-1]
+        assert "a usual cycle" in text
+
+    on_screen(body)
+
+
+def test_skipped_cycles_threads_and_a_strategys_parts_are_shown_as_plain_text():
+    async def body(app, session, press):
+        last = next(each for each in reversed(session.snapshot().traced) if each.verdict)
+        end_ns = last.path[-1].end_ns
+        odd = replace_trace(
+            last,
+            cycle=session.cycle,
+            skipped=7,
+            others=(Segment(0, end_ns, CycleCause.COMPUTING, "node-2", "[/b]\x1b[2Jfeed"),),
+            stages=(StageCall("mine", 1, 0, end_ns), StageCall("mine/[red]part", 2, 0, end_ns // 2)),
+        )
+        session.tracer.kept = (*session.tracer.kept, odd)
+        text = await press()
+        for expected in ("at least 7 more not traced", " [/b]?[2Jfeed", "  [red]part"):
+            assert expected in text
+
+    on_screen(body)
+
+
+def test_rows_that_do_not_fit_are_counted_and_reachable():
+    async def body(app, session, press):
+        text = await press()
+        assert "more rows" in text
+        assert "order_validation" not in text
+        assert "order_validation" in await press("down", "end")
+
+    on_screen(body, size=(80, 24))
+
+
+def test_an_overloaded_machine_is_blamed_and_no_stage():
+    async def body(app, session, press):
+        assert "start here" in await press("5")
+        session.advance(40)
+        for at in range(-40, 0):
+            each = session.cycles[at]
+            session.cycles[at] = replace(each, run_queue_ms=0.6 * each.wall_ms, cpu_ms=0.2 * each.wall_ms)
+        for key in "51":
+            text = await press(key)
+            assert "cycles wait 60% of their time for a CPU" in text
+            assert not re.search("start here|worth it|stalls|Slowest: ", text)
+
+    on_screen(body)

@@ -1,0 +1,1 @@
+"""The panels of the cycle screen, and the selection that they share."""

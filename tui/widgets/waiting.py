@@ -1,0 +1,71 @@
+"""Estimates from recent traced cycles how much of each stage is waiting, and words the wait for a CPU."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from core.analysis.slow_cycles import StageTime, record_of, stage_times
+from core.model.records import SwarmSnapshot
+from core.model.traced_cycles import USUAL_KEPT, TracedCycle
+from tui.figures import percent
+from tui.widgets.panel import Part, Row, first_fitting
+
+WAITING: Final = "░"
+SLOW_MIN: Final = 3
+"""The sample reaches back to include this many slow cycles, because some stages run only in those."""
+
+
+def waiting_legend(solid: str) -> str:
+    """Return a suffix for a panel's title that explains bars drawn with the character `solid`."""
+    return f": {solid} computing {WAITING} waiting"
+
+
+def overload_line(share: float, width: int) -> Row:
+    """Return the sentence that blames the CPU queue, in which cycles spend `share` of their time."""
+    waited = Part(f"The machine is overloaded: cycles wait {percent(share)} of their time for a CPU.", "warning")
+    return first_fitting(width, (waited, Part(" Free a CPU before you tune a stage.", "muted")), (waited,))
+
+
+def _sample(snapshot: SwarmSnapshot) -> list[tuple[TracedCycle, float]]:
+    """Return the recent traces with the present toggles, each with the number of cycles that it stands for."""
+    cycles = snapshot.cycles
+    same = [
+        each
+        for each in (snapshot.traced or () if cycles else ())
+        if (record_of(cycles, each.cycle) or cycles[0]).toggles == snapshot.toggles
+    ]
+    usual = [each for each in same if each.verdict is None][-USUAL_KEPT:]
+    slow = [each for each in same if each.verdict is not None]
+    first = min((each.cycle for each in (*usual, *slow[-SLOW_MIN:])), default=0)
+    weighted = [(each, 1.0 + each.skipped) for each in slow if each.cycle >= first]
+    others = same[-1].cycle + 1 - first - sum(weight for _, weight in weighted) if usual else 0.0
+    return weighted + [(each, max(1.0, others / len(usual))) for each in usual]
+
+
+class WaitingTracker:
+    """Keeps the stages' waiting shares up to date, and analyses each trace only once."""
+
+    def __init__(self, *, is_own_time: bool = False) -> None:
+        """With `is_own_time`, a stage's time excludes the stages nested in it."""
+        self._is_own_time = is_own_time
+        self._times: dict[tuple[int, int], dict[str, StageTime]] = {}
+        self._computed_for: object = None
+        self._shares: dict[str, float] = {}
+
+    def shares(self, snapshot: SwarmSnapshot) -> dict[str, float]:
+        """Return the share of waiting by stage name. Stages without a recent trace are omitted."""
+        traced = snapshot.traced or ()
+        state = (snapshot.toggles, len(traced), traced and traced[-1].started_ns)
+        if state != self._computed_for:
+            known, self._times, self._computed_for = self._times, {}, state
+            whole: dict[str, float] = defaultdict(float)
+            waited: dict[str, float] = defaultdict(float)
+            for each, weight in _sample(snapshot):
+                key = (each.cycle, each.started_ns)
+                self._times[key] = known.get(key) or stage_times(each, is_own_time=self._is_own_time)
+                for name, time in self._times[key].items():
+                    whole[name] += weight * time.whole_ns
+                    waited[name] += weight * time.waiting_ns
+            self._shares = {name: waited[name] / ns for name, ns in whole.items() if ns}
+        return self._shares
