@@ -217,11 +217,14 @@ async def _collect(
             following.result()
     finally:
         relay.close()
+    from core.model.traced_cycles import slow_cycles_json
+
     seen = collector.observation
     summary, tries = seen.summary(), seen.tries()
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
     figures = {"cycles": seen.cycles_total, "untimed_ms": summary.untimed_ms, "spans": summary.spans, "tries": results}
-    write_json(file, figures | {"notes": result_notes(summary, tries)})
+    slow_cycles = slow_cycles_json(seen.tracer.traced)
+    write_json(file, figures | {"slow_cycles": slow_cycles, "notes": result_notes(summary, tries)})
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_total, console)

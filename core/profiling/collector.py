@@ -290,7 +290,7 @@ class Collector:
 
     def snapshot(self) -> SwarmSnapshot:
         seen = self.observation
-        return program_snapshot(
+        snapshot = program_snapshot(
             self.status(),
             taken_ns=time.time_ns(),
             session=self.session.directory.name,
@@ -299,6 +299,7 @@ class Collector:
             cycles_total=seen.cycles_total,
             captions=("only bursts of cycles timed",) if seen.has_bursts else (),
         )
+        return replace(snapshot, traced=seen.tracer.traced)
 
     def set_toggles(self, toggles: Toggles) -> str:
         if self.exit_code is not None or self.observation.program is None:

@@ -20,6 +20,7 @@ from core.probe.agent.link import VERSION
 from core.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
 from core.probe.agent.sampler import FRAMES_MAX
 from core.probe.agent.spans import Role, State
+from core.tracing.causes.evidence import Interval, Reading
 
 MESSAGE_BYTES_MAX = 256 << 20
 NEAR_MATCHES = 5
@@ -145,6 +146,29 @@ class Samples:
     ns: int
 
 
+class WatchedCycle(msgspec.Struct, frozen=True, array_like=True):
+    """A finished cycle on the probe's clock. One between two bursts is not timed, and is reported only if long."""
+
+    number: Count
+    thread: int
+    start_ns: Count
+    end_ns: Count
+    switches: Count
+    is_timed: bool
+    is_detailed: bool
+    """Whether the thread's counters were also read between the stages."""
+
+
+class Evidence(msgspec.Struct, frozen=True):
+    """What the probe has observed since the previous message, from which slow cycles are explained."""
+
+    cycles: list[WatchedCycle]
+    readings: list[Reading]
+    intervals: list[Interval]
+    clock_ns: Annotated[int, msgspec.Meta(ge=-_TIME_NS_MAX, le=_TIME_NS_MAX)]
+    """Unix time minus the probe's clock."""
+
+
 class Try(msgspec.Struct, frozen=True):
     index: Annotated[int, msgspec.Meta(ge=0, lt=SWITCHES_MAX)]
     report: dict[str, Any]
@@ -161,7 +185,7 @@ class Closed(msgspec.Struct, frozen=True):
     """False if the process was killed or replaced; then its last 50 ms of cycles may be lost."""
 
 
-Message = Hello | Span | Switches | Cycles | Progress | Samples | Try | Notice | Closed
+Message = Hello | Span | Switches | Cycles | Progress | Samples | Evidence | Try | Notice | Closed
 
 
 class _Totals(msgspec.Struct):
@@ -257,6 +281,8 @@ class Decoder:
                 return progress
             case "samples":
                 return self._samples(msgspec.convert(head, _Samples))
+            case "evidence":
+                return msgspec.convert(head, Evidence)
             case "try":
                 return msgspec.convert(head, Try)
             case "notice":

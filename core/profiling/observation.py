@@ -6,6 +6,7 @@ ends, the next one takes over, and the cycle numbers continue.
 
 from __future__ import annotations
 
+import sys
 import time
 from collections import deque
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ from core.profiling.explanations import candidate_lines, name_errors, one_senten
 from core.profiling.finder import Finder
 from core.profiling.plan import Plan, recipes
 from core.profiling.samples import SampleTotals
+from core.profiling.slow_cycles import ProgramTracer
 from core.profiling.totals import Summary, Totals
 from core.tracing import cycle_trace
 
@@ -125,6 +127,7 @@ class Observation:
         self._changes: set[int] = set()
         """The numbers of the cycles at which timing of a large, newly found stage began."""
         self.samples = SampleTotals()
+        self.tracer = ProgramTracer()
         self.cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
         self.toggles = Toggles()
         self.dropped = 0
@@ -153,6 +156,8 @@ class Observation:
                 self._take_progress(process, message)
             case messages.Samples():
                 self._take_samples(process, message)
+            case messages.Evidence() if process is self._main:
+                self.tracer.take(message, self._earlier_cycles, self._plan.cycles or sys.maxsize)
             case messages.Try() if message.index < len(self._trials):
                 self._trials[message.index].tally.add(message.report)
             case messages.Notice():
@@ -252,6 +257,7 @@ class Observation:
     def _measure(self, process: _Process) -> None:
         if process is not self._main or self.cycles:
             self.toggles = Toggles()
+            self.tracer.start_over()
         self._main, self._earlier_cycles = process, self._ended
         for span in sorted(process.program.spans.values(), key=lambda span: span.first_cycle):
             self._take_span(span)
@@ -263,6 +269,7 @@ class Observation:
                 self._changes.add(self._late.pop(name).first_cycle)
         self.cycles.append(record)
         self._totals.add(record)
+        self.tracer.add_record(cycle.number, record, calls)
         self._traced.append((record, calls))
         if self._slowest is None or record.wall_ms > self._slowest[0].wall_ms:
             self._slowest = record, calls

@@ -5,12 +5,17 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import time
 import zlib
+from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Final
 
 SQLITE_FULL_SYNC: Final = "PRAGMA fullfsync = ON"
 """Makes a SQLite connection sync as `sync_file` does, in commits and checkpoints. It has an effect only on macOS."""
+
+SYNC_OBSERVERS: Final[list[Callable[[int], None]]] = []
+"""Functions to call after each `sync_file`, with the time at which it began (`time.perf_counter_ns`)."""
 
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
 _CHECKED: Final = b"\xc1crc"
@@ -26,6 +31,13 @@ def sync_file(descriptor: int, *, data_only: bool = False) -> None:
 
     data_only: timestamps need not be synced, which is faster where the system has `fdatasync`.
     """
+    start_ns = time.perf_counter_ns()
+    _sync(descriptor, data_only)
+    for observer in SYNC_OBSERVERS:
+        observer(start_ns)
+
+
+def _sync(descriptor: int, data_only: bool) -> None:
     # On macOS `fsync` leaves the data in the drive's cache.
     if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
         try:

@@ -14,6 +14,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     progress  open: [span, ns so far]; background: [span, count, ns]
     samples   frames: [name, file, line, origin, timeable, shared] for each new frame; ns; count;
               stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns]
+    evidence  cycles, readings, intervals, clock_ns: see `core.profiling.messages.Evidence`
     try       index, report
     notice    text
     exit
@@ -38,6 +39,7 @@ from .spans import OUTSIDE, Cycle, Role, Span
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections import deque
     from typing import Any
 
 VERSION = 1
@@ -107,6 +109,10 @@ class Link:
             self.socket.detach()
 
 
+def _drained(rows: deque[Any]) -> list[Any]:
+    return [rows.popleft() for _ in range(len(rows))]
+
+
 class Reporter:
     """Queues new recordings and samples on `link`, and remembers what has already been sent on that connection."""
 
@@ -127,7 +133,8 @@ class Reporter:
         Cycles and calls are read before spans and nodes, so that every span and node that they refer to is included.
         """
         link, recorder, sampler = self.link, self._recorder, self._sampler
-        cycles = [recorder.finished.popleft() for _ in range(len(recorder.finished))]
+        watched = _drained(recorder.watched.rows)
+        cycles = _drained(recorder.finished)
         if len(link.unsent) > UNSENT_BYTES_MAX:  # The listener is stopped or slow.
             recorder.dropped += len(cycles)
             cycles = []
@@ -150,6 +157,10 @@ class Reporter:
             link.put("switches", names=recorder.switch_names[: self._switches])
         self._put_cycles(cycles)
         self._put_progress(opened, spans)
+        recorder.watch.take_collections()
+        readings, intervals = _drained(recorder.watch.readings), _drained(recorder.watch.intervals)
+        if watched or readings:
+            link.put("evidence", cycles=watched, readings=readings, intervals=intervals, clock_ns=time_ns() - now_ns())
         if sampler.stacks:
             stacks = [[inside, stack, *totals] for (inside, stack), totals in sampler.stacks.items()]
             link.put("samples", frames=sampler.rows[self._frames :], stacks=stacks, count=sampler.count, ns=sampler.ns)

@@ -16,9 +16,11 @@ from . import marks
 from .hooks import FOLDER, Hook
 from .installer import Installer
 from .link import Link, Reporter
+from .overdue import OverdueSampler
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .spans import Role
+from .watch import TICK_S
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,6 +38,7 @@ class Probe:
         self.config = config
         self.installer = Installer(recorder, config)
         self.sampler = Sampler(recorder, self.installer)
+        self.overdue = OverdueSampler(recorder, self.installer)
         self.reporter: Reporter | None = None
         self.lock = _thread.allocate_lock()
         """Held while sending. The program's threads take it only at exit."""
@@ -102,11 +105,13 @@ class Probe:
         self.reporter = Reporter(link, self.recorder, self.sampler)
         self.recorder.active, self.recorder.rest, self.sampler.last = True, 0, now_ns()
         self.recorder.set_timing(True)
+        self.recorder.watch.time_collections(True)
 
     def disconnect(self) -> None:
         """Restore the program's code and turn all switches off."""
         reporter, self.reporter, self.recorder.active, self.recorder.switches = self.reporter, None, False, 0
         self.recorder.set_timing(False)
+        self.recorder.watch.time_collections(False)
         self.sampler.restore_switch_interval()
         if reporter is not None:
             reporter.link.close()
@@ -148,7 +153,10 @@ class Probe:
         sent_at = retried_at = now_ns()
         pause_s = FINE_SAMPLE_S
         while recorder.pid:
-            sleep(pause_s if recorder.active else RETRY_NS / 1e9)
+            if recorder.active:
+                self.watch_for(pause_s)
+            else:
+                sleep(RETRY_NS / 1e9)
             with self.lock:
                 now, cpu_start_ns = now_ns(), thread_time_ns()
                 if not recorder.pid:
@@ -167,6 +175,15 @@ class Probe:
                     recorder.guarded(self.send)
                 recorder.end_overdue_rest(now)
                 pause_s = self.sampler.pause_s(cost_ns)
+
+    def watch_for(self, seconds: float) -> None:
+        """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress."""
+        end_ns, is_last = now_ns() + seconds * 1e9, False
+        while not is_last:
+            left_s = max(end_ns - now_ns(), 0) / 1e9
+            is_last = left_s < 1.4 * TICK_S
+            is_late = self.recorder.watch.tick(left_s if is_last else TICK_S, self.overdue.sample)
+            is_last = is_last or is_late or end_ns - now_ns() < 0.3e9 * TICK_S
 
     def send(self) -> None:
         recorder, reporter = self.recorder, self.reporter

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from _thread import get_ident as thread_id
 from collections import deque
@@ -11,6 +10,8 @@ from time import thread_time_ns
 
 from .hooks import Hook
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, set_call
+from .waits import Places
+from .watch import NOTABLE_NS, OFF_CORE_MIN_NS, ROWS_KEPT, Watch
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,16 +23,26 @@ FIRST_CYCLES = 3_000
 """Number of initial cycles that are all timed. After them, a loop faster than `TIMED_PER_S` is timed in bursts."""
 TIMED_PER_S = 500
 BURST_CYCLES = 32
-RUN_QUEUE_AGE_NS = 200_000
-OFF_CORE_MIN_NS = 20_000
-"""Reading the run-queue wait takes microseconds, so it is skipped after a cycle whose thread was off its core for less
-than this. For the same reason, a reading is reused for `RUN_QUEUE_AGE_NS`."""
+READING_AGE_NS = 200_000
+"""A cycle reuses a reading of its thread's counters that is younger than this."""
+DETAIL_INTERVAL_NS = 500_000_000
+"""How often a cycle also reads its thread's counters between stages, which shows how much each stage waits."""
 INTERVALS_MAX = 10_000
 """Most calls per cycle whose start and end are recorded. Further calls are only summed."""
 QUEUE_CYCLES_MAX = 20_000
 SPANS_MAX = 400
 NODES_MAX = 5_000
 SWITCHES_MAX = 4
+
+
+class WatchedCycles:
+    """The finished cycles that the evidence in a `Watch` can explain, until they are sent."""
+
+    def __init__(self) -> None:
+        self.rows: deque[tuple[int, ...]] = deque(maxlen=ROWS_KEPT)
+        """The fields of `core.profiling.messages.WatchedCycle`."""
+        self.last_thread = 0
+        self.detail_due_ns = 0
 
 
 class Recorder:
@@ -74,8 +85,8 @@ class Recorder:
         self._burst = FIRST_CYCLES
         self._period_began = 0
         self._period_first = 0
-        self._waited = (0, 0, -1)
-        """The last reading of the run-queue wait: when, for which thread, and its value."""
+        self.watch = Watch(Places(lambda frame: (-1, "")), keeps_files=False)
+        self.watched = WatchedCycles()
         self._seed = 1
 
     def jitter(self) -> float:
@@ -156,10 +167,16 @@ class Recorder:
     def add_up(self, cycle: Cycle, node: Node, start: int, end: int) -> None:
         """Add a call's duration to running totals, without storing its start and end.
 
-        This is used if the cycle's list of intervals is full, or if the call ended outside a cycle.
+        This is used if the cycle's list of intervals is full, or if the call ended outside a cycle. A detailed cycle's
+        calls also come here, and are stored with a reading of the thread's counters.
         """
         span = node.span
-        if cycle.is_open and cycle.is_timed:
+        if cycle.is_open and cycle.is_detailed and len(cycle.intervals) < 3 * INTERVALS_MAX:
+            cycle.intervals += (node.index, start, end)
+            if end - cycle.read_ns > NOTABLE_NS // 2 and cycle.thread == thread_id():
+                cycle.read_ns = end
+                self.watch.thread().read()
+        elif cycle.is_open and cycle.is_timed:
             totals = cycle.folded.setdefault(node, [0, 0])
             totals[0] += 1
             totals[1] += end - start
@@ -222,9 +239,12 @@ class Recorder:
             cycle.is_timed, cycle.room = True, 3 * INTERVALS_MAX
             if not self.timing:
                 self.set_timing(True)
-            read_at, thread, waited_ns = self._waited
-            is_recent = thread == cycle.thread and now_ns() - read_at < RUN_QUEUE_AGE_NS
-            cycle.run_queue_ns = waited_ns if is_recent else self._read_run_queue()
+            log, watched, now = self.watch.thread(), self.watched, now_ns()
+            queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read()
+            cycle.run_queue_ns, watched.last_thread = queue_ns if log.has_queue else -1, cycle.thread
+            if now > watched.detail_due_ns:
+                # With no room, every call ends in `add_up`, so the common path needs no further check.
+                cycle.is_detailed, cycle.room, watched.detail_due_ns = True, 0, now + DETAIL_INTERVAL_NS
             cycle.is_async, cycle.cpu_start_ns = is_async, thread_time_ns()
         cycle.start = now_ns()
         return call
@@ -232,7 +252,7 @@ class Recorder:
     def end(self, call: Call) -> None:
         cycle = call.cycle
         cycle.end = end = now_ns()
-        cycle.is_open, cycle.room, cycle.frame, cycle.task = False, 0, None, None
+        cycle.is_open, cycle.room, cycle.frame, cycle.task, cycle.waiter = False, 0, None, None, None
         if get_call() is call or call in _open_calls():
             set_call(call.previous or OUTSIDE)
         call.previous = None
@@ -243,14 +263,22 @@ class Recorder:
             self.skipped += 1
             self.skipped_ns += wall_ns
             self.skipped_max_ns = max(self.skipped_max_ns, wall_ns)
+            if wall_ns > NOTABLE_NS:
+                self.watch_skipped(cycle.number, cycle.start, end, cycle.switches)
             return
         own_cpu_ns = thread_time_ns() - cycle.cpu_start_ns
         # Across an `await`, the thread's CPU time includes other tasks.
         cycle.cpu_ns = -1 if cycle.is_async else max(cycle.cpu_ns + own_cpu_ns, 0)
+        off_core_ns = wall_ns - own_cpu_ns
+        if off_core_ns >= OFF_CORE_MIN_NS or wall_ns > READING_AGE_NS:
+            waited_ns = self.watch.thread().read() - cycle.run_queue_ns
+        else:
+            waited_ns = 0
         if cycle.run_queue_ns >= 0:
-            off_core_ns = wall_ns - own_cpu_ns
-            waited_ns = self._read_run_queue() - cycle.run_queue_ns if off_core_ns >= OFF_CORE_MIN_NS else 0
             cycle.run_queue_ns = max(min(waited_ns, off_core_ns), 0)
+        if not cycle.is_paused:
+            row = (cycle.number, cycle.thread, cycle.start, end, cycle.switches, True, cycle.is_detailed)
+            self.watched.rows.append(row)
         for running in list(cycle.running):
             for node, start in running.unfinished():
                 cycle.intervals += (node.index, start, end)
@@ -265,6 +293,11 @@ class Recorder:
         if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
             self.set_timing(False)
 
+    def watch_skipped(self, number: int, start: int, end: int, switches: int) -> None:
+        """Report a long cycle between two bursts. Its stages were not timed, but its cause can still be found."""
+        self.watch.thread().read()
+        self.watched.rows.append((number, thread_id(), start, end, switches, False, False))
+
     def _plan_rest(self, now: int) -> None:
         # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
         # cycle, so the bursts would miss exactly the slow cycles.
@@ -276,20 +309,6 @@ class Recorder:
         """Resume timing early if the loop has slowed down. A fast loop is timed in bursts, with a rest between them."""
         if self.rest > 0 and now - self._period_began > 3e9 * BURST_CYCLES / TIMED_PER_S:
             self.rest = 0
-
-    def _read_run_queue(self) -> int:
-        """Return how long this thread has waited for a core so far, or -1 if the system does not report it."""
-        try:
-            file = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
-            try:
-                _, waited, _ = os.read(file, 100).split()
-            finally:
-                os.close(file)
-            waited_ns = int(waited)
-        except (OSError, ValueError):
-            waited_ns = -1
-        self._waited = (now_ns(), thread_id(), waited_ns)
-        return waited_ns
 
 
 def _open_calls() -> Iterator[Call]:

@@ -120,8 +120,16 @@ class Cycle:
     is_open = False
     is_timed = False
     is_async = False
+    is_detailed = False
+    """Whether the thread's counters are also read between stages; `read_ns` is when that was last done."""
+    read_ns = 0
+    is_paused = False
+    """Whether `--try` has forked the program during the cycle."""
     frame: FrameType | None = None
     task: Any = None
+    waiter: Any = None
+    """The future that the cycle was last seen to await; `waits` counts how many different ones were seen."""
+    waits = 0
 
     def __init__(self, span: Span) -> None:
         self.span = span

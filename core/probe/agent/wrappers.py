@@ -10,6 +10,7 @@ from time import thread_time_ns
 from .hooks import COROUTINE, Hook, hide_frames
 from .recording import Recorder
 from .spans import OUTSIDE, Call, Role, get_call, set_call
+from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -119,6 +120,8 @@ def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
                 recorder.skipped_ns += wall_ns
                 if wall_ns > recorder.skipped_max_ns:
                     recorder.skipped_max_ns = wall_ns
+                if wall_ns > NOTABLE_NS:
+                    recorder.watch_skipped(recorder.begun, start, start + wall_ns, recorder.resting_switches)
         if recorder.in_cycle():
             return stage(*args, **kwargs)
         call = recorder.begin(span, False, hook, args)
@@ -201,6 +204,7 @@ def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
                     copies.append((trial, trial.fork(hook.clone, args, kwargs)))
                     if cycle.is_open and cycle.is_timed:
                         cycle.intervals += (-1, start, now_ns())
+                        cycle.is_paused = True
                         cycle.cpu_ns -= thread_time_ns() - cpu_start_ns
         raised = True
         try:
@@ -222,6 +226,7 @@ def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
         previous, cpu_start_ns = get_call(), thread_time_ns()
         set_call(call)
         recorder.workers[thread_id()] = call
+        start_ns = recorder.watch.begin_job() if call.cycle.is_open else 0
         try:
             return function(*args, **kwargs)
         except BaseException:
@@ -232,6 +237,7 @@ def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
             set_call(previous)
             if call.cycle.is_open:
                 call.cycle.cpu_ns += thread_time_ns() - cpu_start_ns
+                recorder.watch.end_job(start_ns, call.cycle.number)
 
     return carried
 

@@ -12,6 +12,7 @@ import msgspec
 from core.model.messages import plain_number
 from core.model.program import ProgramStatus
 from core.model.toggles import Toggles
+from core.model.traced_cycles import TracedCycle
 from net.bounded import MIB
 
 MESSAGE_BYTES_MAX: Final = 64 * MIB
@@ -40,7 +41,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """The program's state, with the cycles that this monitor has not received yet."""
+    """The program's state, with the cycles and traced cycles that this monitor has not received yet."""
 
     program: ProgramStatus
     taken_ns: int
@@ -48,6 +49,7 @@ class Update:
     cycles_total: int
     captions: tuple[str, ...]
     cycles: list[dict[str, Any]]
+    traced: tuple[TracedCycle, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

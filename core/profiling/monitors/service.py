@@ -72,6 +72,7 @@ class MonitorService:
 
     async def _push(self, writer: asyncio.StreamWriter) -> None:
         sent = 0
+        sent_traces: set[int] = set()
         with contextlib.suppress(OSError):
             while True:
                 now = self._served.snapshot()
@@ -79,9 +80,10 @@ class MonitorService:
                 fresh = newer_than(now.cycles, sent)
                 sent = fresh[-1].cycle if fresh else sent
                 cycles = [cycle_to_dict(record) for record in fresh]
-                send(
-                    writer, Push(Update(now.program, now.taken_ns, now.toggles, now.cycles_total, now.captions, cycles))
-                )
+                traced = tuple(each for each in now.traced or () if each.cycle not in sent_traces)
+                sent_traces = {each.cycle for each in now.traced or ()}
+                update = Update(now.program, now.taken_ns, now.toggles, now.cycles_total, now.captions, cycles, traced)
+                send(writer, Push(update))
                 await writer.drain()
                 await asyncio.sleep(PUSH_INTERVAL_S)
 

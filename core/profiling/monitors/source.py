@@ -22,6 +22,7 @@ from core.model.messages import cycle_from_dict
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import CycleRecord, EventRow, SwarmSnapshot
 from core.model.toggles import Toggles, pressed
+from core.model.traced_cycles import TracedCycle, worth_keeping
 from core.profiling.monitors.link import Action, Push, Request, Update, receive, send
 from core.profiling.session import ProgramFile
 from core.runtime.session import Session, SessionError
@@ -45,6 +46,7 @@ class ProgramSource:
         self._cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
         self._events: deque[EventRow] = deque(maxlen=EVENTS_KEPT)
         self._events_offset = 0
+        self._traced: tuple[TracedCycle, ...] = ()
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Push]] = {}
         self._changing = asyncio.Lock()
@@ -88,7 +90,9 @@ class ProgramSource:
         self._cycles.extend(replace(cycle_from_dict(values), tree=tree) for values in update.cycles)
         events, self._events_offset = self.session.read_events(self._events_offset)
         self._events.extend(events)
-        self._snapshot = program_snapshot(
+        if update.traced:
+            self._traced = worth_keeping((*self._traced, *update.traced))
+        snapshot = program_snapshot(
             update.program,
             taken_ns=update.taken_ns,
             session=self.session.directory.name,
@@ -98,6 +102,7 @@ class ProgramSource:
             events=tuple(self._events),
             captions=update.captions,
         )
+        self._snapshot = replace(snapshot, traced=self._traced)
 
     async def _request(self, action: Action, toggles: Toggles | None = None, seconds: float = 0.0) -> Any:
         if self.read_only and action is not Action.TRACE:

@@ -30,7 +30,7 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
     spans = ("--span", "bot:fetch", "--span", "bot:score", "--span", "bot:unused")
     assert profile(*CYCLE, *spans, "--", *bot) == (3, "out\n", "err\n")
     result = result_in(tmp_path)
-    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "notes"]
+    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes"]
     assert (result["cycles"], result["tries"]) == (5, [])
     counts = {name: span["count"] for name, span in result["spans"].items()}
     assert counts == {"bot:Bot.step": 5, "bot:fetch": 5, "bot:score": 10, "bot:unused": 0}

@@ -1,0 +1,76 @@
+"""Samples the threads and tasks of the cycles in progress, so that a slow cycle's cause and place can be named."""
+
+from __future__ import annotations
+
+import sys
+from time import perf_counter_ns as now_ns
+
+from .hooks import Hook, is_probe_code
+from .installer import Installer
+from .lookup import module_names
+from .recording import Recorder
+from .spans import Cycle
+from .waits import Places, awaited_tasks, callers, task_wait
+from .watch import OVERDUE_NS, ThreadLog
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from types import FrameType
+
+CYCLES_MAX = 16
+WORKERS_MAX = 32
+_RANKS = {"stdlib": 0, "library": 1, "framework": 1, "own": 2}
+
+
+class OverdueSampler:
+    def __init__(self, recorder: Recorder, installer: Installer) -> None:
+        self._recorder = recorder
+        self._installer = installer
+        self._watch = recorder.watch
+        self._watch.places = Places(self._describe)
+
+    def _describe(self, frame: FrameType) -> tuple[int, str]:
+        code = frame.f_code
+        if is_probe_code(code) or any(type(each) is Hook for each in code.co_consts):
+            return -1, ""
+        return _RANKS[self._installer.origin(code, frame.f_globals)], module_names(frame.f_globals)[-1]
+
+    def sample(self, is_late: bool) -> None:
+        """Sample each thread that works for a cycle and has taken no recent reading.
+
+        If the watchdog `is_late`, the cycle that it missed may have ended, but the thread that held it up is still in
+        the same place. The last cycle's thread is then sampled in any case.
+        """
+        recorder, watch = self._recorder, self._watch
+        cycles = {each.thread: each for each in list(recorder.open)[:CYCLES_MAX]}
+        threads = {*cycles, *list(recorder.workers)[:WORKERS_MAX], recorder.resting_thread}
+        if is_late:
+            threads.add(recorder.watched.last_thread)
+        old_ns = now_ns() - (0 if is_late else OVERDUE_NS)
+        logs = [log for log in map(watch.threads.get, threads) if log is not None and log.read_ns < old_ns]
+        for log in logs:
+            top, cycle = sys._current_frames().get(log.id), cycles.get(log.id)
+            if cycle is not None and cycle.task is not None:
+                for each in [each for each in list(recorder.open) if each.thread == log.id][:CYCLES_MAX]:
+                    self._sample_task(log, top, each)
+            elif top is not None:
+                watch.sample(log, callers(top, cycle.frame if cycle is not None else None))
+
+    def _sample_task(self, log: ThreadLog, top: FrameType | None, cycle: Cycle) -> None:
+        """Sample a cycle that is a coroutine. A task belongs to the cycle only if the cycle awaits it."""
+        tasks, frames = awaited_tasks(cycle.task), callers(top, cycle.frame)
+        running = sys.modules["asyncio"].current_task(cycle.task.get_loop())
+        if running in tasks:
+            self._watch.sample(log, frames, None, "", cycle.number)
+            return
+        task, awaiting = tasks.popitem()
+        waiter = getattr(task, "_fut_waiter", None)
+        if waiter is not cycle.waiter:
+            cycle.waiter, cycle.waits = waiter, cycle.waits + 1
+        if not frames:
+            self._watch.sample(log, awaiting, task_wait(awaiting), "", cycle.number, cycle.waits)
+        elif running is not None or any(self._describe(frame)[0] == _RANKS["own"] for frame in frames):
+            name = "callback" if running is None else running.get_name()
+            self._watch.sample(log, frames, None, name, cycle.number, cycle.waits)
+        else:  # A library's callback, such as a protocol that reads a response, most likely works for the cycle.
+            self._watch.sample(log, frames, None, "", cycle.number)

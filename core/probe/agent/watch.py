@@ -1,0 +1,272 @@
+"""Gathers the evidence from which the causes of a slow cycle are found, in a profiled program or a swarm's process.
+
+A watched thread reads its own counters about once per millisecond. A watchdog thread wakes every `TICK_S`, and samples
+the stack and system call of a thread that has not done so. Pauses with a known cause are recorded as intervals.
+`core/tracing/causes/evidence.py` describes the rows, and `core/tracing/causes/timeline.py` interprets them.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+import time
+from _thread import get_ident, get_native_id
+from collections import deque
+from enum import IntEnum
+from functools import partial
+from itertools import repeat
+from time import perf_counter_ns as now_ns
+from time import process_time_ns, sleep, thread_time_ns
+
+from .waits import Places, Wait, callers, read_task_file, thread_wait
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from types import FrameType
+    from typing import Any
+
+TICK_S = 0.01
+OVERDUE_NS = 3_000_000
+"""A thread is sampled once its last reading is this old."""
+LATE_NS = 8_000_000
+"""A watchdog that wakes this late was held up: the process was frozen, or a thread kept the interpreter lock."""
+OFF_CORE_MIN_NS = 20_000
+"""Reading the scheduler's counters takes microseconds, so it is skipped if the thread was off its core for less."""
+NOTABLE_NS = 1_000_000
+ROWS_KEPT = 6_000
+THREADS_MAX = 1_000
+_USER_CLOCK, _WHOLE_CLOCK = 5, 6
+"""The low bits of the ids of a thread's clocks on Linux: time in user space, and all processor time."""
+
+
+class Pause(IntEnum):
+    """The kind of a recorded interval."""
+
+    COLLECTION = 0
+    DISK = 1
+    STOPPED = 2
+    JOB = 3
+    """A thread worked on behalf of the cycle's thread."""
+
+
+class ThreadLog:
+    """Reads the counters of the thread that created it, and appends them to `rows`."""
+
+    def __init__(self, rows: deque[tuple[Any, ...]], keeps_file: bool) -> None:
+        """If `keeps_file`, a descriptor stays open for faster readings. A profiled program must not see one."""
+        self.id = get_ident()
+        self.native_id = get_native_id()
+        self.last: tuple[Any, ...] = (0, self.id, 0, 0, 0, 0)
+        """The latest reading or sample."""
+        self.read_ns = 0
+        """The time of the thread's latest own reading."""
+        self.has_queue = False
+        """Whether the system reports the time that the thread waits for a processor."""
+        self._rows = rows
+        self._off_core_ns = -OFF_CORE_MIN_NS
+        self._counters = self._sampled_ns = (0, 0)
+        self._read_file: Callable[[], bytes] = partial(read_task_file, self.native_id, "schedstat")
+        if keeps_file and self._read_file():
+            self._read_file = partial(os.pread, os.open("/proc/thread-self/schedstat", os.O_RDONLY), 96, 0)
+
+    def read(self) -> int:
+        """Take a reading in the thread itself. Return how long the thread has waited for a processor so far, in ns."""
+        self.read_ns = now = now_ns()
+        cpu_ns, process_ns = thread_time_ns(), process_time_ns()
+        if abs(now - cpu_ns - self._off_core_ns) >= OFF_CORE_MIN_NS:
+            self._off_core_ns, self._counters = now - cpu_ns, self.scheduler_counters()
+        self.last = row = (now, self.id, cpu_ns, *self._counters, process_ns)
+        self._rows.append(row)
+        return self._counters[0]
+
+    @property
+    def queue_ns(self) -> int:
+        """The result of the latest `read`."""
+        return self._counters[0]
+
+    def is_in_kernel(self, cpu_ns: int) -> bool:
+        """Return whether most of the thread's processor time since the previous call was spent in system calls."""
+        before, self._sampled_ns = self._sampled_ns, (cpu_ns, _cpu_ns(self.native_id, _USER_CLOCK))
+        return 2 * (self._sampled_ns[1] - before[1]) < cpu_ns - before[0]
+
+    def scheduler_counters(self) -> tuple[int, int]:
+        """Return the thread's total wait for a processor in ns, and how often it got one; zeros if unknown."""
+        fields = self._read_file().split()
+        self.has_queue = len(fields) == 3 and fields[2] != b"0"
+        return (int(fields[1]), int(fields[2])) if self.has_queue else (0, 0)
+
+
+def _cpu_ns(native_id: int, clock: int = _WHOLE_CLOCK) -> int:
+    """Return another thread's processor time, or -1 if the thread has ended or the system is not Linux."""
+    try:  # This builds the clock's id, because `pthread_getcpuclockid` may crash if the thread has just ended.
+        return time.clock_gettime_ns(~native_id << 3 | clock) if sys.platform == "linux" else -1
+    except OSError:
+        return -1
+
+
+def _collection_callback(events: deque[tuple[bool, int, int]]) -> Callable[..., Any]:
+    """Return a callback for `gc.callbacks` that appends (is start, time, thread) to `events`.
+
+    It is built from C functions only. In a Python function, a pending signal's handler would run, and the collector
+    would swallow its exception: Ctrl-C during a collection would be lost.
+    """
+
+    def appender(is_start: bool) -> property:
+        rows = zip(repeat(is_start), iter(now_ns, None), iter(get_ident, None))
+        return property(partial(next, map(events.append, rows)))
+
+    # The collector calls `callback(phase, info)`, which reads the property named by the phase.
+    return partial(getattr, type("Phases", (), {"start": appender(True), "stop": appender(False)})())
+
+
+def _voluntary_switches() -> Callable[[], int]:
+    """Return a function that counts how often the calling thread has blocked; it returns 0 except on Linux."""
+    was_loaded = "resource" in sys.modules
+    resource = __import__("resource")
+    if not was_loaded:
+        del sys.modules["resource"]  # It would hide a module of that name in a profiled program's folder.
+    kind = getattr(resource, "RUSAGE_THREAD", None)
+    return int if kind is None else lambda: resource.getrusage(kind).ru_nvcsw
+
+
+class Watch:
+    """The evidence of one process. Only the watchdog thread may call `tick` and `sample`."""
+
+    def __init__(self, places: Places, keeps_files: bool) -> None:
+        self.places = places
+        self.readings: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
+        self.intervals: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
+        self.threads: dict[int, ThreadLog] = {}
+        self._keeps_files = keeps_files
+        self._collections: deque[tuple[bool, int, int]] = deque(maxlen=ROWS_KEPT)
+        self._collection_start_ns = 0
+        self._callback = _collection_callback(self._collections)
+        self._switches = _voluntary_switches()
+        self._watchdog: ThreadLog | None = None
+        self._watchdog_queue = (0, 0)
+        """When the watchdog's own wait for a processor was last read, and its value."""
+        self._unfinished: list[tuple[ThreadLog, list[FrameType], list[Any]]] = []
+        self._cpu_by_thread: dict[int, int] = {}
+
+    def time_collections(self, is_on: bool) -> None:
+        if is_on and self._callback not in gc.callbacks:
+            gc.callbacks.append(self._callback)
+        elif not is_on and self._callback in gc.callbacks:
+            gc.callbacks.remove(self._callback)
+
+    def thread(self) -> ThreadLog:
+        """Return the log of the calling thread."""
+        log = self.threads.get(get_ident())
+        if log is None or log.native_id != get_native_id():  # Python reuses the ids of ended threads.
+            if len(self.threads) >= THREADS_MAX:
+                self.threads.clear()
+            log = self.threads[get_ident()] = ThreadLog(self.readings, self._keeps_files)
+        return log
+
+    def begin_job(self) -> int:
+        """Note that the calling thread starts to work for a cycle, and return the time to pass to `end_job`."""
+        log = self.thread()
+        if now_ns() - log.read_ns > NOTABLE_NS:
+            log.read()
+        return now_ns()
+
+    def end_job(self, start_ns: int, cycle: int = 0) -> None:
+        """Record the calling thread's work since `start_ns`, unless it was too short to matter."""
+        if (end_ns := now_ns()) - start_ns > NOTABLE_NS // 4:
+            log = self.thread()
+            log.read()
+            self.intervals.append((end_ns, start_ns, Pause.JOB, log.id, _thread_name(log.id), cycle))
+
+    def tick(self, seconds: float, take_samples: Callable[[bool], None]) -> bool:
+        """Sleep, call `take_samples(is_late)`, and record the whole process's pauses. Return whether this woke late.
+
+        `take_samples` calls `sample`. Files are read only afterwards, because that lets the other threads run on.
+        """
+        watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
+        switches, process_ns, start = self._switches(), process_time_ns(), now_ns()
+        sleep(seconds)
+        end = now_ns()
+        late_ns = end - start - int(seconds * 1e9)
+        is_late, frozen_ns = late_ns > LATE_NS, 0
+        if is_late:
+            frozen_ns = min(late_ns, end - start - (process_time_ns() - process_ns))
+            # A thread that waits for the interpreter lock wakes at every switch interval, and a frozen one does not.
+            frozen_ns *= self._switches() - switches <= 3 + frozen_ns / 20e6
+        try:
+            take_samples(is_late)
+            for log, frames, row in self._unfinished:
+                self._finish_sample(log, frames, row)
+        except Exception:  # The program changed the data being read; skip this sample.
+            pass
+        self._unfinished.clear()
+        read_at, queued_before_ns = self._watchdog_queue
+        if is_late or end - read_at > 10e9 * TICK_S:
+            self._watchdog_queue = end, watchdog.scheduler_counters()[0]
+            if watchdog.has_queue and frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:
+                self.intervals.append((end, end - late_ns, Pause.STOPPED, 0))
+        self.take_collections()
+        return is_late
+
+    def take_collections(self) -> None:
+        """Record the finished garbage collections as intervals. The short ones are summed into a single interval."""
+        short_ns = end = thread = 0
+        for _ in range(len(self._collections)):
+            is_start, time_ns, collector = self._collections.popleft()
+            start, self._collection_start_ns = self._collection_start_ns, time_ns if is_start else 0
+            if start and not is_start and time_ns - start >= NOTABLE_NS:
+                self.intervals.append((time_ns, start, Pause.COLLECTION, collector))
+            elif start and not is_start:
+                short_ns, end, thread = short_ns + time_ns - start, time_ns, collector
+        if short_ns > NOTABLE_NS // 10:
+            self.intervals.append((end, end - short_ns, Pause.COLLECTION, thread))
+
+    def sample(self, log: ThreadLog, frames: list[FrameType], wait: Wait | None = None, *details: Any) -> None:
+        """Record a sample of a watched thread, whose stack is `frames`.
+
+        `wait` is what its event loop is waiting for, if the loop is idle. `details` are the last fields of a `Reading`.
+        """
+        last, now, cpu_ns, process_ns = log.last, now_ns(), _cpu_ns(log.native_id), process_time_ns()
+        has_rival = cpu_ns >= 0 and process_ns - last[5] - (cpu_ns - last[2]) > NOTABLE_NS
+        rival = self._busiest_thread(log.id) if has_rival else ("", "")
+        row = [now, log.id, cpu_ns, last[3], last[4], process_ns, wait, self.places.name(frames), *rival]
+        row += (log.is_in_kernel(cpu_ns), *details)
+        if cpu_ns >= 0 and now - last[0] - (cpu_ns - last[2]) < NOTABLE_NS:
+            row[6] = wait or Wait.RUNNING
+        elif wait is None or has_rival:
+            self._unfinished.append((log, frames, row))
+            return
+        self._add_sample(log, row)
+
+    def _finish_sample(self, log: ThreadLog, frames: list[FrameType], row: list[Any]) -> None:
+        row[3:5] = log.scheduler_counters()
+        blocked = thread_wait(log.native_id, frames)
+        if log.read_ns >= row[0]:  # The thread has moved on, so its system call belongs to another stack.
+            blocked = Wait.RUNNING
+        if row[6] is None or blocked is Wait.LOCK:
+            row[6] = blocked
+        self._add_sample(log, row)
+
+    def _add_sample(self, log: ThreadLog, row: list[Any]) -> None:
+        self.readings.append(sample := tuple(row))
+        if log.read_ns < row[0]:
+            log.last = sample
+
+    def _busiest_thread(self, except_id: int) -> tuple[str, str]:
+        """Return the name and place of the other thread that has used the most processor time since the last call."""
+        threads, before = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_by_thread
+        tops = sys._current_frames()
+        native_ids = {key: getattr(threads.get(key), "native_id", None) for key in tops}
+        now = {native: _cpu_ns(native) for native in native_ids.values() if native}
+        used = {key: now[native] - before.get(native, 0) for key, native in native_ids.items() if native}
+        self._cpu_by_thread = now
+        used_ns, key = max(
+            ((ns, key) for key, ns in used.items() if key not in (except_id, get_ident())), default=(0, 0)
+        )
+        return (_thread_name(key), self.places.name(callers(tops[key]))) if used_ns > NOTABLE_NS else ("", "")
+
+
+def _thread_name(thread_id: int) -> str:
+    thread = getattr(sys.modules.get("threading"), "_active", {}).get(thread_id)
+    return str(getattr(thread, "name", thread_id))

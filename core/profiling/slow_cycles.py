@@ -1,0 +1,130 @@
+"""Explains a profiled program's slow cycles from its probe's evidence. It does no I/O."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import Final
+
+import numpy as np
+from msgspec.structs import replace
+from numpy.typing import NDArray
+
+from core.model.loop import span_name
+from core.model.records import CycleRecord
+from core.model.traced_cycles import PROGRAM, CycleCause, Segment, StageCall, TracedCycle, worth_keeping
+from core.probe.agent.waits import Wait
+from core.profiling.messages import Evidence, WatchedCycle
+from core.runtime.masking import mask_text
+from core.tracing.causes.evidence import Interval, Reading, around
+from core.tracing.causes.selection import Choice, CycleSelection
+from core.tracing.causes.timeline import Piece, ProcessTimelines
+from core.tracing.causes.verdict import STAGES_MAX, Explainer, longest_stages, segments_of
+
+ROWS_KEPT: Final = 30_000
+"""Number of readings kept: those of a cycle of five minutes. The beginning of a longer cycle is unknown."""
+RECORDS_KEPT: Final = 4_096
+JOBS_SHOWN: Final = 64
+_AWAITS_WORKER: Final = (Wait.WORKER, Wait.UNKNOWN, Wait.NOT_SAMPLED)
+_TIME: Final = attrgetter("time_ns")
+
+
+class ProgramTracer:
+    """Traces the slow cycles of the measured process, and some usual ones."""
+
+    def __init__(self) -> None:
+        self.traced: tuple[TracedCycle, ...] = ()
+        self._selection = CycleSelection()
+        self._explainer = Explainer()
+        self._readings: list[Reading] = []
+        self._intervals: list[Interval] = []
+        self._records: OrderedDict[int, tuple[CycleRecord, NDArray[np.int64]]] = OrderedDict()
+
+    def start_over(self) -> None:
+        """Forget the evidence, because another process is measured from now on."""
+        self._readings, self._intervals, self._selection = [], [], CycleSelection()
+        self._explainer = Explainer()
+        self._records.clear()
+
+    def add_record(self, number: int, record: CycleRecord, calls: NDArray[np.int64]) -> None:
+        """Keep the result of `CycleBuilder.build` until the evidence for the probe's cycle `number` arrives."""
+        self._records[number] = record, calls
+        if len(self._records) > RECORDS_KEPT:
+            self._records.popitem(last=False)
+
+    def take(self, evidence: Evidence, earlier_cycles: int, last_cycle: int) -> None:
+        """Trace the chosen cycles up to `last_cycle`. Numbers continue from the `earlier_cycles` of other processes."""
+        self._readings += map(_printable, evidence.readings)
+        self._readings.sort(key=_TIME)
+        self._intervals += (replace(each, label=each.label and span_name(each.label)) for each in evidence.intervals)
+        fresh = []
+        for cycle in evidence.cycles:
+            wall_ms, now_s = (cycle.end_ns - cycle.start_ns) / 1e6, cycle.end_ns / 1e9
+            record, calls = self._records.pop(cycle.number, (None, None))
+            number = earlier_cycles + cycle.number if record is None else record.cycle
+            if wall_ms <= 0 or number > last_cycle:
+                continue
+            if cycle.is_timed:
+                choice = self._selection.choose(cycle.switches, wall_ms, now_s, may_be_usual=cycle.is_detailed)
+            else:
+                choice = self._selection.choose_if_slow(cycle.switches, wall_ms, now_s)
+            if choice is not None:
+                stages = () if record is None or calls is None else _stages(record, calls)
+                started_ns = max(cycle.start_ns + evidence.clock_ns, 0) if record is None else record.started_ns
+                bare = TracedCycle(number, started_ns, wall_ms, choice.usual_ms, PROGRAM, {}, (), stages=stages)
+                fresh.append(self._explained(bare, cycle, choice))
+        if fresh:
+            self.traced = worth_keeping((*self.traced, *fresh))
+        if len(self._readings) > ROWS_KEPT:
+            del self._readings[: -ROWS_KEPT * 3 // 4]
+        del self._intervals[: -ROWS_KEPT // 4]
+
+    def _explained(self, bare: TracedCycle, cycle: WatchedCycle, choice: Choice) -> TracedCycle:
+        start_ns, end_ns, thread = cycle.start_ns, cycle.end_ns, cycle.thread
+        readings = around(self._readings, start_ns, end_ns, _TIME, lambda each: each.thread == thread and not each.wait)
+        intervals = [each for each in self._intervals if each.end_ns > start_ns and each.start_ns < end_ns]
+        timelines = ProcessTimelines(readings, intervals, cycle.number)
+        pieces = timelines.of_thread(thread, start_ns, end_ns)
+        path = segments_of(_through_workers(pieces, timelines), PROGRAM, start_ns)
+        return self._explainer.explain(bare, choice, path, list(_other_work(timelines, path, start_ns, end_ns)))
+
+
+def _printable(reading: Reading) -> Reading:
+    """Make a sample's texts, which the program chose, safe to show and to store."""
+    names = ("where", "rival", "rival_where", "task") if reading.wait else ()
+    texts = {name: mask_text(span_name(text)) for name in names if (text := getattr(reading, name))}
+    return replace(reading, **texts) if texts else reading
+
+
+def _stages(record: CycleRecord, calls: NDArray[np.int64]) -> tuple[StageCall, ...]:
+    longest = calls[(calls[:, 3] - calls[:, 4]).argsort(kind="stable")[:STAGES_MAX]].tolist()
+    names = record.tree.names
+    return longest_stages(StageCall(names[span], max(depth, 1), start, end) for span, _, depth, start, end in longest)
+
+
+def _through_workers(pieces: list[Piece], timelines: ProcessTimelines) -> list[Piece]:
+    """Replace each wait for other threads by what the thread that finished last was doing meanwhile."""
+    jobs, path = sorted(timelines.jobs, key=attrgetter("end_ns"), reverse=True), []
+    for piece in reversed(pieces):
+        start_ns, at_ns = piece.start_ns, piece.end_ns
+        for job in jobs if piece.label.wait in _AWAITS_WORKER else ():
+            first_ns, last_ns = max(job.start_ns, start_ns), min(job.end_ns, at_ns)
+            if first_ns < last_ns:
+                path += [Piece(last_ns, at_ns, piece.label)] * (last_ns < at_ns)
+                path += reversed(timelines.of_job(job, first_ns, last_ns))
+                at_ns = first_ns
+        path += [Piece(start_ns, at_ns, piece.label)] * (start_ns < at_ns)
+    return path[::-1]
+
+
+def _other_work(timelines: ProcessTimelines, path: list[Segment], start_ns: int, end_ns: int) -> Iterator[Segment]:
+    """Yield what the cycle's worker threads did off the critical path."""
+    longest = sorted(timelines.jobs, key=lambda job: job.start_ns - job.end_ns)[:JOBS_SHOWN]
+    for job in sorted(longest, key=attrgetter("label", "start_ns")):
+        pieces = timelines.of_job(job, max(job.start_ns, start_ns), min(job.end_ns, end_ns))
+        on_path = [each for each in path if each.thread == job.label]
+        for segment in segments_of(pieces, PROGRAM, start_ns):
+            is_on_path = any(each.start_ns < segment.end_ns and segment.start_ns < each.end_ns for each in on_path)
+            if not is_on_path and segment.cause is not CycleCause.UNKNOWN:
+                yield replace(segment, thread=job.label, where=segment.where if segment.thread == job.label else "")

@@ -1,0 +1,42 @@
+"""Keeps the cycles that a node, as leader, has chosen for tracing (`core.client.slow_cycles` requests them)."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+import msgspec
+
+from core.model.records import CycleRecord
+from core.model.spans import DEPTH, INDEX, NAMES
+from core.model.traced_cycles import StageCall
+from core.tracing.causes.evidence import ChosenCycle
+from core.tracing.causes.flight_recorder import WINDOWS_MAX
+from core.tracing.causes.selection import CycleSelection
+from core.tracing.causes.verdict import longest_stages
+from core.tracing.cycle_trace import CycleTrace
+
+CYCLES_KEPT: Final = 200
+
+
+class ChosenCycles:
+    def __init__(self) -> None:
+        self._selection = CycleSelection()
+        self._chosen: deque[tuple[int, bytes]] = deque(maxlen=CYCLES_KEPT)
+
+    def add(self, record: CycleRecord, trace: CycleTrace) -> None:
+        choice = self._selection.choose(
+            (record.toggles, bool(record.numpy_kernels)), record.wall_ms, trace.end_ns / 1e9
+        )
+        if choice is None:
+            return
+        origin_ns, own_depth = trace.start_ns, DEPTH[INDEX["strategy_signal_generation"]] + 1
+        calls = [(NAMES[span], DEPTH[span], start, end) for span, start, end in trace.intervals]
+        calls += [(name, own_depth + name.count("/"), start, end) for name, start, end in trace.own]
+        stages = longest_stages(StageCall(name, depth, a - origin_ns, b - origin_ns) for name, depth, a, b in calls)
+        chosen = ChosenCycle(record.cycle, record.started_ns, trace.start_ns, trace.end_ns, choice, stages)
+        self._chosen.append((record.cycle, msgspec.msgpack.encode(chosen)))
+
+    def after(self, cycle: int) -> list[bytes]:
+        """Return the first packed `ChosenCycle`s after `cycle`, as many as one request for excerpts may name."""
+        return [packed for number, packed in self._chosen if number > cycle][:WINDOWS_MAX]

@@ -1,0 +1,241 @@
+"""Follows a cycle's critical path through the swarm's processes.
+
+While the leader's task runs, the path is on the leader. Each of its waits is followed backwards: from a process to the
+sender of the message that last woke it, and so on, until the beginning of the wait. A slow node whose message the
+leader did not wait for woke nobody on this chain, so it is never on the path.
+
+The time between sending and receiving a message belongs to the receiver if that was busy, queued or frozen, and to the
+network if it was idle.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from operator import attrgetter, itemgetter
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from core.model.traced_cycles import CycleCause, Segment
+from core.probe.agent.waits import Wait
+from core.probe.agent.watch import NOTABLE_NS
+from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, Excerpt, Interval
+from core.tracing.causes.timeline import Label, Piece, ProcessTimelines
+from core.tracing.causes.verdict import segments_of
+
+HOPS_MAX: Final = 1_000
+BUSY_BEFORE_NS: Final = 3_000_000
+"""A process that was busy for this long before a message was sent did not wait for that message."""
+JOB_WAKE_NS: Final = 5_000_000
+"""The longest time that the event loop needs to notice the end of a job: one switch interval."""
+RECENT_NS: Final = 25_000_000
+WAKERS_MAX: Final = 8
+_IDLE: Final = (Wait.IDLE, Wait.NOT_SAMPLED)
+_TIME: Final = attrgetter("time_ns")
+
+
+class Receipt(NamedTuple):
+    time_ns: int
+    """When the process began to read. The message may have arrived during the read, until `handled_ns`."""
+    handled_ns: int
+    peer: int
+    key: int
+
+
+class ProcessRecord:
+    """One process's excerpt, converted to the leader's clock."""
+
+    def __init__(self, name: str, excerpt: Excerpt, shift_ns: int, client: int = 0) -> None:
+        """`shift_ns` is added to every time. For the venue, `client` is the id of the gateway."""
+        self.name = name
+        self._thread = excerpt.thread
+        readings, intervals = excerpt.readings, excerpt.intervals
+        if shift_ns:
+            readings = [replace(each, time_ns=each.time_ns + shift_ns) for each in readings]
+            intervals = [replace(i, start_ns=i.start_ns + shift_ns, end_ns=i.end_ns + shift_ns) for i in intervals]
+        self.timelines = ProcessTimelines(readings, intervals)
+        self.receipts: list[Receipt] = []
+        self.sends: dict[int, list[tuple[int, int]]] = defaultdict(list)
+        """By key, the start and end of each transmission of a message."""
+        self.waits: list[tuple[int, int]] = []
+        for end, start, key, peer, kind in EVENT.iter_unpack(excerpt.events):
+            start_ns, end_ns = start + shift_ns, end + shift_ns
+            if kind == EventKind.SENT:
+                self.sends[key].append((start_ns, end_ns))
+            elif kind == EventKind.RECEIVED:
+                self.receipts.append(Receipt(start_ns, end_ns, peer, key))
+            elif kind == EventKind.REQUESTED:
+                self.sends[key].append((start_ns, start_ns))
+                self.receipts.append(Receipt(end_ns, end_ns, peer, key))
+            elif kind == EventKind.SERVED:
+                self.receipts.append(Receipt(start_ns, start_ns, client, key))
+                self.sends[key].append((end_ns, end_ns))
+            else:
+                self.waits.append((start_ns, end_ns))
+        self.receipts.sort(key=_TIME)
+
+    def pieces(self, start_ns: int, end_ns: int) -> list[Piece]:
+        return self.timelines.of_thread(self._thread, start_ns, end_ns)
+
+    def waker(self, at_ns: int) -> Receipt | Interval | None:
+        """Return the message or the finished job that the process last reacted to before `at_ns`."""
+        at = bisect_right(self.receipts, at_ns - 1, key=_TIME)
+        # Of the messages that were read together, the first one arrived first.
+        receipt = self.receipts[bisect_left(self.receipts, self.receipts[at - 1].time_ns, key=_TIME)] if at else None
+        ended = (each for each in self.timelines.jobs if each.end_ns <= at_ns and each.start_ns < at_ns)
+        job = max(ended, key=attrgetter("end_ns"), default=None)
+        is_job = job is not None and (receipt is None or job.end_ns >= min(receipt.time_ns, at_ns - JOB_WAKE_NS))
+        return job if is_job else receipt
+
+    def sent_ns(self, receipt: Receipt) -> int | None:
+        """Return when this process sent a message; None if that was before its excerpt begins."""
+        sends = [end_ns for start_ns, end_ns in self.sends.get(receipt.key, ()) if start_ns <= receipt.handled_ns]
+        return min(sends[-1], receipt.time_ns) if sends else None
+
+    def was_busy_before(self, at_ns: int) -> bool:
+        pieces = self.pieces(at_ns - BUSY_BEFORE_NS, at_ns)
+        return sum(each.end_ns - each.start_ns for each in pieces if each.label.wait in _IDLE) < NOTABLE_NS // 2
+
+    def busy_until_ns(self, start_ns: int, end_ns: int) -> int:
+        """Return the first time from `start_ns` on at which the process was idle for long, or else `end_ns`."""
+        idle = (each for each in self.pieces(start_ns, end_ns) if each.label.wait in _IDLE)
+        return next((each.start_ns for each in idle if each.end_ns - each.start_ns > NOTABLE_NS), end_ns)
+
+
+def refined_shift_ns(leader: ProcessRecord, other: ProcessRecord, ids: tuple[int, int]) -> int:
+    """Return a correction to `other`'s clock that makes the fastest messages to and from the leader equally fast.
+
+    `ids` are the peer ids of the leader and of the other process. The result is 0 without messages in both directions.
+    """
+
+    def fastest_ns(sender: ProcessRecord, sender_id: int, receiver: ProcessRecord) -> int | None:
+        own = [each for each in receiver.receipts if each.peer == sender_id]
+        return min(
+            (r.time_ns - sender.sends[r.key][0][0] for r in own if len(sender.sends.get(r.key, ())) == 1), default=None
+        )
+
+    there_ns, back_ns = fastest_ns(leader, ids[0], other), fastest_ns(other, ids[1], leader)
+    return 0 if there_ns is None or back_ns is None else (back_ns - there_ns) // 2
+
+
+class CriticalPath:
+    """The critical path of one cycle. Arguments are on the leader's clock; segments count from the cycle's start."""
+
+    def __init__(
+        self, records: Mapping[int, ProcessRecord], names: Mapping[int, str], leader: int, start_ns: int
+    ) -> None:
+        """`records` and `names` are keyed by peer id. A process without a record was not reachable."""
+        self._records = records
+        self._names = names
+        self._leader = leader
+        self._start_ns = start_ns
+
+    def until(self, end_ns: int) -> list[Segment]:
+        """Return the path from the cycle's start to `end_ns`, in order and without gaps."""
+        leader, at_ns = self._records[self._leader], self._start_ns
+        path: list[Segment] = []
+        for wait_start_ns, wait_end_ns in leader.waits:
+            if at_ns < wait_end_ns <= end_ns:
+                path += self._local(leader, at_ns, max(at_ns, wait_start_ns))
+                path += self._through_wait(max(at_ns, wait_start_ns), wait_end_ns)
+                at_ns = wait_end_ns
+        return path + self._local(leader, at_ns, end_ns)
+
+    def others(self, path: list[Segment], end_ns: int) -> list[Segment]:
+        """Return what each process did while the path was elsewhere, without its idle time."""
+        found: list[Segment] = []
+        for record in self._records.values():
+            own = [each for each in path if each.process == record.name and each.cause is not CycleCause.NETWORK]
+            edges = [0, *(ns for each in own for ns in (each.start_ns, each.end_ns)), end_ns - self._start_ns]
+            for start_ns, stop_ns in zip(edges[::2], edges[1::2], strict=True):
+                pieces = (
+                    record.pieces(self._start_ns + start_ns, self._start_ns + stop_ns) if start_ns < stop_ns else []
+                )
+                active = (each for each in pieces if each.label.cause is not CycleCause.UNKNOWN)
+                found += segments_of(active, record.name, self._start_ns)
+        return found
+
+    def _through_wait(self, start_ns: int, end_ns: int) -> list[Segment]:
+        """Return the path through one wait of the leader.
+
+        The last message may be the response to a heartbeat, which arrived together with the awaited one. Its path ends
+        at a timer, so in that case the other recent messages are tried too.
+        """
+        leader = self._records[self._leader]
+        recent = [each for each in leader.receipts if max(start_ns, end_ns - RECENT_NS) < each.time_ns < end_ns]
+        tried: list[tuple[int, list[Segment]]] = []
+        for waker in (leader.waker(end_ns), *recent[: -WAKERS_MAX - 1 : -1]):
+            path = [each for part in reversed(list(self._backwards(start_ns, end_ns, waker))) for each in part]
+            timers_ns = sum(s.end_ns - s.start_ns for s in path if s.cause is CycleCause.LOCK_OR_SLEEP and not s.where)
+            if 4 * timers_ns <= end_ns - start_ns:
+                return path
+            tried.append((timers_ns, path))
+        return min(tried, key=itemgetter(0))[1]
+
+    def _backwards(self, first_ns: int, at_ns: int, waker: Receipt | Interval | None) -> Iterator[list[Segment]]:
+        """Yield the parts of the path through a wait that `waker` ended, the last part first."""
+        process = self._leader
+        for hop in range(HOPS_MAX):
+            record = self._records[process]
+            waker = record.waker(at_ns) if hop else waker
+            if at_ns <= first_ns or waker is None:
+                break
+            woken_ns = max(first_ns, waker.time_ns if isinstance(waker, Receipt) else waker.end_ns)
+            yield self._local(record, woken_ns, at_ns)
+            at_ns = woken_ns
+            if at_ns <= first_ns:
+                return
+            if isinstance(waker, Interval):
+                began_ns = max(first_ns, waker.start_ns)
+                yield segments_of(record.timelines.of_job(waker, began_ns, at_ns), record.name, self._start_ns)
+                at_ns = began_ns
+                continue
+            sent_ns = self._sent_ns(record, waker)
+            sent_ns = first_ns if sent_ns is None else max(first_ns, sent_ns)
+            yield self._in_flight(process, waker.peer, sent_ns, at_ns)
+            if waker.peer in self._records and not record.was_busy_before(sent_ns):
+                process = waker.peer
+            at_ns = sent_ns
+        yield self._local(self._records[process], first_ns, at_ns)
+
+    def _sent_ns(self, receiver: ProcessRecord, receipt: Receipt) -> int | None:
+        """Return when a message was sent. If the venue has no record, return when the gateway sent it the request."""
+        sender = self._records.get(receipt.peer, receiver if receipt.peer == VENUE_ID else None)
+        sent_ns = None if sender is None else sender.sent_ns(receipt)
+        if sender is None or sender is receiver or sent_ns is None:
+            return sent_ns
+        if receipt.peer == VENUE_ID or receiver is self._records.get(VENUE_ID):
+            # Orders and responses are recorded when they are queued, and leave only when the event loop gets to them.
+            return sender.busy_until_ns(sent_ns, receipt.time_ns)
+        return sent_ns
+
+    def _local(self, record: ProcessRecord, start_ns: int, end_ns: int) -> list[Segment]:
+        """Return a process's part of the path. If it is idle although no message is under way, it awaits a timer."""
+
+        def label(piece: Piece) -> Label:
+            if piece.label.wait not in _IDLE:
+                return piece.label
+            if piece.end_ns - piece.start_ns < NOTABLE_NS:  # Readings are too far apart to place so short an idle time.
+                return Label(CycleCause.COMPUTING)
+            # A gateway may also be waiting for a fill, which is not recorded.
+            is_timer = piece.label.wait is Wait.IDLE and not record.name.startswith("gateway")
+            return Label(CycleCause.LOCK_OR_SLEEP if is_timer else CycleCause.UNKNOWN)
+
+        pieces = (each._replace(label=label(each)) for each in record.pieces(start_ns, end_ns))
+        return segments_of(pieces, record.name, self._start_ns)
+
+    def _in_flight(self, receiver: int, sender: int, sent_ns: int, received_ns: int) -> list[Segment]:
+        record = self._records[receiver]
+        far_end = sender if receiver == self._leader or sender == VENUE_ID else receiver
+        is_known = sender in self._records or sender == VENUE_ID
+        name = self._names.get(far_end if is_known else sender, record.name)
+        idle = Label(CycleCause.NETWORK if is_known else CycleCause.UNKNOWN)
+        found: list[Segment] = []
+        for piece in record.pieces(sent_ns, received_ns):
+            is_idle = piece.label.wait in _IDLE
+            found += segments_of(
+                [piece._replace(label=idle) if is_idle else piece], name if is_idle else record.name, self._start_ns
+            )
+        return found

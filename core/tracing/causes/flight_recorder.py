@@ -1,0 +1,215 @@
+"""Keeps the last seconds of evidence in a node, gateway or venue, until a monitor or recorder requests an excerpt."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+import sysconfig
+import threading
+import types
+import zlib
+from bisect import bisect_left
+from collections import OrderedDict
+from collections.abc import Coroutine, Generator, Iterable, Iterator, Sequence
+from operator import itemgetter
+from time import perf_counter_ns
+from types import FrameType
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from core.probe.agent.waits import Places, Wait, callers, module_of
+from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch
+from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, around
+from net.storage.files import SYNC_OBSERVERS
+
+EVENT_BYTES_MAX: Final = 2 << 20
+EXCERPT_BYTES_MAX: Final = 256 << 10
+KEPT_BYTES_MAX: Final = 2 << 20
+"""Memory for requested excerpts, which a monitor that attaches later gets too."""
+WINDOWS_MAX: Final = 16
+"""Maximum number of excerpts in one request."""
+
+STRATEGY_PREFIX: Final = "tradetui_strategy_"
+_OUR_PACKAGES: Final = ("core.", "net.", "kernels.")
+_CYCLE_MODULES: Final = (
+    *("net.transport.", "net.consensus.", "core.gateway.", "core.venue.", "core.protocols."),
+    *("core.node.leader", "core.node.cycle", "core.node.judge", "core.node.opinions", "core.node.lockstep."),
+)
+"""A task or callback works for the cycle if it starts in one of these modules. Any other one only gets in its way."""
+_UNNAMED_MODULES: Final = (__name__, "core.probe.", "core.tracing.coordination", "net.transport.traced_endpoint")
+_STDLIB: Final = sysconfig.get_path("stdlib")
+_LIBRARY, _OURS, _USERS = 1, 2, 3
+_SENT, _RECEIVED, _REQUESTED, _SERVED, _SUSPENDED = map(int, EventKind)
+
+_Result = TypeVar("_Result")
+
+
+def _describe(frame: FrameType) -> tuple[int, str]:
+    module, file = module_of(frame), frame.f_code.co_filename
+    if module.startswith(_UNNAMED_MODULES):
+        return -1, ""
+    if module.startswith(_OUR_PACKAGES):
+        return _OURS, module
+    if "-packages/" in file or file.startswith((_STDLIB, "<")) or module.partition(".")[0] == "tradetui":
+        return _LIBRARY, module
+    return _USERS, module.removeprefix(STRATEGY_PREFIX)
+
+
+def _other_task(frames: Sequence[FrameType]) -> str:
+    """Return the name of the task or callback whose stack is `frames`; empty if it works for the cycle."""
+    root = next((frame for frame in reversed(frames) if _describe(frame)[0] >= _OURS), None)
+    return "" if root is None or module_of(root).startswith(_CYCLE_MODULES) else root.f_code.co_qualname
+
+
+class FlightRecorder:
+    """Records nothing until `start`. All methods except `job` belong to the event loop's thread."""
+
+    def __init__(self) -> None:
+        self._watch = Watch(Places(_describe), keeps_files=True)
+        self._loop: ThreadLog | None = None
+        self._jobs: set[ThreadLog] = set()
+        self._events = bytearray()
+        self._events_since_ns = 0
+        self._kept: OrderedDict[int, bytes] = OrderedDict()
+        self._kept_bytes = 0
+
+    def start(self) -> None:
+        """Watch the calling thread for as long as the process runs."""
+        if self._loop is None:
+            self._loop = self._watch.thread()
+            self._loop.read()
+            self._watch.time_collections(True)
+            SYNC_OBSERVERS.append(self.synced)
+            threading.Thread(target=self._watch_forever, name="watchdog", daemon=True).start()
+
+    def _watch_forever(self) -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the event loop.
+        while True:
+            self._watch.tick(TICK_S, self._sample)
+
+    def _sample(self, is_late: bool) -> None:
+        for log in (self._loop, *tuple(self._jobs)):
+            if log is not None and (is_late or perf_counter_ns() - log.read_ns > OVERDUE_NS):
+                frames = callers(sys._current_frames().get(log.id))
+                if log is self._loop:
+                    self._watch.sample(log, frames, None if frames else Wait.IDLE, _other_task(frames))
+                else:
+                    self._watch.sample(log, frames)
+
+    # Recording
+
+    def _add(self, kind: int, start_ns: int, peer: int, key: int) -> None:
+        if (loop := self._loop) is None:
+            return
+        end_ns = perf_counter_ns()
+        self._events += EVENT.pack(end_ns, start_ns, key, peer, kind)
+        if end_ns - loop.read_ns > NOTABLE_NS:
+            loop.read()
+            if len(self._events) > EVENT_BYTES_MAX:
+                del self._events[: len(self._events) // (4 * EVENT.size) * EVENT.size]
+                self._events_since_ns = EVENT.unpack_from(self._events)[0]
+
+    def sent(self, start_ns: int, keys: list[int]) -> None:
+        for key in keys:
+            self._add(_SENT, start_ns, 0, key)
+
+    def received(self, start_ns: int, peer: int, key: int) -> None:
+        self._add(_RECEIVED, start_ns, peer & 0x7FFF, key)
+
+    def requested(self, start_ns: int, client_order_id: str) -> None:
+        """Record an order's round trip from the gateway to the venue, which ends now."""
+        self._add(_REQUESTED, start_ns, VENUE_ID, zlib.crc32(client_order_id.encode(errors="replace")))
+
+    def served(self, start_ns: int, client_order_id: str) -> None:
+        """Record the venue's handling of an order, which ends now."""
+        self._add(_SERVED, start_ns, 0, zlib.crc32(client_order_id.encode(errors="replace")))
+
+    def synced(self, start_ns: int) -> None:
+        """Record a wait for the disk that began at `start_ns` and ends now. Other threads' calls are ignored."""
+        if (loop := self._loop) is not None and threading.get_ident() == loop.id:
+            end_ns = perf_counter_ns()
+            place = ""
+            if end_ns - start_ns > NOTABLE_NS:
+                frames = callers(sys._getframe(1))
+                place = self._watch.places.name(each for each in frames if module_of(each) != "net.storage.files")
+            self._watch.intervals.append((end_ns, start_ns, Pause.DISK, loop.id, place))
+
+    @contextlib.contextmanager
+    def job(self) -> Iterator[None]:
+        """Watch the calling thread during the block, in which it works for the event loop."""
+        if self._loop is None:
+            yield
+            return
+        log, start_ns = self._watch.thread(), self._watch.begin_job()
+        try:
+            self._jobs.add(log)
+            yield
+        finally:
+            self._jobs.discard(log)
+            self._watch.end_job(start_ns)
+
+    async def leading(self, work: Coroutine[Any, Any, _Result]) -> _Result:
+        """Await the leader's `work`, and record each interval in which it waits for a future."""
+        return await self._with_waits_recorded(work)
+
+    @types.coroutine
+    def _with_waits_recorded(self, work: Coroutine[Any, Any, _Result]) -> Generator[Any, Any, _Result]:
+        thrown: BaseException | None = None
+        while True:
+            try:
+                awaited = work.send(None) if thrown is None else work.throw(thrown)
+            except StopIteration as stop:
+                result: _Result = stop.value
+                return result
+            start_ns, thrown = perf_counter_ns(), None
+            try:
+                yield awaited
+            except BaseException as error:
+                thrown = error
+            if awaited is not None:  # `sleep(0)` only lets the other tasks run.
+                self._add(_SUSPENDED, start_ns, 0, 0)
+
+    # Reading
+
+    def excerpts(self, windows: Iterable[Sequence[int]]) -> list[bytes]:
+        """Return a packed `Excerpt` for each (cycle, start, end), or no bytes if its evidence is gone or too large.
+
+        Raises ValueError or TypeError if the windows are malformed or too many.
+        """
+        wanted = [(int(cycle), int(start_ns), int(end_ns)) for cycle, start_ns, end_ns in windows]
+        if len(wanted) > WINDOWS_MAX:
+            raise ValueError(f"at most {WINDOWS_MAX} cycles can be requested at once")
+        if (loop := self._loop) is None or not wanted:
+            return [b""] * len(wanted)
+        loop.read()
+        readings, intervals = sorted(self._watch.readings.copy(), key=itemgetter(0)), self._watch.intervals.copy()
+        for cycle, start_ns, end_ns in wanted:
+            if cycle not in self._kept and max(readings[0][0], self._events_since_ns) < start_ns < loop.read_ns:
+                rows = around(
+                    readings, start_ns, end_ns, itemgetter(0), lambda row: len(row) == 6 and row[1] == loop.id
+                )
+                self._keep(cycle, loop.id, rows, _overlapping(intervals, start_ns, end_ns), (start_ns, end_ns))
+        return [self._kept.get(cycle, b"") for cycle, _, _ in wanted]
+
+    def _keep(
+        self, cycle: int, thread: int, readings: Sequence[Any], intervals: list[Any], window: tuple[int, int]
+    ) -> None:
+        starts = range(0, len(self._events), EVENT.size)
+        first, last = (bisect_left(starts, ns, key=lambda at: EVENT.unpack_from(self._events, at)[0]) for ns in window)
+        events = bytes(self._events[first * EVENT.size : last * EVENT.size])
+        values = {"thread": thread, "readings": readings, "intervals": intervals, "events": events}
+        if len(packed := msgspec.msgpack.encode(values)) <= EXCERPT_BYTES_MAX:
+            self._kept[cycle] = packed
+            self._kept_bytes += len(packed)
+        while self._kept_bytes > KEPT_BYTES_MAX:
+            self._kept_bytes -= len(self._kept.popitem(last=False)[1])
+
+
+def _overlapping(intervals: Iterable[tuple[Any, ...]], start_ns: int, end_ns: int) -> list[tuple[Any, ...]]:
+    return [each for each in intervals if each[0] > start_ns and each[1] < end_ns]
+
+
+FLIGHT_RECORDER: Final = FlightRecorder()
+"""The recorder of this process. It is global because threads, collections and syncs belong to the whole process."""

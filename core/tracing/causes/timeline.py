@@ -1,0 +1,269 @@
+"""Gives every instant of one thread a cause.
+
+Between two readings, the counters say exactly how long the thread ran, waited for a processor, and was blocked.
+Recorded pauses claim their part of those amounts. The samples at both ends say what the rest of the blocked time waited
+for, and give the place. The order of the parts between two readings is not known: an error of at most one tick.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from core.model.traced_cycles import CycleCause
+from core.probe.agent.waits import Wait
+from core.probe.agent.watch import NOTABLE_NS, TICK_S, Pause
+from core.tracing.causes.evidence import Interval, Reading
+
+GIL_WAKEUP_NS: Final = 15_000_000
+"""A thread that waits for the interpreter lock wakes at least this often; by default every 5 ms."""
+
+_CAUSE_OF_WAIT: Final = {
+    Wait.LOCK: CycleCause.LOCK_OR_SLEEP,
+    Wait.SLEEP: CycleCause.LOCK_OR_SLEEP,
+    Wait.WORKER: CycleCause.LOCK_OR_SLEEP,
+    Wait.NETWORK: CycleCause.NETWORK,
+    Wait.DISK: CycleCause.DISK,
+}
+_CAUSE_OF_PAUSE: Final = {
+    Pause.COLLECTION: CycleCause.GARBAGE_COLLECTION,
+    Pause.DISK: CycleCause.DISK,
+    Pause.STOPPED: CycleCause.STOPPED,
+}
+_CPU, _BLOCKED, _QUEUE = range(3)
+
+
+class Label(NamedTuple):
+    cause: CycleCause
+    where: str = ""
+    thread: str = ""
+    """The thread or task at `where`, unless it is the thread that is being explained."""
+    wait: Wait = Wait.RUNNING
+    """What the thread was blocked in, if it was. NOT_SAMPLED means that it was blocked too briefly to be sampled."""
+
+
+class Piece(NamedTuple):
+    start_ns: int
+    end_ns: int
+    label: Label
+
+
+_UNKNOWN: Final = Label(CycleCause.UNKNOWN)
+_QUEUED: Final = Label(CycleCause.CPU_QUEUE)
+
+
+@dataclass(slots=True)
+class _Slice:
+    """The time between two consecutive readings of a thread."""
+
+    before: Reading
+    after: Reading
+    amounts_ns: list[int]
+    """The time spent running, blocked and waiting for a processor, indexed by `_CPU`, `_BLOCKED` and `_QUEUE`."""
+
+
+def thread_timeline(
+    readings: Sequence[Reading], intervals: Iterable[Interval], thread: int, cycle: int = 0
+) -> list[Piece]:
+    """Return what `thread` did between its first and last reading, in order and without gaps."""
+    own = sorted((each for each in readings if each.thread == thread and each.cycle in (0, cycle)), key=_TIME)
+    samples = [each for each in own if each.wait]
+    pauses = sorted(
+        (
+            each
+            for each in intervals
+            if each.kind is not Pause.JOB and (each.kind != Pause.DISK or each.thread == thread)
+        ),
+        key=attrgetter("start_ns"),
+    )
+    # If a cycle still awaits the same future after another task has run, that task did not delay it.
+    last_idle = {each.awaiting: each for each in samples if each.awaiting and not each.task}
+    disk_functions = {each.where.rpartition(":")[0] for each in samples if each.wait is Wait.DISK}
+    pieces: list[Piece] = []
+    for part in _slices(own):
+        start_ns, end_ns = part.before.time_ns, part.after.time_ns
+        inside = [each for each in pauses if each.end_ns > start_ns and each.start_ns < end_ns]
+        following = samples[bisect_right(samples, end_ns - 1, key=_TIME) :][:2]
+        labels = _with_disk_work(_labels(part, following, last_idle), part, disk_functions)
+        pieces += _laid_out(part, labels, inside, following)
+    return pieces
+
+
+_TIME: Final = attrgetter("time_ns")
+
+
+def _slices(readings: Sequence[Reading]) -> list[_Slice]:
+    slices: list[_Slice] = []
+    cpu_ns = _cpu_times(readings)
+    queue_ns = [0] * len(readings)
+    for at, reading in enumerate(readings):  # A sample may repeat an older value.
+        queue_ns[at] = max(reading.queue_ns, queue_ns[at - 1] if at else 0)
+    carried_ns = 0
+    for at in range(len(readings) - 1, 0, -1):
+        before, after = readings[at - 1], readings[at]
+        wall_ns = after.time_ns - before.time_ns
+        ran_ns = min(max(cpu_ns[at] - cpu_ns[at - 1], 0), wall_ns)
+        # A wait for a processor is counted when it ends, so its beginning belongs to the preceding slices.
+        carried_ns += queue_ns[at] - queue_ns[at - 1]
+        queued_ns = min(carried_ns, wall_ns - ran_ns)
+        carried_ns = carried_ns - queued_ns if before.wait else 0
+        slices.append(_Slice(before, after, [ran_ns, wall_ns - ran_ns - queued_ns, queued_ns]))
+    return slices[::-1]
+
+
+def _cpu_times(readings: Sequence[Reading]) -> list[int]:
+    """Return the thread's processor time at each reading, interpolated where a sample lacks it."""
+    times_ns = [each.cpu_ns for each in readings]
+    for first, last in pairwise([at for at, each in enumerate(times_ns) if each >= 0]):
+        start_ns, rise_ns = readings[first].time_ns, times_ns[last] - times_ns[first]
+        for at in range(first + 1, last):
+            share = (readings[at].time_ns - start_ns) / max(readings[last].time_ns - start_ns, 1)
+            times_ns[at] = times_ns[first] + int(share * rise_ns)
+    return times_ns
+
+
+def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Reading]) -> tuple[Label, Label, Label]:
+    """Return the labels of a slice's three amounts. `following` are the first samples from the slice's end on."""
+    ends = [each for each in (part.after, part.before) if each.wait]
+    active = [each for each in ends if each.wait is not Wait.IDLE and (each.task or not each.awaiting)]
+    running = next((each for each in active if each.wait is Wait.RUNNING), None)
+    if running is None and part.amounts_ns[_CPU] >= part.amounts_ns[_BLOCKED]:
+        running = next(iter(active), None)
+    waiting = [each for each in ends if each.wait is not Wait.RUNNING]
+    blocked = min(waiting, key=lambda each: (not each.task, each.wait is Wait.IDLE), default=None)
+
+    def labelled(sample: Reading, cause: CycleCause, wait: Wait) -> Label:
+        if not sample.task:
+            return Label(cause, sample.where, "", wait)
+        idle = last_idle.get(sample.awaiting)
+        if idle is not None and idle.time_ns > sample.time_ns:
+            return labelled(idle, _CAUSE_OF_WAIT.get(idle.wait, CycleCause.UNKNOWN), idle.wait)
+        return Label(CycleCause.EVENT_LOOP, sample.where, sample.task)
+
+    computing = CycleCause.COMPUTING
+    of_cpu = Label(computing) if running is None else labelled(running, computing, Wait.RUNNING)
+    if _waits_for_gil(part):
+        rival = next((each for each in (*ends, *following) if each.rival), None)
+        of_blocked = Label(CycleCause.GIL, *((rival.rival_where, rival.rival) if rival else ()))
+    elif blocked is not None:
+        of_blocked = labelled(blocked, _CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
+    elif running is not None and part.amounts_ns[_BLOCKED] < NOTABLE_NS:
+        of_blocked = of_cpu  # The sample itself held up the thread.
+    else:
+        is_long = part.amounts_ns[_BLOCKED] > 2e9 * TICK_S  # The thread kept the interpreter lock while it was blocked.
+        of_blocked = Label(CycleCause.UNKNOWN, ends[0].where) if ends and is_long else _UNSAMPLED
+    return of_cpu, of_blocked, _QUEUED
+
+
+_UNSAMPLED: Final = Label(CycleCause.UNKNOWN, wait=Wait.NOT_SAMPLED)
+
+
+def _with_disk_work(labels: Sequence[Label], part: _Slice, disk_functions: set[str]) -> Sequence[Label]:
+    """Count the kernel's work as disk time in a function that was seen waiting for the disk.
+
+    Copying to the page cache and submitting the writes can take as long as the device itself.
+    """
+    sample = part.after if part.after.wait else part.before
+    if not sample.is_in_kernel or sample.task or sample.where.rpartition(":")[0] not in disk_functions:
+        return labels
+    disk = Label(CycleCause.DISK, sample.where)
+    return [disk if each.cause in (CycleCause.COMPUTING, CycleCause.UNKNOWN) else each for each in labels]
+
+
+def _waits_for_gil(part: _Slice) -> bool:
+    """Return whether the blocked time was spent waking up again and again while other threads computed."""
+    before, after, (ran_ns, blocked_ns, _) = part.before, part.after, part.amounts_ns
+    others_ns = after.process_cpu_ns - before.process_cpu_ns - ran_ns
+    if blocked_ns < NOTABLE_NS or 4 * others_ns < blocked_ns:
+        return False
+    if (after.wakeups - before.wakeups) * GIL_WAKEUP_NS < blocked_ns:
+        return False
+    waits = {each.wait for each in (before, after)}
+    was_watchdog_held_up = blocked_ns > 2.5e9 * TICK_S
+    return was_watchdog_held_up or waits <= {Wait.NOT_SAMPLED, Wait.RUNNING, Wait.LOCK}
+
+
+def _laid_out(
+    part: _Slice, labels: Sequence[Label], pauses: Sequence[Interval], following: Sequence[Reading]
+) -> Iterator[Piece]:
+    """Yield a slice's pieces: each pause in its place, and in the gaps running, then blocked, then queued time."""
+    left_ns, at_ns, end_ns = list(part.amounts_ns), part.before.time_ns, part.after.time_ns
+    claims: list[tuple[int, int, Label]] = []
+    for pause in pauses:
+        start_ns = max(pause.start_ns, claims[-1][1] if claims else at_ns)
+        wanted_ns, claimed_ns = min(pause.end_ns, end_ns) - start_ns, 0
+        for amount in _claimable(pause, part.after.thread, labels[_BLOCKED]) if wanted_ns > 0 else ():
+            taken_ns = min(left_ns[amount], wanted_ns - claimed_ns)
+            left_ns[amount] -= taken_ns
+            claimed_ns += taken_ns
+        if claimed_ns:
+            claims.append((start_ns, start_ns + claimed_ns, _pause_label(pause, part.after.thread, following)))
+    for start_ns, claim_end_ns, label in (*claims, (end_ns, end_ns, _UNKNOWN)):
+        for amount in (_CPU, _BLOCKED, _QUEUE):
+            if taken_ns := min(left_ns[amount], start_ns - at_ns):
+                yield Piece(at_ns, at_ns + taken_ns, labels[amount])
+                left_ns[amount] -= taken_ns
+                at_ns += taken_ns
+        if claim_end_ns > start_ns:
+            yield Piece(start_ns, claim_end_ns, label)
+        at_ns = claim_end_ns
+
+
+def _claimable(pause: Interval, thread: int, blocked: Label) -> tuple[int, ...]:
+    """Return the amounts of a thread's time that a pause can account for, in order of preference."""
+    if pause.kind is Pause.DISK:
+        return _BLOCKED, _CPU
+    if pause.kind is Pause.STOPPED:
+        return (_BLOCKED,)
+    if pause.thread == thread:
+        return (_CPU,)
+    return (_BLOCKED,) if blocked.cause is CycleCause.GIL else ()
+
+
+def _pause_label(pause: Interval, thread: int, following: Sequence[Reading]) -> Label:
+    cause = _CAUSE_OF_PAUSE[pause.kind]
+    # The watchdog waits for the interpreter lock during a collection, and gets it at the line that triggered it.
+    sample = next((each for each in following if 0 <= each.time_ns - pause.end_ns < 1e9 * TICK_S), None)
+    if pause.kind is not Pause.COLLECTION or sample is None:
+        return Label(cause, pause.label)
+    if pause.thread != thread:
+        return Label(cause, sample.rival_where, sample.rival)
+    return Label(cause, sample.where if sample.time_ns - pause.end_ns < NOTABLE_NS else "")
+
+
+def clipped(pieces: Sequence[Piece], start_ns: int, end_ns: int) -> list[Piece]:
+    """Return the part of a timeline from `start_ns` to `end_ns`. Time that the timeline does not cover is unknown."""
+    found, at_ns = [], start_ns
+    for at in range(bisect_right(pieces, start_ns, key=attrgetter("end_ns")), len(pieces)):
+        piece = pieces[at]
+        if at_ns >= end_ns or piece.start_ns >= end_ns:
+            break
+        if piece.start_ns > at_ns:
+            found.append(Piece(at_ns, piece.start_ns, _UNKNOWN))
+        found.append(Piece(max(piece.start_ns, at_ns), at_ns := min(piece.end_ns, end_ns), piece.label))
+    return [*found, Piece(at_ns, end_ns, _UNKNOWN)] if at_ns < end_ns else found
+
+
+class ProcessTimelines:
+    """The timelines of one process's threads, each built when it is first needed."""
+
+    def __init__(self, readings: Sequence[Reading], intervals: Sequence[Interval], cycle: int = 0) -> None:
+        self._readings = readings
+        self._intervals = intervals
+        self._cycle = cycle
+        self._built: dict[int, list[Piece]] = {}
+        self.jobs = [each for each in intervals if each.kind is Pause.JOB and each.cycle == cycle]
+
+    def of_thread(self, thread: int, start_ns: int, end_ns: int) -> list[Piece]:
+        if thread not in self._built:
+            self._built[thread] = thread_timeline(self._readings, self._intervals, thread, self._cycle)
+        return clipped(self._built[thread], start_ns, end_ns)
+
+    def of_job(self, job: Interval, start_ns: int, end_ns: int) -> list[Piece]:
+        """Return the pieces of a job's thread, labelled with that thread's name."""
+        pieces = self.of_thread(job.thread, start_ns, end_ns)
+        return [each._replace(label=each.label._replace(thread=each.label.thread or job.label)) for each in pieces]
