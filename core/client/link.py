@@ -23,6 +23,7 @@ from core.client.questions import Questions as Questions
 from core.client.questions import is_to_be_repeated as is_to_be_repeated
 from core.client.questions import obeyed as obeyed
 from core.client.questions import with_field
+from core.client.slow_cycles import SwarmTracer
 from core.model.book_ladder import BookLadder
 from core.model.messages import Control, Telemetry, application
 from core.model.orders.history import DeniedDecision, OrderHistory, denied_decisions
@@ -307,6 +308,12 @@ class SwarmLink:
     def kept_experiments(self) -> list[dict[str, Any]]:
         """Return the saved experiments, oldest first. Raises OSError."""
         return self._place.kept_experiments()
+
+    def trace_slow_cycles(self) -> SwarmTracer:
+        """Start to explain slow cycles in the background, which fills `traced` in the snapshots."""
+        tracer, self._news.traced = SwarmTracer(self._news, self._questions), ()
+        self._spawn(tracer.run())
+        return tracer
 
     async def trace(self) -> SwarmTrace:
         """Fetch the trace of the latest cycles from the reachable nodes, the gateway and the embedded venue."""

@@ -37,6 +37,7 @@ from core.model.records import (
     VenueState,
 )
 from core.model.toggles import parse_toggles
+from core.model.traced_cycles import TracedCycle
 from core.model.trade_changes import BY_GATEWAY, UNFILLED, TradeChanges
 from core.runtime.masking import mask_text
 from core.runtime.settings import Settings
@@ -120,6 +121,7 @@ class SwarmNews:
         self.faults: dict[int, Fault] = {}
         """Injected faults listed in the session's files; nodes report their own separately."""
         self.phase = ""
+        self.traced: tuple[TracedCycle, ...] | None = None
         self.hosts: dict[str, str] = {}
 
     def add_events(self, events: Iterable[EventRow]) -> None:
@@ -264,6 +266,7 @@ class SwarmNews:
             events=self._events_by_time,
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
+            traced=self.traced,
             trading=linked.trading if linked else newest.trading if newest else "active",
             trading_reason=linked.trading_reason if linked else newest.trading_reason if newest else "",
             limits=newest.limits if newest else {},

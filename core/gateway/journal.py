@@ -17,6 +17,7 @@ import os
 import sqlite3
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from copy import deepcopy
@@ -35,6 +36,7 @@ from core.gateway.storage.rows import Cost as Cost
 from core.gateway.storage.rows import JournalDamagedError as JournalDamagedError
 from core.model.orders import FINAL, OPEN, ExecutionReport, Order, OrderRequest
 from core.model.records import OrderState
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.storage.files import SQLITE_FULL_SYNC, sync_folder
 
 FREE_PAGES_MAX: Final = 8_192
@@ -201,6 +203,8 @@ class OrderJournal:
                 for statement, parameters in statements:
                     if parameters:
                         self._db.executemany(statement, parameters)
+                commit_ns = time.perf_counter_ns()
+            FLIGHT_RECORDER.synced(commit_ns)
             self._entries.update(map(rows.order_key, order_rows))
         self._totals.add(report_rows, cost_rows)
         if values and REPORTS_BEFORE in values:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import hmac
 import json
@@ -19,6 +20,7 @@ from core.model.orders import OrderRequest
 from core.protocols.credentials import PREFIX, Credentials
 from core.runtime.session import GATEWAY_ID
 from core.state.order_messages import Wire
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.cycle_trace import OrderInterval, Stage, clock_now
 from net.messages import Application
 from net.transport.loopback import host_port, loopback
@@ -54,6 +56,7 @@ class OrderTrace:
         elif isinstance(answer, NoAnswer):
             error_type, problem = "link_lost" if answer.link_lost else "no_answer", answer.reason
         self._add(Stage.PLACE, sent_ns, request.step, (request.client_order_id,), error_type, problem)
+        FLIGHT_RECORDER.requested(sent_ns, request.client_order_id)
 
     def _add(
         self, stage: Stage, start_ns: int, step: int, orders: tuple[str, ...], error_type: str, problem: str
@@ -154,6 +157,16 @@ class VenueTimes:
                 f"the venue's timings for this order are unavailable: {str(error) or repr(error)}"
             ) from error
 
+    async def excerpts(self, windows: Sequence[Sequence[int]]) -> list[bytes]:
+        """Return the venue's `FlightRecorder.excerpts`, or an empty list if it does not respond."""
+        named = "_".join(str(int(number)) for window in windows for number in window)
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                answer = await self._get(f"windows={named}&timestamp={self._clock_ms()}")
+            return [base64.b64decode(each) for each in answer["excerpts"]]
+        except UNREADABLE:
+            return []
+
     async def _get(self, query: str) -> Any:
         keys = self._credentials()
         query += "&signature=" + hmac.digest(keys.secret.encode(), query.encode(), "sha256").hex()
@@ -171,3 +184,19 @@ class VenueTimes:
         if status.split(" ")[1] != "200":
             raise ValueError(f"{status}: {body[:200]!r}")
         return json.loads(body)
+
+
+class EvidenceAnswers(MonitorAnswers):
+    """Responds to `Control.EVIDENCE` with the excerpts of the gateway and of the session's own venue."""
+
+    refusal = "no evidence"
+
+    def __init__(self, wire: Wire, venue: VenueTimes | None) -> None:
+        super().__init__(wire)
+        self._venue = venue
+
+    async def _reply(self, message: Application) -> dict[str, object]:
+        windows = dict(unpack(message.body)).get("windows", ())
+        own = FLIGHT_RECORDER.excerpts(windows)
+        venue = await self._venue.excerpts(windows) if own and self._venue is not None else []
+        return {"now_ns": time.perf_counter_ns(), "excerpts": own, "venue": venue}

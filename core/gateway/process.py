@@ -20,7 +20,7 @@ from core.gateway.kill_switch import KillSwitch
 from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_desk import ids_in
-from core.gateway.order_trace import OrderTrace, TraceAnswers, VenueTimes
+from core.gateway.order_trace import EvidenceAnswers, OrderTrace, TraceAnswers, VenueTimes
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
 from core.market.live.books import LiveBooks
@@ -49,12 +49,13 @@ from core.runtime.settings import Settings
 from core.state.order_messages import Appointed, Members, OperatorChange, Refused, ReportsSince
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.consensus.replica.warrant import Warrants
 from net.messages import Application, Channel, Message
-from net.transport.endpoint import Endpoint
 from net.transport.roster.chain import RosterChange
 from net.transport.roster.follower import RosterFollower
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
+from net.transport.traced_endpoint import TracedEndpoint
 
 _NOT_ACTIVE = "this gateway is a standby, or is waiting for the swarm to appoint it"
 
@@ -82,7 +83,7 @@ class GatewayProcess:
         guard = OrderGuard(members.membership, members.modes, limits.limits, state.portfolio, members.rules)
 
         address = listen_address(entry, listen, has_joined=session.is_joined)
-        self._endpoint = endpoint = Endpoint(
+        self._endpoint = endpoint = TracedEndpoint(
             identity,
             self._chain.roster,
             address,
@@ -92,6 +93,7 @@ class GatewayProcess:
             tickets=folder / "tickets",
         )
         endpoint.roster_may_lag = True
+        endpoint.trace(FLIGHT_RECORDER)
         self._swarm = SwarmLink(gateway_id, identity.sign, endpoint, members, signers)
         self._service = MemberService(session.directory, endpoint)
         self._toggles = GatewayToggles(endpoint, LinkToggles.of(toggles), folder / "toggles")
@@ -109,6 +111,7 @@ class GatewayProcess:
         credentials = partial(load_credentials, session.venue_keys_file)
         venue = VenueTimes(session.venue_rest_port_file, credentials, chosen.now_ms)
         self._traces = TraceAnswers(endpoint, trace, venue if self._failover.connector.replays else None)
+        self._evidence = EvidenceAnswers(endpoint, venue if self._failover.connector.replays else None)
 
         self._told_members: dict[int, Application] = {}
         self._journal_check = JournalCheck()
@@ -183,6 +186,7 @@ class GatewayProcess:
             await self._paper_rules.close()
         await self._feed.close()
         await self._traces.close()
+        await self._evidence.close()
         await self._service.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._endpoint.close()
@@ -240,6 +244,8 @@ class GatewayProcess:
             self._switch.on_operator(sender, message)
         elif message.kind == Control.TRACE:
             self._traces.answer(sender, message)
+        elif message.kind == Control.EVIDENCE:
+            self._evidence.answer(sender, message)
         elif active is None:
             body = {"text": _NOT_ACTIVE, "refused": True}
             self._endpoint.send(

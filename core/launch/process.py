@@ -32,6 +32,7 @@ from core.runtime.process_care import EXIT_STOPPED, end_at_once, tune_garbage_co
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.identity import IdentityError
 from net.storage.files import DamageError
 
@@ -75,6 +76,8 @@ async def _run(
         stop_when_closed(loop, stopping.set)
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
+    if name != "recorder":
+        FLIGHT_RECORDER.start()
     watchdog = asyncio.create_task(feed_watchdog())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:

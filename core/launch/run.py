@@ -23,6 +23,7 @@ from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import parse_toggles
+from core.model.traced_cycles import slow_cycles_json
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
@@ -181,6 +182,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
     """Wait for the cycles and show progress. `began_s` is the Unix time at which the supervisor got the session."""
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=remarks(console), transient=True) as progress:
+        tracer = client.trace_slow_cycles()
         task = progress.add_task("starting", total=cycles)
         goal, asked_s, was_skewed = CycleGoal(cycles), 0.0, False
         disk: FullDisk | None = None
@@ -207,7 +209,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
             progress.update(task, completed=len(snapshot.cycles), description=_doing(client, snapshot))
             await asyncio.sleep(POLL_S)
         progress.update(task, completed=cycles)
-    await _settle(client)
+    await asyncio.gather(_settle(client), tracer.finish())
     snapshot = client.snapshot()
     records = snapshot.cycles[:cycles]
     # The records carry this machine's Unix time.
@@ -270,6 +272,9 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
         "spans": span_summary(cycles),
         "untimed_ms": sum(record.untimed_ms for record in cycles),
         **processor_totals(cycles),
+        "slow_cycles": slow_cycles_json(
+            each for each in measured.snapshot.traced or () if each.cycle <= cycles[-1].cycle
+        ),
         "consensus": {
             "rounds": sum(record.rounds for record in cycles),
             "messages": sum(record.messages for record in cycles),

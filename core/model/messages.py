@@ -89,6 +89,10 @@ class Control(IntEnum):
     and the opinions on it."""
     DENIED = 21
     """Request the latest denied decisions, {"decisions"}; see `core.model.orders.history`. No body."""
+    EVIDENCE = 22
+    """Request the evidence for slow cycles (`core.client.slow_cycles`). The response has the receiver's monotonic
+    clock, {"now_ns"}. With {"after": cycle} a node adds its {"chosen"} cycles. With {"windows"} a node or gateway adds
+    its {"excerpts"}, and a gateway also those of its {"venue"}."""
     PROCESS = 20
     """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40

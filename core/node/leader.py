@@ -28,6 +28,7 @@ from core.state.entries import encode_reports, encode_toggle_change
 from core.state.machine import SwarmState
 from core.state.signed_changes import CONSENSUS_OF, ToggleChange, TradingState
 from core.state.snapshot import is_proven
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 
 CHANGES_QUEUED_MAX = 64
 CHECK_INTERVAL_S = 0.05
@@ -143,7 +144,7 @@ class Leader:
     async def _lead(self) -> None:
         while True:
             try:
-                await self.run()
+                await FLIGHT_RECORDER.leading(self.run())
             except LeadershipLostError as error:
                 if not self._agreement.leads():
                     return

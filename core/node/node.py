@@ -63,14 +63,16 @@ from core.state.deadlines import deadlines_of
 from core.state.late_opinions import portfolio_before
 from core.state.snapshot import genesis_state
 from core.strategy.trader import Trader
+from core.tracing.causes.chosen_cycles import ChosenCycles
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
 from net.messages import Application, Channel, ConsensusMessage, GossipDelta, GossipDigest, Message
 from net.storage.log import DurableLog
-from net.transport.endpoint import Endpoint
 from net.transport.http import PlainHttpServer
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
+from net.transport.traced_endpoint import TracedEndpoint
 
 LEARN_INTERVAL_S = 1.0
 ALONE_INTERVALS = 30
@@ -100,9 +102,10 @@ class Node(FormerNodeMethods):
         self._state = genesis_state(settings, data.spec, chain.first)
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
+        self._chosen = ChosenCycles()
         self._kernels = KernelSwitch()
         self._claims = ControlClaims(chain.roster)
-        self._endpoint = Endpoint(
+        self._endpoint = TracedEndpoint(
             identity,
             chain.roster,
             listen_address(entry, listen, has_joined=session.is_joined),
@@ -112,6 +115,7 @@ class Node(FormerNodeMethods):
             self._tracer,
             tickets=folder / "tickets",
         )
+        self._endpoint.trace(FLIGHT_RECORDER)
         self._endpoint.early_message = lambda peer: self._gossip.digest() if peer < GATEWAY_ID else None
         self._faults = FaultyWire(self._endpoint, first_fault(node, settings, session))
         self._telemetry = NodeTelemetry(
@@ -363,6 +367,7 @@ class Node(FormerNodeMethods):
         self._trace.cycles.append(CycleTrace(record.cycle, self._node, start_ns, end_ns, intervals, record.step, own))
         if not self._profiler.slowed(record):
             self._telemetry.add_cycle(record)
+            self._chosen.add(record, self._trace.cycles[-1])
 
     async def start(self) -> None:
         """Bind the socket and join consensus.
@@ -512,6 +517,8 @@ class Node(FormerNodeMethods):
             self._gateways.deliver(sender, message)
         elif sender >= OPERATOR_ID and message.channel is Channel.TELEMETRY:
             self._telemetry.deliver(sender, message)
+        elif sender >= OPERATOR_ID and message.channel is Channel.CONTROL and message.kind == Control.EVIDENCE:
+            self._endpoint.send(sender, self._chosen.response(message))
         elif sender >= OPERATOR_ID and message.channel is Channel.CONTROL and not self._service.take(sender, message):
             self._spawn(self._operators.answer(sender, message))
 

@@ -312,6 +312,7 @@ async def run_recorder_process(
         stack.push_async_callback(client.close)
         await client.connect()
         client.serve_as_recorder()
+        tracer = client.trace_slow_cycles()
         alerts = SessionAlerter(session, complain)
         stack.push_async_callback(alerts.close)
         watching = _Watching(client, alerts)
@@ -327,6 +328,8 @@ async def run_recorder_process(
         is_last = False
         while not is_last:
             is_last = await is_set_within(stopping, PUSH_INTERVAL_S)
+            if is_last:
+                await tracer.finish()
             (changed, lost), snapshot = changes.take(), client.snapshot()
             if lost:
                 complain(_LOST_ORDERS.format(lost))

@@ -48,6 +48,7 @@ from core.strategy.user import trial
 from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.state_watch import StateWatch, state_warning
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.sampling import sampled_thread
 from net.frozen import dataclass
 
@@ -128,7 +129,7 @@ class _Thread(threading.Thread):
     def _run(self, call: _Call) -> None:
         self.is_busy = True
         try:
-            with contextlib.redirect_stdout(self.printed), sampled_thread():
+            with contextlib.redirect_stdout(self.printed), sampled_thread(), FLIGHT_RECORDER.job():
                 answer, error = call.work(), None
         except BaseException as raised:
             answer, error = None, raised

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import time
 from collections import deque
 from typing import Final
+
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 
 ORDERS_KEPT: Final = 1_000
 
@@ -34,8 +37,22 @@ class OrderTimes:
         end_ns = time.perf_counter_ns()
         for order in self._unjournalled:
             self._rows.append((*order, end_ns))
+            FLIGHT_RECORDER.served(order[2], order[1])
         self._unjournalled.clear()
 
     def after(self, owner: int, after_ns: int) -> list[tuple[str, int, int]]:
         """Return (client order id, start, end) for each order of `owner` that ended after `after_ns`, oldest first."""
         return [(name, start, end) for of, name, start, end in self._rows if of == owner and end > after_ns]
+
+
+def excerpts_as_text(windows: str) -> list[str]:
+    """Return `FlightRecorder.excerpts` in Base64; none if the request is malformed.
+
+    `windows` has the cycle, start and end of each window, all joined by underscores.
+    """
+    try:
+        numbers = [int(each) for each in windows.split("_")]
+        excerpts = FLIGHT_RECORDER.excerpts(numbers[at : at + 3] for at in range(0, len(numbers), 3))
+    except ValueError:
+        return []
+    return [base64.b64encode(each).decode() for each in excerpts]

@@ -348,6 +348,7 @@ async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClie
     except SessionError:
         await client.close()
         raise
+    client.trace_slow_cycles()
     return client
 
 

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import sys
+import time
 from collections import deque
 from typing import Final
 
 import msgspec
 
+from core.model.messages import Control, application, unpack
 from core.model.records import CycleRecord
 from core.model.spans import DEPTH, INDEX, NAMES
 from core.model.traced_cycles import StageCall
 from core.tracing.causes.evidence import ChosenCycle
-from core.tracing.causes.flight_recorder import WINDOWS_MAX
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER, WINDOWS_MAX
 from core.tracing.causes.selection import CycleSelection
 from core.tracing.causes.verdict import longest_stages
 from core.tracing.cycle_trace import CycleTrace
+from net.messages import Application, Channel
 
 CYCLES_KEPT: Final = 200
 
@@ -37,6 +41,15 @@ class ChosenCycles:
         chosen = ChosenCycle(record.cycle, record.started_ns, trace.start_ns, trace.end_ns, choice, stages)
         self._chosen.append((record.cycle, msgspec.msgpack.encode(chosen)))
 
-    def after(self, cycle: int) -> list[bytes]:
-        """Return the first packed `ChosenCycle`s after `cycle`, as many as one request for excerpts may name."""
-        return [packed for number, packed in self._chosen if number > cycle][:WINDOWS_MAX]
+    def response(self, request: Application) -> Application:
+        """Return the response to `Control.EVIDENCE`, which any member of the roster may request."""
+        body: dict[str, object]
+        try:
+            values = dict(unpack(request.body))
+            after = int(values.get("after", sys.maxsize))
+            chosen = [packed for number, packed in self._chosen if number > after][:WINDOWS_MAX]
+            excerpts = FLIGHT_RECORDER.excerpts(values.get("windows", ()))
+            body = {"now_ns": time.perf_counter_ns(), "chosen": chosen, "excerpts": excerpts}
+        except (ValueError, TypeError, OverflowError) as error:
+            body = {"text": f"refused: {error}", "refused": True}
+        return application(Channel.CONTROL, Control.REPLY, body, request_id=request.request_id)

@@ -31,7 +31,7 @@ from core.venue.binance.responses import Answers, as_json
 from core.venue.binance.symbols import check_symbols, filter_by_status
 from core.venue.exchange import Exchange, NewOrder
 from core.venue.order_book import BUY, SELL
-from core.venue.order_times import OrderTimes
+from core.venue.order_times import OrderTimes, excerpts_as_text
 from core.venue.parameters import Params, flag, limit, moment_ms, texts, window_ms
 from core.venue.parameters import instrument as instrument_of
 from core.venue.parameters import integer as _integer
@@ -406,6 +406,8 @@ class SpotApi:
             raise VenueReject(rejects.ILLEGAL_PARAMETER, f"cannot advance the replay to step {step}: {error}") from None
 
     def _times(self, params: Params, owner: int, now_ms: int) -> Any:
+        if "windows" in params:
+            return {"excerpts": excerpts_as_text(str(params["windows"]))}
         return {"orders": self.times.after(owner, _integer(params, "after", 0))}
 
     def _exchange_info(self, params: Params, now_ms: int) -> Any:
