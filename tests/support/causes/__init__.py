@@ -1,0 +1,1 @@
+"""Plants stalls of known cause in real processes, and scores the explanations."""

@@ -1,0 +1,73 @@
+"""A program with planted stalls: `bot.py plain|threaded|asyncio FOLDER`, where FOLDER has the `plan.json` to follow."""
+
+import asyncio
+import json
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from stalls import Stalls
+from tradetui.probe import cycle, span
+
+CYCLES_BETWEEN = 12
+style, folder = sys.argv[1:]
+stalls, pool = Stalls(folder, "program"), ThreadPoolExecutor(2)
+with open(os.path.join(folder, "plan.json"), encoding="utf-8") as file:
+    plan = [step for stall in json.load(file) for step in (*[None] * CYCLES_BETWEEN, stall)] + [None] * 3
+
+
+def work(stall):
+    with span("signals"):
+        sum(each * each for each in range(30_000))
+    if stall:
+        stalls.plant(*stall)
+
+
+async def fetch(seconds, reader, writer):
+    writer.write(f"respond {seconds}\n".encode())
+    await reader.read(1)
+
+
+async def pause(seconds):
+    await asyncio.sleep(seconds)
+
+
+async def intruder(seconds):
+    stalls.plant_task(seconds)
+
+
+async def step(kind, seconds, streams):
+    began_ns = time.time_ns()
+    if kind == "task":
+        asyncio.create_task(intruder(seconds))  # noqa: RUF006
+    elif kind == "receive":
+        await asyncio.gather(asyncio.wait_for(fetch(seconds, *streams), 60), pause(0.001))
+        stalls.log("network", "fetch", seconds, began_ns)
+    elif kind == "sleep":
+        await pause(seconds)
+        stalls.log("lock_or_sleep", "pause", seconds, began_ns)
+    work((kind, seconds) if kind not in (None, "task", "receive", "sleep") else None)
+    with span("wait"):
+        await asyncio.sleep(0.002)
+
+
+async def main():
+    streams = await asyncio.open_connection(sock=stalls._helper())
+    for stall in plan:
+        with cycle():
+            await step(*(stall or (None, 0)), streams)
+
+
+if style == "asyncio":
+    asyncio.run(main())
+else:
+    for stall in plan:
+        with cycle():
+            if style == "threaded":
+                for future in [pool.submit(work, None), pool.submit(work, stall)]:
+                    future.result()
+            else:
+                work(stall)
+            with span("wait"):
+                time.sleep(0.002)
