@@ -68,7 +68,8 @@ def test_a_program_without_python_is_explained(profile, tmp_path):
     code, output, errors = profile("--", "echo", "hello")
     assert (code, output) == (2, "hello\n")
     assert "the probe has not entered the program" in errors
-    assert result_in(tmp_path) == {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "notes": []}
+    empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": []}
+    assert result_in(tmp_path) == empty
 
 
 def test_the_cycles_of_a_script_that_restarts_its_bot_are_added_up(profile, tmp_path):
