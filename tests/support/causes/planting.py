@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections import Counter
+from collections import Counter, defaultdict
 from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
@@ -55,12 +55,27 @@ class Outcome(NamedTuple):
         return self.traced.verdict.where.rpartition(":")[0].replace(":", ".").rpartition(".")[2]
 
     @property
-    def found_despite_load(self) -> str:
-        """The largest cause apart from the wait for a processor, which other tests may cause at any time."""
-        if self.traced is None or self.planted["cause"] == CycleCause.CPU_QUEUE:
-            return self.found
-        excess_ms = self.traced.verdict.excess_ms
-        return max(CycleCause, key=lambda cause: (cause is not CycleCause.CPU_QUEUE) * excess_ms.get(cause, 0)).value
+    def is_right_despite_load(self) -> bool:
+        """Whether the explanation is right, or would be without the wait for a processor that other tests cause."""
+        if self.found != CycleCause.CPU_QUEUE or self.planted["cause"] == CycleCause.CPU_QUEUE:
+            return self.is_right and self.planted["function"] in (None, self.function)
+        others = [each for each in self.traced.path if each.cause is not CycleCause.CPU_QUEUE]
+        times_ns = Counter()
+        for each in others:
+            times_ns[each.cause, each.process] += each.end_ns - each.start_ns
+        return times_ns.most_common(1)[0][0] == (self.planted["cause"], self.planted["process"])
+
+
+def misjudged(found: list[Outcome]) -> dict[tuple[str, str], list[str]]:
+    """Return the explanations of each kind of stall that was not explained rightly in most of its cycles."""
+    by_kind = defaultdict(list)
+    for each in found:
+        by_kind[each.planted["cause"], each.planted["function"]].append(each)
+    return {
+        kind: list(map(str, alike))
+        for kind, alike in by_kind.items()
+        if 2 * sum(each.is_right_despite_load for each in alike) <= len(alike)
+    }
 
 
 def outcomes(folder: Path, traced: tuple[TracedCycle, ...]) -> list[Outcome]:
@@ -111,9 +126,7 @@ async def plant_in_swarm(folder: Path, plans: dict, *, cut_off: int | None = Non
             return outcomes(folder, swarm.snapshot().traced)
 
 
-def plant_everywhere(place: str, folder: Path, chance: random.Random) -> list[Outcome]:
-    kinds = [*KINDS, *["task"] * 2 * (place not in ("plain", "threaded", "strategy"))]
-    stalls = [(kind, chance.uniform(0.03, 0.3)) for kind in chance.sample(kinds * 2, 2 * len(kinds))]
+def plant_in_place(folder: Path, place: str, stalls: list[tuple[str, float]]) -> list[Outcome]:
     if place in STYLES:
         return plant_in_program(folder, place, stalls)
     flags = {"toggles": "optimised,-c", "cut_off": 3 if place == "node-2" else None}
@@ -125,8 +138,11 @@ def plant_everywhere(place: str, folder: Path, chance: random.Random) -> list[Ou
 def main(seed: str = "1", *places: str) -> None:
     found: list[Outcome] = []
     for place in places or (*STYLES, *PLACES):
+        chance = random.Random(seed + place)
+        kinds = [*KINDS, *["task"] * 2 * (place not in ("plain", "threaded", "strategy"))] * 2
+        stalls = [(kind, chance.uniform(0.03, 0.3)) for kind in chance.sample(kinds, len(kinds))]
         with tempfile.TemporaryDirectory() as folder:
-            fresh = plant_everywhere(place, Path(folder), random.Random(seed + place))
+            fresh = plant_in_place(Path(folder), place, stalls)
         found += fresh
         for each in fresh:
             if not each.is_right or each.planted["function"] not in (None, each.function):

@@ -1,0 +1,43 @@
+"""Stalls of every cause in real programs. Other tests may add waits for a processor, so those are left aside."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.causes.planting import KINDS, STYLES, misjudged, plant_in_program
+from tests.support.paths import REPOSITORY
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="the evidence comes from /proc")]
+
+
+@pytest.mark.parametrize("style", STYLES)
+def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
+    kinds = [*KINDS, *["task"] * (style == "asyncio")]
+    found = plant_in_program(tmp_path, style, [(kind, 0.15) for kind in kinds * 3])
+    assert misjudged(found) == {}
+    slow = json.loads((tmp_path / "result.json").read_text(encoding="utf-8"))["slow_cycles"]
+    assert [each["ms"] for each in slow] == sorted((each["ms"] for each in slow), reverse=True)
+    assert all(sum(each["parts_ms"].values()) == pytest.approx(each["ms"]) for each in slow)
+    assert {each["process"] for each in slow} == {"program"}
+
+
+def test_ctrl_c_during_a_garbage_collection_is_not_lost():
+    source = """if True:
+        import _thread, gc
+        from core.probe.agent.waits import Places
+        from core.probe.agent.watch import Watch
+        Watch(Places(None), False).time_collections(True)
+        class Garbage:
+            __del__ = staticmethod(_thread.interrupt_main)
+        garbage = Garbage(); garbage.itself = garbage; del garbage
+        try:
+            gc.collect(); gc.collect()
+        except KeyboardInterrupt:
+            print("interrupted")
+    """
+    done = subprocess.run([sys.executable, "-c", source], cwd=REPOSITORY, capture_output=True, encoding="utf-8")
+    assert (done.stdout, done.stderr) == ("interrupted\n", "")
