@@ -125,7 +125,7 @@ class SwarmNews:
         self.hosts: dict[str, str] = {}
 
     def add_events(self, events: Iterable[EventRow]) -> None:
-        """Add events, which may arrive out of order. They are sorted here, because snapshots are far more frequent."""
+        """Add events and sort all of them by time now, so that the far more frequent snapshots need not sort."""
         if fresh := tuple(replace(event, text=mask_text(event.text)) for event in events):
             self._events.extend(fresh)
             self._events_by_time = tuple(sorted(self._events, key=attrgetter("time_ns")))

@@ -432,7 +432,7 @@ class Outbox:
                 self.pump()
 
     def pump(self) -> None:
-        """Send every queued order that may go. Only orders of different instruments can overtake each other."""
+        """Send queued orders, up to the limit of orders in flight. Those of one instrument keep their order."""
         position = 0
         while position < len(self._queue):
             waiting = self._queue[position]

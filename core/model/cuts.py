@@ -38,7 +38,7 @@ class Cut(IntEnum):
 
 
 class TradeCut(NamedTuple):
-    """Records that the rule `cut` reduced an instrument's target position or order. A decision may have several."""
+    """A reduction of an instrument's target position or order by the rule `cut`."""
 
     instrument: int
     cut: Cut

@@ -49,7 +49,7 @@ class DeniedDecisions:
             self._keep(batch, at, veto, place)
 
     def vetoed(self, decisions: Sequence[tuple[OpenDecision, int]]) -> None:
-        """Keep decisions that were vetoed after their commit, each with its veto."""
+        """Record up to `DENIED_OF_A_STEP` decisions that were vetoed after their commit, each with its `Veto` code."""
         for decision, veto in decisions[:DENIED_OF_A_STEP]:
             self._keep(decision.batch(), decision.position, veto, (decision.committed.entry.index, decision.part))
 

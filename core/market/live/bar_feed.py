@@ -331,7 +331,7 @@ class BarFeed:
         return True
 
     async def until_settled(self, step: int, closing_ms: int, also: Collection[int] = ()) -> bool:
-        """Wait until the step need not wait for more bars (`is_settled`), and return True.
+        """Wait for the bars of `step` until `is_settled(step, also)` holds, and return True.
 
         Return False if none of its bars has arrived by `closing_ms`, or if the step is too far in the future.
         """

@@ -39,7 +39,7 @@ class LiveBooks:
         event: Callable[[str], None],
         listings: ListingWatch | None = None,
     ) -> None:
-        """`event` receives the reason for each loss of the stream. `follow` also runs `listings`."""
+        """Call `event` with the reason whenever the stream is lost. The `listings` watch runs during `follow()`."""
         self.listings = listings
         self._silence_s: Callable[[int], float] | None = getattr(source, "book_silence_s", None)
         self._changed_s = [time.monotonic()] * instruments

@@ -50,7 +50,7 @@ class Journalled(msgspec.Struct, array_like=True, tag=1, gc=False):
 
 
 class Reported(msgspec.Struct, array_like=True, tag=2, gc=False):
-    """An order's state and fill totals, accumulated from its execution reports up to one with a final state."""
+    """An order's state and fill totals, accumulated from execution reports until it reaches a final state."""
 
     terms: Terms | None
     sources: list[int]

@@ -69,7 +69,7 @@ class Books:
         return len(self.closes)
 
     def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
-        """Return the closes, the lots held, being bought and being sold, and the gross exposure."""
+        """Return (close prices, held lots, pending buy lots, pending sell lots, gross exposure)."""
         return self.closes, self.held_lots, self.buying_lots, self.selling_lots, self.gross_exposure()
 
     def worst_lots(self) -> Iterable[int]:
