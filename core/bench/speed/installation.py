@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from collections.abc import Mapping
@@ -47,7 +48,13 @@ class Installation:
 
 
 def python_of(installation: str) -> str:
-    """Return the Python interpreter of another installation. Raises ConfigError if there is none."""
+    """Return the Python interpreter of another installation.
+
+    Raises ConfigError if there is none, or if PYTHONPATH would make it run another copy of tradetui.
+    """
+    for folder in filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)):
+        if Path(folder, "core", "launch").is_dir():
+            raise ConfigError(f"both installations would run the tradetui in {folder}; remove it from PYTHONPATH")
     path = Path(shutil.which(installation) or installation).expanduser().absolute()
     if path.is_dir():
         candidates = [path / "bin" / "python", path / ".venv" / "bin" / "python"]

@@ -68,7 +68,10 @@ def test_latencies_are_compared_over_the_rounds_that_all_clients_completed() -> 
     ]
 
 
-def test_an_installation_is_found_by_its_folder_or_a_program_in_it(tmp_path: Path) -> None:
+def test_an_installation_is_found_by_its_folder_or_a_program_in_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("PYTHONPATH", raising=False)
     programs = tmp_path / ".venv" / "bin"
     programs.mkdir(parents=True)
     (programs / "python").symlink_to(sys.executable)
@@ -78,6 +81,10 @@ def test_an_installation_is_found_by_its_folder_or_a_program_in_it(tmp_path: Pat
         assert python_of(str(given)) == str(programs / "python")
     with pytest.raises(ConfigError, match="no Python environment found at"):
         python_of(str(programs / "missing"))
+    (tmp_path / "core" / "launch").mkdir(parents=True)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with pytest.raises(ConfigError, match="remove it from PYTHONPATH"):
+        python_of(str(tmp_path))
 
 
 def write_part(folder: Path, rows: list[dict[str, object]], **machine: object) -> tuple[Path, Path]:
