@@ -85,7 +85,11 @@ def borrowed_names() -> Iterator[None]:
 def main() -> None:
     """Run the `tradetui` command."""
     prefer()
-    importlib.import_module("tui.entry").main()
+    try:
+        entry = importlib.import_module("tui.entry")
+    except KeyboardInterrupt:  # From `main` on, the command handles Ctrl-C itself.
+        sys.exit(130)
+    entry.main()
 
 
 def _take_modules() -> dict[str, ModuleType]:

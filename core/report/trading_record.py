@@ -50,7 +50,11 @@ def performance_of(
     spec, quote = data.spec, quotes_of(data)
     count = len(spec.instruments)
     if not settings.venue_address:
-        events = read_events(journal_path(session.directory / "venue"))
+        journal = journal_path(session.directory / "venue")
+        if not journal.is_file():
+            cause = "it is on the venue's host" if session.is_spread() else "nothing was traded"
+            raise SessionError(f"{session.directory.name} has no venue/{journal.name}; {cause}")
+        events = read_events(journal)
         held = starting_portfolio(settings, spec) if settings.starting_holdings else None
         found = performance(events, TRADER, count, quote, held, steps)
         return found, _in_cash(found, spec.quantum)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from difflib import get_close_matches
 from functools import partial
 
 from rich.console import Console
@@ -22,7 +23,7 @@ def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None
 
 
 def _help(whole: argparse.ArgumentParser, arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.topic in (["settings"], ["setting"]):
+    if get_close_matches(" ".join(arguments.topic), ["settings"], cutoff=0.8):
         console.out(_settings_help(), highlight=False)
         return 0
     whole.parse_args([*arguments.topic, "--help"])  # prints and exits, unless the command takes the flag as a value

@@ -14,8 +14,10 @@ from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.market.load import load_market
 from core.report.performance import Commission
+from core.report.profit import equity_curve
 from core.report.trading_record import performance_of
-from core.runtime.session import Session, SessionError
+from core.runtime.session import Session, SessionError, create_session
+from core.runtime.settings import load_settings
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
@@ -90,3 +92,9 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
     found, commissions = performance_of(Session(tmp_path), settings, load_market(settings.data))
     assert (found.instruments[0].position_lots, found.instruments[0].fees) == (0, 3 * 75 + 40)
     assert commissions == (Commission("BNB", False, 0.00375, 3 * 75, 2_000),)
+
+
+def test_a_session_that_never_started_has_traded_nothing(tmp_path):
+    session = create_session(load_settings(), tmp_path / "stub")
+    with pytest.raises(SessionError, match=r"stub has no venue/venue\.journal; nothing was traded"):
+        equity_curve(session)
