@@ -175,8 +175,9 @@ WAITING_BARS: Final = (
     "recent traced cycles."
 )
 CYCLE: Final[Rows] = (
-    ("Cycles", "“All” shows the slowest cycle of each column's range; below it, each bar is one cycle. Click either to "
-     "select a cycle. ! marks a slow cycle: one that took twice the recent median or 20 ms more, and lies outside the "
+    ("Cycles", "“All” shows the slowest cycle of each column's range, on a square-root scale; below it, each bar "
+     "is one cycle. Click either to select a cycle. "
+     "! marks a slow cycle: one that took twice the recent median or 20 ms more, and lies outside the "
      "usual scatter. Slow cycles are traced, and a usual one about every two seconds. Beyond the latest 2,000 cycles, "
      "only traced ones remain (┄ marks the usual ones): the 100 slowest and the 200 latest slow cycles. The title "
      "counts slow cycles that were skipped to limit the cost of tracing. Without a selection, the screen follows the "
@@ -196,8 +197,8 @@ CYCLE: Final[Rows] = (
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
         ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
-         "likely to shorten it. If the latest 30 cycles spent over 45 % of their time waiting for a CPU, or over 20 % "
-         "and clearly more than they computed, it says "
+         "likely to shorten it. If the latest 30 cycles waited for a CPU for over 20 % of their time, and "
+         "clearly longer than they computed and than the swarm's own processes explain, it says "
          "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
         TAIL,

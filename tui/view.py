@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from core.analysis.advice import overload_share
+from core.analysis.advice import crowding, overload_share
 from core.analysis.before_after import Change, EffectTracker
 from core.analysis.captions import CaptionKind
 from core.analysis.drift import SlowdownTracker
@@ -223,6 +223,8 @@ class ViewBuilder:
         else:  # its table has exact percentiles, and on a slow loop a person's keys would look like an experiment
             self._keep_slowest(fresh)
         drift = self._drift.update(snapshot.cycles) if program is None else None  # a program's work varies by itself
+        if drift is not None and self._overload_share is not None:
+            drift = replace(drift, moved=())  # the CPU queue is to blame, and no stage
         recent, span_s = self._recent.of(snapshot.cycles, snapshot.taken_ns)
         faults = tuple(CaptionKind.FAULT.among(snapshot.captions))
         is_experiment = is_own or self._is_experiment_elsewhere
@@ -265,7 +267,7 @@ class ViewBuilder:
             self._restart(snapshot.session)
         if fresh := newer_than(snapshot.cycles, self._last_cycle):
             self._last_cycle = fresh[-1].cycle
-            self._overload_share = overload_share(snapshot.cycles)
+            self._overload_share = overload_share(snapshot.cycles, crowding(snapshot))
         return fresh
 
     def _detect_experiment(self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], is_own: bool) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -15,7 +16,8 @@ LOAD_CYCLES: Final = 30
 CONTENDED_SHARE_MIN: Final = 0.2
 CONTENDED_RATIO: Final = 1.25
 """Threshold for the leader's wait for a CPU divided by its CPU time. With four nodes on two cores the ratio was 0.45 to
-1.04 on an idle machine, and 1.3 to 2.8 with two to eight other busy processes."""
+1.04 on an idle machine, and 1.8 to 3.2 with four other busy processes. With seven nodes it was 1.0 to 1.7 and 3.6 to
+4.5, so the threshold grows with `crowding`."""
 LARGE_LIBRARY_PATTERNS: Final = 10_000
 """Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
 
@@ -45,8 +47,16 @@ def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
     return None
 
 
-def overload_share(cycles: Sequence[CycleRecord]) -> float | None:
-    """Return the share of recent cycle time spent waiting for a CPU; None if the load is normal or unknown."""
+def crowding(snapshot: SwarmSnapshot) -> float:
+    """Return the factor by which a swarm on this machine exceeds two nodes per core; 1 if it does not."""
+    return 1.0 if snapshot.hosts else max(1.0, len(snapshot.nodes) / (2 * max(2, os.cpu_count() or 2)))
+
+
+def overload_share(cycles: Sequence[CycleRecord], crowded: float = 1.0) -> float | None:
+    """Return the share of recent cycle time spent waiting for a CPU; None if the load is normal or unknown.
+
+    `crowded` is the swarm's `crowding`. The wait that its own processes cause is normal.
+    """
     recent = [each for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
     if not (wall_ms := sum(each.wall_ms for each in recent)):
         return None
@@ -55,8 +65,9 @@ def overload_share(cycles: Sequence[CycleRecord]) -> float | None:
     if not recent[-1].tree.is_swarm:
         return share if share > PROGRAM_LIMITS.waiting_share_max else None
     # A leader that mostly waits for other processes sees little of their wait for a CPU in its own cycle time.
-    is_contended = share > CONTENDED_SHARE_MIN and waited_ms > CONTENDED_RATIO * cpu_ms > 0.0
-    return share if is_contended or share > SWARM_LIMITS.waiting_share_max else None
+    is_contended = share > CONTENDED_SHARE_MIN and waited_ms > CONTENDED_RATIO * crowded * cpu_ms > 0.0
+    is_starved = share > SWARM_LIMITS.waiting_share_max and waited_ms > crowded * cpu_ms
+    return share if is_contended or is_starved else None
 
 
 def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:

@@ -44,6 +44,7 @@ MOSTLY: Final = 0.8
 """A process is the subject of the sentence if it accounts for at least this share of the cause's time."""
 ARRIVAL_NS: Final = 5_000_000_000
 """The time after a cycle's end by which its trace has normally arrived."""
+NO_TRACES: Final = "This session has no traces of cycles; earlier releases record none."
 MEDIAN_CYCLES: Final = 100
 TAIL_CYCLES: Final = 20
 
@@ -99,7 +100,7 @@ def untraced_sentence(record: CycleRecord, snapshot: SwarmSnapshot) -> str:
     """Say how long a cycle took, and why `snapshot` has no trace of it."""
     took = f"Cycle {record.cycle:,} took {_ms(record.wall_ms)} ms"
     if snapshot.traced is None:
-        return f"{took}. This session has no traces: it comes from an earlier release."
+        return f"{took}. {NO_TRACES}"
     end = bisect_left(snapshot.cycles, record.cycle, key=attrgetter("cycle"))
     before = snapshot.cycles[max(0, end - MEDIAN_CYCLES) : end]
     if not (times_ms := [each.wall_ms for each in before if each.toggles == record.toggles]):

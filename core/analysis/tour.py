@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Final, NamedTuple, Protocol
 
-from core.analysis.advice import overload_share
+from core.analysis.advice import crowding, overload_share
 from core.analysis.before_after import CYCLES_KEPT, EARLY_CYCLES, WARM_UP_CYCLES, Timing, timing
 from core.analysis.experiment_run import SILENCE_MAX_S, Swarm, put_back
 from core.analysis.stages import TypicalCycle, typical_cycle
@@ -132,7 +132,7 @@ class Tour:
         timed = cycles[WARM_UP_CYCLES:][-CYCLES_KEPT:]
         if any(record.numpy_kernels for record in timed):
             self.caveats["Kernels were still being compiled (first start only), so the times are rough."] = None
-        if overload_share(timed) is not None:
+        if overload_share(timed, crowding(snapshot)) is not None:
             self.caveats["The machine was overloaded, so the times are inflated."] = None
         times_ms = [record.wall_ms for record in timed]
         change = timing(self._previous_ms, times_ms, seed=self.number) if self._previous_ms else None

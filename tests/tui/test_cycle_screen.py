@@ -9,7 +9,9 @@ import pytest
 from msgspec.structs import replace as replace_trace
 
 from core.model.traced_cycles import CycleCause, Segment, StageCall, slowest
+from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import drive, settle
+from tui.view import ViewBuilder
 from tui.widgets.cycle.strip import LABEL_CELLS, StripPanel
 from tui.widgets.waterfall import WaterfallPanel
 
@@ -75,8 +77,8 @@ def test_a_cycle_without_a_trace_says_why_and_shows_its_record():
         assert "leader node 2  rounds 20" in text
         assert re.search(r"quic_consensus +[\d.]+ ms ━", text)
         session.tracer.kept = None
-        assert "an earlier release" in await press("escape")
-        assert "an earlier release" in await press("1")
+        assert "earlier releases record none" in await press("escape")
+        assert "earlier releases record none" in await press("1")
 
     on_screen(body)
 
@@ -151,6 +153,17 @@ def test_rows_that_do_not_fit_are_counted_and_reachable():
         assert "order_validation" in await press("down", "end")
 
     on_screen(body, size=(80, 24))
+
+
+def test_a_slowdown_under_overload_names_no_stage():
+    snapshot = FakeSession(cycles=500).snapshot()
+    slower = (
+        replace(each, wall_ms=3 * each.wall_ms, exclusive_ms=3 * each.exclusive_ms, run_queue_ms=2 * each.wall_ms)
+        for each in snapshot.cycles[160:]
+    )
+    view = ViewBuilder().update(replace(snapshot, cycles=(*snapshot.cycles[:160], *slower)), snapshot.taken_ns)
+    (alert,) = view.alerts
+    assert re.fullmatch(r"drift: cycle time .* ms\)", alert.text)
 
 
 def test_an_overloaded_machine_is_blamed_and_no_stage():

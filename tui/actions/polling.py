@@ -194,5 +194,9 @@ class Asking(MonitorBase):
 
     def action_slowest(self) -> None:
         """Select the slowest cycle on the cycle screen or, if repeated, the next slowest."""
-        self._cycle_selection().select_slowest()
-        self._say("")
+        selection = self._cycle_selection()
+        selection.select_slowest()
+        times_ms = selection.times_ms
+        longest = max(times_ms, key=times_ms.__getitem__, default=None)
+        is_left_out = selection.slow and longest is not None and longest not in selection.slow
+        self._say(f"cycle {longest:,} took longer, but was not traced as a slow cycle" if is_left_out else "")

@@ -29,6 +29,7 @@ TIME_CELLS: Final = 9
 TICK_CELLS_MIN: Final = 9
 STAGE_ROWS_MIN: Final = 3
 """Rows that processes and threads leave to the stages if not everything fits."""
+BRIEF_LEGEND_ROWS: Final = 16
 _THIN: Final = str.maketrans("█▌·", "━╍ ")
 
 Intervals = list[tuple[int, int]]
@@ -92,7 +93,7 @@ class WaterfallPanel(TablePanel):
         super().__init__(id=id, classes=classes)
         self.selection = CycleSelection()
         self._built_for: object = None
-        """The cycle, time range and width for which `_lanes`, `_drawn` and `_legend` were built."""
+        """The cycle, time range and size for which `_lanes`, `_drawn` and `_legend` were built."""
         self._lanes: list[Lane] = []
         self._drawn: dict[RowKey, Row] = {}
         self._legend: list[Row] = []
@@ -122,11 +123,11 @@ class WaterfallPanel(TablePanel):
         name = min(44, max(18, width // 4)) if view.snapshot.program is None else min(56, width // 3)
         self._axis_x, window = name + TIME_CELLS + 1, self.selection.window
         room = max(8, width - self._axis_x)
-        key = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None, window, width)
+        key = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None, window, width, height)
         if key != self._built_for:
             self._built_for = key
             self._build(shown, view.snapshot, room)
-            self._legend = _legend(shown, width)
+            self._legend = _legend(shown, width, is_brief=height < BRIEF_LEGEND_ROWS)
         legend = self._legend[: max(0, height - 4)]
         lanes, height = self._lanes, height - len(legend)
         if not self.table.is_arranged and self.table.cursor is None:
@@ -163,8 +164,11 @@ class WaterfallPanel(TablePanel):
                 self._lanes.append(Lane(RowKey("path", "usual"), "usual", [(0, round(trace.usual_ms * 1e6))], "strong"))
                 self._drawn[self._lanes[-1].key] = (Part("no usual cycle was traced before this one", "muted"),)
             for (process, thread), (path, others) in _threads(trace, snapshot).items():
-                role = ", leader" if process == trace.process and snapshot.program is None else ""
-                label = f" {thread}" if thread else process.replace("-", " ") + role
+                label = process.replace("-", " ")
+                if snapshot.program is not None:
+                    label = f" {thread}" if thread else label
+                else:
+                    label += f": {thread}" if thread else ", leader" * (process == trace.process)
                 is_node = not thread and process.startswith("node-") and process[5:].isdecimal()
                 key = RowKey("node", process[5:]) if is_node else RowKey("thread", f"{process} {thread}")
                 add(key, label, "plain", path, others)
@@ -182,14 +186,14 @@ class WaterfallPanel(TablePanel):
 
 
 def _threads(trace: TracedCycle, snapshot: SwarmSnapshot) -> dict[tuple[str, str], tuple[list[Segment], list[Segment]]]:
-    """Return the segments on and off the critical path by (process, thread). Idle members of a swarm are included, so
-    that each lane has the same place in every cycle."""
+    """Return the segments on and off the critical path by (process, thread). Idle members of a swarm are included, and
+    threads come last, so that each process has the same place in every cycle."""
     segments = (*trace.path, *trace.others)
     processes = {trace.process, *(each.process for each in segments), *(f"node-{each.node}" for each in snapshot.nodes)}
     if snapshot.program is None and not any(name.startswith("gateway") for name in processes):
         processes.add("gateway")
     keys = {(name, "") for name in processes} | {(each.process, each.thread) for each in segments}
-    order = sorted(keys, key=lambda key: (not key[0].startswith("node"), key[0] == "venue", len(key[0]), key))
+    order = sorted(keys, key=lambda key: (key[1] != "", key[0][:4] != "node", key[0] == "venue", len(key[0]), key))
     found: dict[tuple[str, str], tuple[list[Segment], list[Segment]]] = {key: ([], []) for key in order}
     for at, each in enumerate(segments):
         found[each.process, each.thread][at >= len(trace.path)].append(each)
@@ -232,13 +236,18 @@ def _longest(lanes: list[Lane], room: int) -> list[Lane]:
     return [each for each in lanes if each.key in kept]
 
 
-def _legend(shown: ShownCycle, width: int) -> list[Row]:
+def _legend(shown: ShownCycle, width: int, *, is_brief: bool) -> list[Row]:
+    """Return the legend. A brief one that needs several lines omits the causes that the explanation lists."""
     if shown.trace is None:
         return []
     used = {each.cause for each in (*shown.trace.path, *shown.trace.others, *(shown.usual.path if shown.usual else ()))}
-    items: list[Row] = [
-        (symbol(cause), symbol(cause, is_on_path=False), Part(f" {CAUSE_NAMES[cause]}", "muted"))
-        for cause in CycleCause
-        if cause in used
-    ]
-    return packed([*items, (Part("(on, off path)", "muted"),)], width)
+    for causes in (used, used - shown.trace.parts_ms.keys() | {CycleCause.COMPUTING}):
+        items: list[Row] = [
+            (symbol(cause), symbol(cause, is_on_path=False), Part(f" {CAUSE_NAMES[cause]}", "muted"))
+            for cause in CycleCause
+            if cause in causes
+        ]
+        lines = packed([(Part("on/off path:", "muted"),), *items], width)
+        if len(lines) == 1 or not is_brief:
+            break
+    return lines

@@ -41,6 +41,7 @@ GIF_BYTES_MAX = 3_000_000
 @asynccontextmanager
 async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorApp, Pilot[bool]]]:
     async with running_swarm(Path(name).absolute(), **flags) as swarm:
+        swarm.client.trace_slow_cycles()
         app = MonitorApp(swarm.client, tick_s=TICK_S)
         async with app.run_test(size=SIZE) as pilot:
             yield app, pilot
@@ -72,7 +73,7 @@ async def take_screens() -> dict[str, str]:
         await pilot.press(KEY_OF_SCREEN[mode])
         for columns, rows in SIZES:
             await pilot.resize_terminal(columns, rows)
-            await asyncio.sleep(2.5 if mode == "cycle" else 1.0)
+            await asyncio.sleep(1.0)
             pictures[f"{mode}-{columns}x{rows}"] = picture(app)
 
     async def until(is_done) -> None:

@@ -95,10 +95,9 @@ class CycleSelection:
         return exists
 
     def select_slowest(self) -> None:
-        """Select the slowest cycle. Each repeated call selects the next slowest of the slow cycles."""
+        """Select the slowest of the slow cycles, or of all if none is slow. Each repeated call selects the next."""
         if self.shown is not None:
-            longest = max(self.numbers, key=self.times_ms.__getitem__)
-            ranked = sorted({longest, *self.slow}, key=lambda number: (-self.times_ms[number], number))
+            ranked = sorted(self.slow or self.numbers, key=lambda number: (-self.times_ms[number], number))
             is_walking = self.is_selected and self.shown.number == self._ranked_last and self._ranked_last in ranked
             self._ranked_last = ranked[(ranked.index(self._ranked_last) + 1) % len(ranked) if is_walking else 0]
             self.select(self._ranked_last)

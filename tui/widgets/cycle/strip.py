@@ -58,7 +58,7 @@ class StripPanel(Panel):
             first = first if first <= at < first + room else min(at - room // 2, len(numbers) - room)
         first = max(0, first)
         self._bars = numbers[first : first + room]
-        overview = self._chart(self._overview, at // each, ["all"])
+        overview = self._chart(self._overview, at // each, ["all"], 0.5)  # one outlier must not flatten the rest
         labels = [duration(max(map(times_ms.__getitem__, self._bars))), *[""] * (height - 3)]
         recorded_from = view.snapshot.cycles[0].cycle if view.snapshot.cycles else 0
         marks = [
@@ -71,11 +71,12 @@ class StripPanel(Panel):
         pointer = _joined("" if at >= first else "◀ earlier", marks)
         return [*overview, *self._chart(self._bars, at - first, labels), pointer]
 
-    def _chart(self, numbers: list[int], chosen: int, labels: list[str]) -> list[Row]:
-        """Draw one bar for each of the cycles `numbers`, one line per label, and highlight the column `chosen`."""
+    def _chart(self, numbers: list[int], chosen: int, labels: list[str], power: float = 1.0) -> list[Row]:
+        """Draw one bar for each of the cycles `numbers`, one line per label, and highlight the column `chosen`.
+        A bar's height is proportional to the cycle's time raised to `power`."""
         slow, times_ms = self._selection.slow, self._selection.times_ms
         styles = ["accent" if x == chosen else "warning" if n in slow else "time" for x, n in enumerate(numbers)]
-        lines = sparkline([times_ms[number] for number in numbers], len(numbers), len(labels))
+        lines = sparkline([times_ms[number] ** power for number in numbers], len(numbers), len(labels))
         return [_joined(label, zip(line, styles, strict=True)) for label, line in zip(labels, lines, strict=True)]
 
     async def on_click(self, event: events.Click) -> None:

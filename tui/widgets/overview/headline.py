@@ -7,7 +7,7 @@ from typing import Final
 
 from core.analysis.advice import suggestion
 from core.analysis.before_after import LOOKS
-from core.analysis.slow_cycles import CAUSE_NAMES, Tail, tail
+from core.analysis.slow_cycles import CAUSE_NAMES, NO_TRACES, Tail, tail
 from core.analysis.stages import CONSENSUS, STAGES, Group
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
@@ -34,7 +34,7 @@ class HeadlinePanel(Panel):
     def _tail_line(self, view: View, width: int) -> Row:
         snapshot = view.snapshot
         if (traced := snapshot.traced) is None:
-            return (Part("Slow cycles are not explained: this session comes from an earlier release.", "muted"),)
+            return (Part(NO_TRACES, "muted"),)
         state = (snapshot.toggles, len(traced), traced and traced[-1].started_ns, len(snapshot.cycles) > 1)
         if state != self._tail[0]:
             self._tail = (state, tail(snapshot))

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.advice import overload_share, suggestion, unmet_condition
+from core.analysis.advice import crowding, overload_share, suggestion, unmet_condition
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, STRATEGY
 from core.model.toggles import BASELINE, OPTIMISED, parse_toggles, pressed
 from tests.support.tui.fixtures import FakeSession
@@ -67,3 +67,16 @@ def test_overload_is_judged_by_the_latest_cycles_wait_for_a_cpu(waited, computed
             each, run_queue_ms=waited and waited * each.wall_ms, cpu_ms=computed and computed * each.wall_ms
         )
     assert overload_share(cycles) == (pytest.approx(waited) if is_overloaded else None)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "cores", "waited", "ratio", "is_overloaded"),
+    [(4, 2, 0.47, 0.9, False), (4, 2, 0.35, 1.8, True), (7, 2, 0.54, 1.68, False), (7, 2, 0.69, 3.6, True),
+     (7, 8, 0.54, 1.68, True)],
+)  # fmt: skip
+def test_the_wait_behind_a_swarms_own_processes_is_no_overload(monkeypatch, nodes, cores, waited, ratio, is_overloaded):
+    monkeypatch.setattr("os.cpu_count", lambda: cores)
+    snapshot = FakeSession(cycles=30).snapshot()
+    cycles = [replace(r, run_queue_ms=waited * r.wall_ms, cpu_ms=waited / ratio * r.wall_ms) for r in snapshot.cycles]
+    crowded = crowding(replace(snapshot, nodes=snapshot.nodes[:1] * nodes))
+    assert (overload_share(cycles, crowded) is not None) == is_overloaded
