@@ -47,7 +47,9 @@ def slow_cycle_trace(traced: Iterable[TracedCycle]) -> str:
         origin_ns = min(each.start_ns for each in slices) - free_ns
         free_ns = max(each.end_ns for each in slices) - origin_ns + GAP_NS
         lanes: dict[tuple[str, str], list[list[_Slice]]] = {}
-        for each in sorted(slices, key=lambda each: (each.start_ns, -each.end_ns, each.depth)):
+        # A slice without length comes first, so that it does not overlap the one that starts with it.
+        slices.sort(key=lambda each: (each.start_ns, each.end_ns > each.start_ns, -each.end_ns, each.depth))
+        for each in slices:
             pid = pids.setdefault(each.track[0], len(pids) + 1)
             tid = tids.setdefault((*each.track, _place(each, lanes.setdefault(each.track, []))), len(tids) + 1_001)
             event = complete_event(pid, tid, each.name, each.start_ns, each.end_ns, origin_ns)

@@ -29,7 +29,7 @@ _REMEDIES: Final = {
     CycleCause.EVENT_LOOP: "Run the blocking call through asyncio.to_thread() or a process pool, or split it with"
     " awaits.",
     CycleCause.CPU_QUEUE: "Stop other busy processes, add cores, or reserve cores with `taskset`. In a container, raise"
-    " its CPU limit. Faster code will not help.",
+    " its CPU limit.",
     CycleCause.DISK: "Write and sync in a background thread, read files before the loop starts, or use a faster disk.",
     CycleCause.NETWORK: "Keep connections open, send requests concurrently and with a timeout, or run closer to the"
     " server.",
@@ -43,9 +43,13 @@ _SWARM_REMEDIES: Final = _REMEDIES | {
     " all optimisations are on (key 9), or trade fewer instruments.",
     CycleCause.GARBAGE_COLLECTION: "If you run your own strategy, keep its history in arrays instead of many small"
     " objects. Otherwise check that batching is on (key b), which creates fewer messages.",
+    CycleCause.EVENT_LOOP: "If the place is in your strategy, shorten its work. Otherwise close monitors that you do"
+    " not need, and check that batching is on (key b), which leaves fewer messages to handle.",
+    CycleCause.CPU_QUEUE: "The swarm's processes also compete with each other. Provide a core for each node and the"
+    " gateway, or spread them over several hosts, and stop other busy processes.",
     CycleCause.DISK: "Put the session on a local SSD that nothing else writes to. Check that batching is on (key b),"
     " which needs fewer syncs.",
-    CycleCause.NETWORK: "Check the link to that process for delay and loss. Batching (key b), optimistic execution"
+    CycleCause.NETWORK: "Check the links and the venue for delay and loss. Batching (key b), optimistic execution"
     " (key o) and asynchronous confirmation (key c) each save round trips, so turn on any that is off.",
 }
 

@@ -10,6 +10,7 @@ import duckdb
 
 from core.model.traced_cycles import PROGRAM, CycleCause, Segment, StageCall, TracedCycle, Verdict
 from core.recorder.recording import SessionRecording
+from tests.support.program import FakeProgram
 
 USUAL_MS = 10.0
 
@@ -42,6 +43,13 @@ def slow(
         usual_cycle=usual_cycle,
         skipped=skipped,
     )
+
+
+def untraced_program() -> FakeProgram:
+    """Return a program whose snapshots and recordings have no traces, like those of an earlier release."""
+    program = FakeProgram()
+    program.tracer.kept = None
+    return program
 
 
 def add_traced(path: Path, traced: Sequence[TracedCycle]) -> None:

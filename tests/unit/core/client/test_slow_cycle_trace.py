@@ -17,8 +17,7 @@ from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.recorder.replay import Replay
 from tests.support.command_line import said
-from tests.support.program import FakeProgram
-from tests.support.sessions.traced import add_traced, alter, slow, usual
+from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
 
 
 def slices(text):
@@ -63,9 +62,14 @@ def test_slices_of_one_track_nest_and_none_is_lost():
             assert first["ts"] <= second["ts"] <= second["ts"] + second["dur"] <= end
 
 
+def test_a_segment_shorter_than_a_microsecond_needs_no_extra_track():
+    path = tuple(Segment(*each, CycleCause.DISK, "program") for each in ((0, 5_000), (5_000, 5_100), (5_100, 9_000)))
+    assert len({each["tid"] for each in slices(slow_cycle_trace([replace(usual(1), path=path)]))}) == 2
+
+
 @pytest.mark.slow
 def test_a_snapshot_has_the_trace_or_says_why_not(tmp_path):
-    path = recording_file(FakeProgram().record(tmp_path, 30))
+    path = recording_file(untraced_program().record(tmp_path, 30))
     add_traced(path, [slow(20)])
     with closing(SessionRecording(path, read_only=True)) as recording:
         replay = Replay(recording, 0.0)
@@ -79,7 +83,7 @@ def test_a_snapshot_has_the_trace_or_says_why_not(tmp_path):
 
 @pytest.mark.slow
 def test_export_writes_the_trace_and_names_what_it_left_out(tmp_path, capsys, monkeypatch):
-    path, out = recording_file(FakeProgram().record(tmp_path / "bot", 30)), tmp_path / "out"
+    path, out = recording_file(untraced_program().record(tmp_path / "bot", 30)), tmp_path / "out"
     code, _, error = said(capsys, monkeypatch, "export", str(path), str(out))
     assert code == 0
     assert "did not trace slow cycles" in " ".join(error.split())

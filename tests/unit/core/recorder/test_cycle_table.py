@@ -35,7 +35,7 @@ def test_a_program_whose_tree_grows_is_replayed_and_exported_as_it_ran(tmp_path)
     assert span_summary(replayed.cycles) == span_summary(program.cycles)
     assert span_summary(replayed.cycles)[HOSTILE]["count"] == 30
     assert f"'{HOSTILE}" in [row[0] for row in csv.reader((tmp_path / "spans.csv").read_text().splitlines())]
-    assert [path.stem for path in written] == ["cycles", "spans", "states", "events"]
+    assert [path.stem for path in written] == ["cycles", "spans", "states", "events", "traced_cycles"]
     columns = duckdb.read_parquet(str(written[0])).columns
     others = {"cycle", "started_ns", "wall_ms", "untimed_ms", "toggles", "cpu_ms", "run_queue_ms"}
     assert {name for name in columns if not name.startswith("span_")} == others

@@ -52,6 +52,7 @@ def test_each_moment_is_what_a_monitor_saw_then(tmp_path):
         assert shown.positions == snapshot.positions
         assert shown.events == snapshot.events
         assert shown.orders == snapshot.orders
+        assert shown.traced == snapshot.traced
         assert shown.toggles == snapshot.toggles
         assert (shown.equity, shown.captions, shown.leader) == (snapshot.equity, snapshot.captions, snapshot.leader)
 
@@ -267,10 +268,10 @@ def test_moments_written_together_are_as_those_written_one_by_one(tmp_path):
 def test_what_a_later_release_recorded_is_left_aside():
     snapshot = FakeSession(seed=5, cycles=30).snapshot()
     values = msgpack.unpackb(pack_snapshot(snapshot))
-    assert snapshot_from_dict(values) == replace(snapshot, cycles=())
+    assert snapshot_from_dict(values) == replace(snapshot, cycles=(), traced=None)
     for later in (values, values["nodes"][0], values["nodes"][0]["replica"], values["positions"][0]):
         later["of_a_later_release"] = 1
-    assert snapshot_from_dict(values) == replace(snapshot, cycles=())
+    assert snapshot_from_dict(values) == replace(snapshot, cycles=(), traced=None)
     with pytest.raises(ValueError, match="invalid swarm state"):
         snapshot_from_dict(values | {"nodes": 7})
 
@@ -333,7 +334,7 @@ def test_the_recording_is_bounded_by_forgetting_the_oldest(tmp_path):
 @pytest.mark.slow
 def test_at_the_limit_half_goes_and_then_nothing_until_it_is_full_again(tmp_path):
     path = tmp_path / "recording.duckdb"
-    session, recording, bytes_max = FakeSession(seed=5), SessionRecording(path), 2_000_000
+    session, recording, bytes_max = FakeSession(seed=5), SessionRecording(path), 2_300_000
     recorder = Recorder(recording, bytes_max)
     dropped, held = [], []
     for _ in range(34):
@@ -405,7 +406,7 @@ def test_parquet_is_plain_to_read(tmp_path):
     live = record(path)
     recording = SessionRecording(path, read_only=True)
     files = recording.export_parquet(tmp_path / "it's out")
-    assert [file.name for file in files] == ["cycles.parquet", "states.parquet", "events.parquet", "orders.parquet"]
+    assert [file.name for file in files] == [f"{table}.parquet" for table in (*TABLES, "traced_cycles")]
     name = str(files[0]).replace("'", "''")
     walls = duckdb.sql(f"SELECT wall_ms, quic_consensus_exclusive_ms FROM '{name}' ORDER BY cycle").fetchnumpy()
     assert np.array_equal(walls["wall_ms"], [record.wall_ms for record in live[-1].cycles])

@@ -14,9 +14,8 @@ from core.model.traced_cycles import CycleCause, worth_keeping
 from core.recorder import traced_table
 from core.recorder.process import Recorder, complete_recording, recording_file
 from core.recorder.recording import RecordingError, SessionRecording
-from tests.support.program import FakeProgram
 from tests.support.sessions.recording import written
-from tests.support.sessions.traced import add_traced, alter, slow, usual
+from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
 from tests.support.tui.fixtures import FakeSession
 
 pytestmark = pytest.mark.slow
@@ -35,7 +34,7 @@ def last_snapshot(path):
 @pytest.fixture
 def path(tmp_path):
     """The recording of 30 cycles of a program, without a table of traced cycles, as earlier releases wrote it."""
-    return recording_file(FakeProgram().record(tmp_path, 30))
+    return recording_file(untraced_program().record(tmp_path, 30))
 
 
 def test_each_cycle_is_stored_once_even_if_it_is_late_or_the_recorder_restarts(tmp_path):
@@ -50,7 +49,7 @@ def test_each_cycle_is_stored_once_even_if_it_is_late_or_the_recorder_restarts(t
 
 
 def test_a_replay_keeps_what_a_monitor_would_and_decodes_no_trace_twice(tmp_path, monkeypatch):
-    path, choose = recording_file(FakeProgram().record(tmp_path, 1_000, 500)), random.Random(1)
+    path, choose = recording_file(untraced_program().record(tmp_path, 1_000, 500)), random.Random(1)
     traced = [
         usual(n) if n % 7 == 0 else slow(n, choose.randrange(20, 200), usual_cycle=n // 7 * 7) for n in range(2, 1_001)
     ]
@@ -66,7 +65,7 @@ def test_a_replay_keeps_what_a_monitor_would_and_decodes_no_trace_twice(tmp_path
 
 
 def test_traces_are_deleted_with_their_cycles_and_do_not_return(tmp_path):
-    path, program = tmp_path / "recording.duckdb", FakeProgram().advance(40)
+    path, program = tmp_path / "recording.duckdb", untraced_program().advance(40)
     snapshot = replace(program.snapshot(), traced=tuple(map(slow, range(1, 41))))
     with closing(SessionRecording(path)) as recording:
         dropped = written(Recorder(recording, 1), snapshot)
@@ -82,13 +81,13 @@ def test_an_earlier_recording_has_no_traces_until_it_is_continued(path):
     assert path.read_bytes() == before
     with closing(SessionRecording(path)) as recording:
         recording.drop_older_half()
-        written(Recorder(recording, 10**9), replace(FakeProgram().advance(31).snapshot(), traced=()))
+        written(Recorder(recording, 10**9), replace(untraced_program().advance(31).snapshot(), traced=()))
     assert last_snapshot(path).traced == ()
 
 
 @pytest.mark.parametrize("more_cycles", [0, 5])
 def test_a_stopped_session_gains_the_traces_that_its_recorder_missed(tmp_path, more_cycles):
-    program = FakeProgram()
+    program = untraced_program()
     session = program.record(tmp_path, 30)
     add_traced(recording_file(session), [slow(3)])
     complete_recording(session, replace(program.advance(more_cycles).snapshot(), traced=(slow(3), slow(29))), 500)

@@ -10,16 +10,15 @@ from core.model.traced_cycles import CycleCause
 from core.recorder.process import recording_file
 from core.report.slow_causes import read_slow_causes
 from tests.support.command_line import said
-from tests.support.program import FakeProgram
 from tests.support.sessions.recorded import recorded_session
-from tests.support.sessions.traced import add_traced, alter, slow, usual
+from tests.support.sessions.traced import add_traced, alter, slow, untraced_program, usual
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def program(tmp_path):
-    return FakeProgram().record(tmp_path / "bot", 30)
+    return untraced_program().record(tmp_path / "bot", 30)
 
 
 @pytest.fixture
