@@ -322,6 +322,7 @@ async def run_recorder_process(
         if prices is not None:
             stack.push_async_callback(_cancel, prices)
         await wait_until(lambda: client.has_heard_all or stopping.is_set(), HEARD_ALL_S, HEARD_ALL_POLL_S)
+        await tracer.finish()  # After a restart, fetch the traces that were missed before the nodes may be stopped.
         HEALTH.why_not_ready = watching.why_not_ready
         ready()
         sampler = CoordinationSampler(client.recent_trace)

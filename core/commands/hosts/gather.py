@@ -151,6 +151,7 @@ async def _gather(session: Session, view: Session, parts: Collection[Part], cons
         if wants_cycles and not (view.directory / RECORDING).exists():
             newest = link.snapshot().cycles_total
             await wait_until(lambda: link.cycles and link.cycles[-1].cycle >= newest, PAST_CYCLES_S)
+            await link.trace_slow_cycles().catch_up()
             complete_recording(view, link.snapshot(), session.settings().recording_mb_max or 1_000)
             missing.append(f"a recorder's recording; the {len(link.cycles):,} cycles that the nodes keep were used")
     return Gathered(view, tuple(missing), results.step if results is not None and results.step >= 0 else None)

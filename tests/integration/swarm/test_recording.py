@@ -8,11 +8,16 @@ import signal
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 
 from core.client.profile_snapshot import write_spans
+from core.commands.hosts.gather import _gather
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.recorder.replay import Replay, write_csv
+from core.report.slow_causes import read_slow_causes
+from core.runtime.hosts.records import Part
+from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm, until
 
 pytestmark = pytest.mark.swarm
@@ -39,4 +44,19 @@ def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:
     assert [record.cycle for record in end.cycles] == list(range(1, len(end.cycles) + 1)), "no cycle is missing"
     assert len(end.nodes) == 4
     assert end.orders
+    assert end.traced
     assert any("is the leader" in event.text for event in end.events)
+
+
+def test_without_a_recorder_the_traces_that_the_nodes_keep_are_gathered(tmp_path: Path) -> None:
+    view = Session(tmp_path / "view")
+
+    async def gather() -> None:
+        async with running_swarm(tmp_path, toggles="optimised", pace="10/s", recording_mb_max=0) as swarm:
+            await swarm.cycles(50)
+            await _gather(swarm.session, view, (Part.RECORDING,), Console(quiet=True))
+
+    asyncio.run(gather())
+    slow = read_slow_causes(view)
+    assert slow is not None
+    assert slow.first_cycle
