@@ -13,6 +13,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from itertools import product
 from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
@@ -32,6 +33,7 @@ JOB_WAKE_NS: Final = 5_000_000
 """The longest time that the event loop needs to notice the end of a job: one switch interval."""
 RECENT_NS: Final = 25_000_000
 WAKERS_MAX: Final = 8
+_UNEXPLAINED: Final = (CycleCause.LOCK_OR_SLEEP, CycleCause.UNKNOWN)
 _IDLE: Final = (Wait.IDLE, Wait.NOT_SAMPLED)
 _TIME: Final = attrgetter("time_ns")
 
@@ -160,22 +162,28 @@ class CriticalPath:
     def _through_wait(self, start_ns: int, end_ns: int) -> list[Segment]:
         """Return the path through one wait of the leader.
 
-        The last message may be the response to a heartbeat, which arrived together with the awaited one. Its path ends
-        at a timer, so in that case the other recent messages are tried too.
+        A heartbeat or a brief task may coincide with the awaited message, and the path through either ends at a timer.
+        If the most likely path does so, the others are tried too.
         """
         leader = self._records[self._leader]
         recent = [each for each in leader.receipts if max(start_ns, end_ns - RECENT_NS) < each.time_ns < end_ns]
         tried: list[tuple[int, list[Segment]]] = []
-        for waker in (leader.waker(end_ns), *recent[: -WAKERS_MAX - 1 : -1]):
-            path = [each for part in reversed(list(self._backwards(start_ns, end_ns, waker))) for each in part]
-            timers_ns = sum(s.end_ns - s.start_ns for s in path if s.cause is CycleCause.LOCK_OR_SLEEP and not s.where)
-            if 4 * timers_ns <= end_ns - start_ns:
+        for waker, may_stay in product((leader.waker(end_ns), *recent[: -WAKERS_MAX - 1 : -1]), (True, False)):
+            parts = list(self._backwards(start_ns, end_ns, waker, may_stay))
+            path = [segment for part in reversed(parts) for segment in part]
+            timers_ns = sum(s.end_ns - s.start_ns for s in path if s.cause in _UNEXPLAINED and not s.where)
+            if 4 * timers_ns <= end_ns - start_ns or timers_ns < BUSY_BEFORE_NS:
                 return path
             tried.append((timers_ns, path))
         return min(tried, key=itemgetter(0))[1]
 
-    def _backwards(self, first_ns: int, at_ns: int, waker: Receipt | Interval | None) -> Iterator[list[Segment]]:
-        """Yield the parts of the path through a wait that `waker` ended, the last part first."""
+    def _backwards(
+        self, first_ns: int, at_ns: int, waker: Receipt | Interval | None, may_stay: bool
+    ) -> Iterator[list[Segment]]:
+        """Yield the parts of the path through a wait that `waker` ended, the last part first.
+
+        If `may_stay`, the path remains on a receiver that was already busy long before the message was sent.
+        """
         process = self._leader
         for hop in range(HOPS_MAX):
             record = self._records[process]
@@ -195,7 +203,8 @@ class CriticalPath:
             sent_ns = self._sent_ns(record, waker)
             sent_ns = first_ns if sent_ns is None else max(first_ns, sent_ns)
             yield self._in_flight(process, waker.peer, sent_ns, at_ns)
-            if waker.peer in self._records and not record.was_busy_before(sent_ns):
+            stays = may_stay and at_ns - sent_ns > BUSY_BEFORE_NS and record.was_busy_before(sent_ns)
+            if waker.peer in self._records and not stays:
                 process = waker.peer
             at_ns = sent_ns
         yield self._local(self._records[process], first_ns, at_ns)

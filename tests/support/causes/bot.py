@@ -21,6 +21,7 @@ def work(stall):
     with span("signals"):
         sum(each * each for each in range(30_000))
     if stall:
+        time.sleep(0.001)  # In a pool, let the cycle's thread begin to wait for the result.
         stalls.plant(*stall)
 
 

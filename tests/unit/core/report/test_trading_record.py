@@ -14,9 +14,9 @@ from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.market.load import load_market
 from core.report.performance import Commission
-from core.report.profit import equity_curve
 from core.report.trading_record import performance_of
 from core.runtime.session import Session, SessionError, create_session
+from core.runtime.session.market import market_data
 from core.runtime.settings import load_settings
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
@@ -95,6 +95,6 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
 
 
 def test_a_session_that_never_started_has_traded_nothing(tmp_path):
-    session = create_session(load_settings(), tmp_path / "stub")
+    session = create_session(settings := load_settings(), tmp_path / "stub")
     with pytest.raises(SessionError, match=r"stub has no venue/venue\.journal; nothing was traded"):
-        equity_curve(session)
+        performance_of(session, settings, market_data(session, settings))
