@@ -240,10 +240,12 @@ class Watch:
         self._add_sample(log, row)
 
     def _finish_sample(self, log: ThreadLog, frames: list[FrameType], row: list[Any]) -> None:
-        row[3:5] = log.scheduler_counters()
-        blocked = thread_wait(log.native_id, frames)
-        if log.read_ns >= row[0]:  # The thread has moved on, so its system call belongs to another stack.
-            blocked = Wait.RUNNING
+        # After each read, another thread may keep the interpreter lock for long. Later values would mislead.
+        stale_ns, blocked = row[0] + 2e9 * TICK_S, Wait.RUNNING
+        if now_ns() < stale_ns:
+            row[3:5] = log.scheduler_counters()
+        if now_ns() < stale_ns and log.read_ns < row[0]:
+            blocked = thread_wait(log.native_id, frames)
         if row[6] is None or blocked is Wait.LOCK:
             row[6] = blocked
         self._add_sample(log, row)

@@ -65,6 +65,11 @@ class _Slice:
     amounts_ns: list[int]
     """The time spent running, blocked and waiting for a processor, indexed by `_CPU`, `_BLOCKED` and `_QUEUE`."""
 
+    @property
+    def others_cpu_ns(self) -> int:
+        """The processor time of the process's other threads."""
+        return self.after.process_cpu_ns - self.before.process_cpu_ns - self.amounts_ns[_CPU]
+
 
 def thread_timeline(
     readings: Sequence[Reading], intervals: Iterable[Interval], thread: int, cycle: int = 0
@@ -149,6 +154,9 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
     if _waits_for_gil(part):
         rival = next((each for each in (*ends, *following) if each.rival), None)
         of_blocked = Label(CycleCause.GIL, *((rival.rival_where, rival.rival) if rival else ()))
+        # If the rival ran all the while, a free processor would not have helped.
+        if 4 * part.others_cpu_ns >= 3 * (part.amounts_ns[_BLOCKED] + part.amounts_ns[_QUEUE]):
+            return of_cpu, of_blocked, of_blocked
     elif blocked is not None:
         of_blocked = labelled(blocked, _CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
     elif running is not None and part.amounts_ns[_BLOCKED] < NOTABLE_NS:
@@ -176,9 +184,8 @@ def _with_disk_work(labels: Sequence[Label], part: _Slice, disk_functions: set[s
 
 def _waits_for_gil(part: _Slice) -> bool:
     """Return whether the blocked time was spent waking up again and again while other threads computed."""
-    before, after, (ran_ns, blocked_ns, _) = part.before, part.after, part.amounts_ns
-    others_ns = after.process_cpu_ns - before.process_cpu_ns - ran_ns
-    if blocked_ns < NOTABLE_NS or 4 * others_ns < blocked_ns:
+    before, after, blocked_ns = part.before, part.after, part.amounts_ns[_BLOCKED]
+    if blocked_ns < NOTABLE_NS or 4 * part.others_cpu_ns < blocked_ns:
         return False
     if (after.wakeups - before.wakeups) * GIL_WAKEUP_NS < blocked_ns:
         return False
