@@ -143,7 +143,7 @@ class SwarmTracer:
                 self._lost += cycle.choice.is_slow + cycle.choice.skipped
                 continue
             records = self._on_leaders_clock(excerpts, names, leader, gateway)
-            finder = CriticalPath(records, names, leader, cycle.start_ns)
+            finder = CriticalPath(records, names, leader, gateway, cycle.start_ns)
             path, wall_ms = finder.until(cycle.end_ns), (cycle.end_ns - cycle.start_ns) / 1e6
             choice, self._lost = cycle.choice._replace(skipped=cycle.choice.skipped + self._lost), 0
             bare = TracedCycle(cycle.cycle, cycle.started_ns, wall_ms, choice.usual_ms, names[leader], {}, ())

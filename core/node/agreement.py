@@ -17,6 +17,7 @@ from core.state.entries import HOLDS_DECISIONS, Applied, payload_kind
 from core.state.machine import SwarmState
 from core.state.signed_changes import MODE_OF
 from core.state.vote_check import ContentVerdict, judge_entry, still_matters
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.consensus.membership import Membership
 from net.consensus.replica.core import Replica
 from net.consensus.replica.shell import Observer, ReplicaShell, Wire
@@ -136,7 +137,9 @@ class Agreement:
         `prepare(epoch, index, payload)` is called for each payload that holds decisions, with its expected log index.
         Raises LeadershipLostError, or RefusedError if the voters reject a payload.
         """
-        return await self.pending.agree(payloads, lambda values: self._propose(values, prepare))
+        decided = await self.pending.agree(payloads, lambda values: self._propose(values, prepare))
+        FLIGHT_RECORDER.quorum_completed(self.shell.committed_by)
+        return decided
 
     def _propose(self, payloads: list[bytes], prepare: Callable[[int, int, bytes], None] | None) -> None:
         before = 0 if prepare is None else self._replica.last_index

@@ -28,6 +28,7 @@ from core.node.faults import Wire
 from core.state.deadlines import Deadlines
 from core.state.entries import OPINION_LAYOUT, PROPOSAL_LAYOUT, DecisionBatch, SignedOpinions, opinion_bytes
 from core.state.late_opinions import is_genuine
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.consensus.certificate import Verifier
 from net.identity import SIGNATURE_BYTES
 from net.messages import Application, Channel
@@ -317,6 +318,8 @@ class Opinions:
         if returned and len(returned) == len(_split(request.message)[0]):
             request.other_bars[sender] = returned
         self._end_where_enough(request)
+        if request.done.done():
+            FLIGHT_RECORDER.quorum_completed(sender)
 
     def _end_where_enough(self, request: Request) -> None:
         if len(request.answers) >= max(self._quorum - 1, request.awaited) and not request.done.done():

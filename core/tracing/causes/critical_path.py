@@ -62,6 +62,8 @@ class ProcessRecord:
         self.sends: dict[int, list[tuple[int, int]]] = defaultdict(list)
         """By key, the start and end of each transmission of a message."""
         self.waits: list[tuple[int, int]] = []
+        self.quorums: list[tuple[int, int]] = []
+        """When each quorum was completed, and by which peer."""
         for end, start, key, peer, kind in EVENT.iter_unpack(excerpt.events):
             start_ns, end_ns = start + shift_ns, end + shift_ns
             if kind == EventKind.SENT:
@@ -74,6 +76,8 @@ class ProcessRecord:
             elif kind == EventKind.SERVED:
                 self.receipts.append(Receipt(start_ns, start_ns, client, key))
                 self.sends[key].append((end_ns, end_ns))
+            elif kind == EventKind.QUORUM:
+                self.quorums.append((end_ns, peer))
             else:
                 self.waits.append((start_ns, end_ns))
         self.receipts.sort(key=_TIME)
@@ -90,6 +94,22 @@ class ProcessRecord:
         job = max(ended, key=attrgetter("end_ns"), default=None)
         is_job = job is not None and (receipt is None or job.end_ns >= min(receipt.time_ns, at_ns - JOB_WAKE_NS))
         return job if is_job else receipt
+
+    def wakers(self, start_ns: int, end_ns: int, gateway: int) -> list[Receipt | Interval | None]:
+        """Return what may have ended one of the leader's waits, the most likely first.
+
+        If a quorum was completed during the wait, or before the next one, that is the message which completed it.
+        Otherwise it is the last message from the `gateway`.
+        """
+        until_ns = next((start for start, _ in self.waits if start >= end_ns), end_ns + RECENT_NS)
+        quorums = [(abs(at_ns - end_ns), peer) for at_ns, peer in self.quorums if start_ns < at_ns < until_ns]
+        recent = [each for each in self.receipts[::-1] if max(start_ns, end_ns - RECENT_NS) < each.handled_ns < end_ns]
+        latest = self.waker(end_ns)
+        if isinstance(latest, Interval):
+            return [latest, *recent[:WAKERS_MAX]]
+        awaited = min(quorums)[1] if quorums else gateway
+        likely = [each for each in recent if each.peer == awaited]
+        return [*likely[:1], latest, *recent[:WAKERS_MAX]]
 
     def sent_ns(self, receipt: Receipt) -> int | None:
         """Return when this process sent a message; None if that was before its excerpt begins."""
@@ -126,13 +146,14 @@ class CriticalPath:
     """The critical path of one cycle. Arguments are on the leader's clock; segments count from the cycle's start."""
 
     def __init__(
-        self, records: Mapping[int, ProcessRecord], names: Mapping[int, str], leader: int, start_ns: int
+        self, records: Mapping[int, ProcessRecord], names: Mapping[int, str], leader: int, gateway: int, start_ns: int
     ) -> None:
         """`records` and `names` are keyed by peer id. A process without a record was not reachable."""
         self._records = records
         self._names = names
         self._leader = leader
         self._start_ns = start_ns
+        self._gateway = gateway
 
     def until(self, end_ns: int) -> list[Segment]:
         """Return the path from the cycle's start to `end_ns`, in order and without gaps."""
@@ -165,10 +186,10 @@ class CriticalPath:
         A heartbeat or a brief task may coincide with the awaited message, and the path through either ends at a timer.
         If the most likely path does so, the others are tried too.
         """
-        leader = self._records[self._leader]
-        recent = [each for each in leader.receipts if max(start_ns, end_ns - RECENT_NS) < each.time_ns < end_ns]
         tried: list[tuple[int, list[Segment]]] = []
-        for waker, may_stay in product((leader.waker(end_ns), *recent[: -WAKERS_MAX - 1 : -1]), (True, False)):
+        for waker, may_stay in product(
+            self._records[self._leader].wakers(start_ns, end_ns, self._gateway), (True, False)
+        ):
             parts = list(self._backwards(start_ns, end_ns, waker, may_stay))
             path = [segment for part in reversed(parts) for segment in part]
             timers_ns = sum(s.end_ns - s.start_ns for s in path if s.cause in _UNEXPLAINED and not s.where)
@@ -229,7 +250,7 @@ class CriticalPath:
             if piece.end_ns - piece.start_ns < NOTABLE_NS:  # Readings are too far apart to place so short an idle time.
                 return Label(CycleCause.COMPUTING)
             # A gateway may also be waiting for a fill, which is not recorded.
-            is_timer = piece.label.wait is Wait.IDLE and not record.name.startswith("gateway")
+            is_timer = piece.label.wait is Wait.IDLE and record is not self._records.get(self._gateway)
             return Label(CycleCause.LOCK_OR_SLEEP if is_timer else CycleCause.UNKNOWN)
 
         pieces = (each._replace(label=label(each)) for each in record.pieces(start_ns, end_ns))

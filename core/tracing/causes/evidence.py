@@ -93,6 +93,8 @@ class EventKind(IntEnum):
     """The venue received an order at the start, and was ready to respond at the end."""
     SUSPENDED = 4
     """The leader's task was waiting for a future."""
+    QUORUM = 5
+    """The peer's opinion or vote has completed a quorum on the leader."""
 
 
 class Excerpt(msgspec.Struct, frozen=True):

@@ -41,7 +41,7 @@ _CYCLE_MODULES: Final = (
 _UNNAMED_MODULES: Final = (__name__, "core.probe.", "core.tracing.coordination", "net.transport.traced_endpoint")
 _STDLIB: Final = sysconfig.get_path("stdlib")
 _LIBRARY, _OURS, _USERS = 1, 2, 3
-_SENT, _RECEIVED, _REQUESTED, _SERVED, _SUSPENDED = map(int, EventKind)
+_SENT, _RECEIVED, _REQUESTED, _SERVED, _SUSPENDED, _QUORUM = map(int, EventKind)
 
 _Result = TypeVar("_Result")
 
@@ -117,6 +117,9 @@ class FlightRecorder:
 
     def received(self, start_ns: int, peer: int, key: int) -> None:
         self._add(_RECEIVED, start_ns, peer & 0x7FFF, key)
+
+    def quorum_completed(self, peer: int) -> None:
+        self._add(_QUORUM, 0, peer, 0)
 
     def requested(self, start_ns: int, client_order_id: str) -> None:
         """Record an order's round trip from the gateway to the venue, which ends now."""

@@ -138,6 +138,8 @@ class ReplicaShell:
         self._last_read = 0
         self._stopped = False
         self.syncs = 0
+        self.committed_by = 0
+        """The peer whose message last completed a commit."""
         self.on_work: Callable[[int, int, int], None] | None = None
         """Called after each call of the core with its start, end (`time.perf_counter_ns`) and CPU time, all in ns."""
 
@@ -203,7 +205,10 @@ class ReplicaShell:
     def _stepped(self, inbox: list[tuple[int, ConsensusMessage]]) -> list[Effect]:
         effects: list[Effect] = []
         for sender, message in inbox:
-            effects += self._core.step(sender, message, self._clock())
+            stepped = self._core.step(sender, message, self._clock())
+            if Commit in map(type, stepped):
+                self.committed_by = sender
+            effects += stepped
         return effects
 
     def _tick(self) -> None:

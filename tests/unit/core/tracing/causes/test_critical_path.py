@@ -8,7 +8,7 @@ from core.tracing.causes.critical_path import CriticalPath, refined_shift_ns
 from core.tracing.causes.evidence import VENUE_ID, EventKind
 from tests.support.causes.evidence import MS, Thread
 
-SENT, RECEIVED, REQUESTED, SERVED, SUSPENDED = EventKind
+SENT, RECEIVED, REQUESTED, SERVED, SUSPENDED, QUORUM = EventKind
 GATEWAY, PROPOSAL, VOTE, ORDER = 100, 1, 2, 3
 NAMES = {0: "node-0", 1: "node-1", 2: "node-2", GATEWAY: "gateway", VENUE_ID: "venue"}
 
@@ -28,7 +28,7 @@ def syncing(ms, at_ms=0):
 def path_ms(threads):
     records = {number: thread.record(NAMES[number], client=GATEWAY) for number, thread in threads.items()}
     found = Counter()
-    for each in CriticalPath(records, NAMES, 0, 0).until(threads[0].at_ms * MS):
+    for each in CriticalPath(records, NAMES, 0, GATEWAY, 0).until(threads[0].at_ms * MS):
         found[f"{each.process} {each.cause}"] += (each.end_ns - each.start_ns) / MS
     return {name: round(ms) for name, ms in found.items() if round(ms)}
 
@@ -53,6 +53,13 @@ def test_a_heartbeats_response_that_arrives_with_the_vote_does_not_hide_its_send
     leader.event(RECEIVED, 9, 2).event(RECEIVED, VOTE, 1).event(SUSPENDED, since_ms=2).step(cpu=1)
     other = Thread().idle(53).event(RECEIVED, 8).event(SENT, 9).idle(9)
     assert path_ms({0: leader, 1: syncing(50), 2: other})["node-1 disk"] == 50
+
+
+def test_a_distant_followers_message_that_arrives_with_the_deciding_vote_is_not_followed():
+    leader = Thread().step(cpu=2).event(SENT, PROPOSAL).idle(52).event(RECEIVED, 9, 2).event(RECEIVED, VOTE, 1)
+    leader.event(QUORUM, peer=1).event(SUSPENDED, since_ms=2).step(cpu=1)
+    found = path_ms({0: leader, 1: syncing(50), 2: Thread().idle(1).event(SENT, 9).idle(99)})
+    assert found == {"node-0 computing": 3, "node-1 network": 2, "node-1 disk": 50}
 
 
 def gateway_awaiting_venue():
