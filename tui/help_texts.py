@@ -187,8 +187,8 @@ CYCLE: Final[Rows] = (
      "the cycle's length; + is the time beyond a usual cycle. For a cycle without a trace, the panel says why it has "
      "none."),
     ("Timeline", "The critical path and a usual cycle share one scale. Each process, thread or task has a lane, and "
-     "the stages follow. █ and capital letters are on the critical path, ▂ and small letters off it, and · is idle or "
-     "not measured. █ computing, G garbage collection, T another thread held the interpreter lock, E another task "
+     "the stages follow. ▇ and capital letters are on the critical path, ▂ and small letters off it, and · is idle or "
+     "not measured. ▇ computing, G garbage collection, T another thread held the interpreter lock, E another task "
      "blocked the event loop, Q waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. "
      "T and E are drawn in the culprit's lane. + or a click on the axis zooms in, and ← → then pan. ↓ reaches rows "
      "that do not fit."),
@@ -197,7 +197,7 @@ CYCLE: Final[Rows] = (
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
         ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
-         "likely to shorten it. If the latest 30 cycles waited for a CPU for over 20 % of their time, and "
+         "likely to shorten it. If the latest cycles waited for a CPU for over 20 % of their time, and "
          "clearly longer than they computed and than the swarm's own processes explain, it says "
          "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),

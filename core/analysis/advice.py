@@ -13,6 +13,9 @@ from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 
 LOAD_CYCLES: Final = 30
+LOAD_CYCLES_MAX: Final = 200
+LOAD_NS: Final = 1_250_000_000
+"""The load on a fast loop is judged over this time, because a short burst would fill `LOAD_CYCLES` cycles."""
 CONTENDED_SHARE_MIN: Final = 0.2
 CONTENDED_RATIO: Final = 1.25
 """Threshold for the leader's wait for a CPU divided by its CPU time. With four nodes on two cores the ratio was 0.45 to
@@ -57,7 +60,9 @@ def overload_share(cycles: Sequence[CycleRecord], crowded: float = 1.0) -> float
 
     `crowded` is the swarm's `crowding`. The wait that its own processes cause is normal.
     """
-    recent = [each for each in cycles[-LOAD_CYCLES:] if each.run_queue_ms is not None]
+    latest = cycles[-LOAD_CYCLES_MAX:]
+    count = max(LOAD_CYCLES, sum(latest[-1].started_ns - each.started_ns < LOAD_NS for each in latest))
+    recent = [each for each in latest[-count:] if each.run_queue_ms is not None]
     if not (wall_ms := sum(each.wall_ms for each in recent)):
         return None
     waited_ms, cpu_ms = sum(each.run_queue_ms or 0.0 for each in recent), sum(each.cpu_ms or 0.0 for each in recent)

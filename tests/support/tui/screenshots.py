@@ -11,6 +11,7 @@ import io
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -23,12 +24,15 @@ import resvg_py
 from PIL import Image
 from textual.pilot import Pilot
 
+from core.model.traced_cycles import slowest
+from core.runtime.session import Session
 from tests.support.paths import REPOSITORY
-from tests.support.processes.swarm import running_swarm
+from tests.support.processes.swarm import process_ids, running_swarm
 from tests.support.venue.exchange_session import running_exchange
 from tui.app import FRAME_S as TICK_S
 from tui.app import MonitorApp
 from tui.dialogs.guide import StaircaseScreen
+from tui.monitor_base import NOTE_S
 from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
 
@@ -65,6 +69,21 @@ async def take_tour() -> list[str]:
         return [*frames, picture(app)]
 
 
+async def show_frozen_gateway(app: MonitorApp, folder: Path) -> None:
+    """Freeze the gateway of the swarm in `folder` for a moment, and select the cycle that it delayed most."""
+    pid, last = process_ids(Session(folder / "session"))["gateway"], app.shown().snapshot.cycles[-1].cycle
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        await asyncio.sleep(0.12)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    await asyncio.sleep(4)
+    app.action_slowest()
+    (delayed,) = slowest((each for each in app.shown().snapshot.traced if each.cycle > last), 1)
+    app.front.selection.select(delayed.cycle)
+    await asyncio.sleep(NOTE_S)
+
+
 async def take_screens() -> dict[str, str]:
     """Press b, s and m, run an experiment and take a profile, as the tutorial does; return the pictures by name."""
     pictures = {}
@@ -86,8 +105,10 @@ async def take_screens() -> dict[str, str]:
             await asyncio.sleep(14)
             await pilot.press(key)
         await asyncio.sleep(8)
-        for mode in ("monitor", "swarm", "orders", "cycle"):
+        for mode in ("monitor", "swarm", "orders"):
             await take(mode)
+        await show_frozen_gateway(app, Path("screens").absolute())
+        await take("cycle")
         open_details(app, "span", "quic_coordination")
         await asyncio.sleep(1.0)
         pictures["span-120x40"] = picture(app)

@@ -17,7 +17,7 @@ from tui.widgets.panel import Panel, Part, Row, row_cells
 from tui.widgets.program.words import wrapped
 
 SYMBOLS: Final = {
-    CycleCause.COMPUTING: "█▂",
+    CycleCause.COMPUTING: "▇▂",
     CycleCause.GARBAGE_COLLECTION: "Gg",
     CycleCause.GIL: "Tt",
     CycleCause.EVENT_LOOP: "Ee",
