@@ -35,6 +35,7 @@ LATE_NS = 8_000_000
 OFF_CORE_MIN_NS = 20_000
 """Reading the scheduler's counters takes microseconds, so it is skipped if the thread was off its core for less."""
 NOTABLE_NS = 1_000_000
+DISK_BYTES_MIN = 100_000
 ROWS_KEPT = 6_000
 THREADS_MAX = 1_000
 _USER_CLOCK, _WHOLE_CLOCK = 5, 6
@@ -66,7 +67,7 @@ class ThreadLog:
         """Whether the system reports the time that the thread waits for a processor."""
         self._rows = rows
         self._off_core_ns = -OFF_CORE_MIN_NS
-        self._counters = self._sampled_ns = (0, 0)
+        self._counters = self._sampled_ns = self._disk_bytes = (0, 0)
         self._read_file: Callable[[], bytes] = partial(read_task_file, self.native_id, "schedstat")
         if keeps_file and self._read_file():
             self._read_file = partial(os.pread, os.open("/proc/thread-self/schedstat", os.O_RDONLY), 96, 0)
@@ -90,6 +91,12 @@ class ThreadLog:
         """Return whether most of the thread's processor time since the previous call was spent in system calls."""
         before, self._sampled_ns = self._sampled_ns, (cpu_ns, _cpu_ns(self.native_id, _USER_CLOCK))
         return 2 * (self._sampled_ns[1] - before[1]) < cpu_ns - before[0]
+
+    def is_using_disk(self) -> bool:
+        """Return whether the thread has read or written many blocks since a call at most three ticks ago."""
+        fields = read_task_file(self.native_id, "io").split()
+        (before_ns, before), self._disk_bytes = self._disk_bytes, (now_ns(), sum(map(int, fields[9:12:2])))
+        return self._disk_bytes[0] - before_ns < 3e9 * TICK_S and self._disk_bytes[1] - before > DISK_BYTES_MIN
 
     def scheduler_counters(self) -> tuple[int, int]:
         """Return the thread's total wait for a processor in ns, and how often it got one; zeros if unknown."""
@@ -246,6 +253,9 @@ class Watch:
             row[3:5] = log.scheduler_counters()
         if now_ns() < stale_ns and log.read_ns < row[0]:
             blocked = thread_wait(log.native_id, frames)
+            # A fast disk blocks the thread so briefly that most samples find it running in the kernel.
+            if blocked is Wait.RUNNING and row[10] and log.is_using_disk():
+                blocked = Wait.DISK
         if row[6] is None or blocked is Wait.LOCK:
             row[6] = blocked
         self._add_sample(log, row)

@@ -104,7 +104,9 @@ class ProcessRecord:
         until_ns = next((start for start, _ in self.waits if start >= end_ns), end_ns + RECENT_NS)
         quorums = [(abs(at_ns - end_ns), peer) for at_ns, peer in self.quorums if start_ns < at_ns < until_ns]
         recent = [each for each in self.receipts[::-1] if max(start_ns, end_ns - RECENT_NS) < each.handled_ns < end_ns]
-        latest = self.waker(end_ns)
+        # While a job runs, the leader wakes now and then only to check its time limit.
+        running = (replace(job, end_ns=end_ns) for job in self.timelines.jobs if job.start_ns < end_ns < job.end_ns)
+        latest = next(running, None) or self.waker(end_ns)
         if isinstance(latest, Interval):
             return [latest, *recent[:WAKERS_MAX]]
         awaited = min(quorums)[1] if quorums else gateway

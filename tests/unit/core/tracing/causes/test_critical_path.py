@@ -79,7 +79,8 @@ def test_the_round_trip_to_a_venue_without_a_record_is_network_time():
 
 
 def test_the_path_follows_a_job_to_its_thread():
-    leader = Thread().step(cpu=2).idle(40).event(SUSPENDED, since_ms=2).step(cpu=1)
+    leader = Thread().step(cpu=2).idle(30).event(SUSPENDED, since_ms=2)  # It checks the time limit.
+    leader.idle(10).event(SUSPENDED, since_ms=32).step(cpu=1)
     job = Thread(2, at_ms=2).step(blocked=40, wait=Wait.NETWORK).pause(Pause.JOB, 40, "strategy")
     leader.readings += job.readings
     leader.intervals += job.intervals
