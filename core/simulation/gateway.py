@@ -144,7 +144,7 @@ def sandbox(world: World) -> Iterator[None]:
         (os, "urandom", world.noise.randbytes),
         (identity, "is_surely_signed", is_signed),
         (process, "load_identity", lambda session, name, gateway_id: Key(gateway_id)),
-        (process, "Endpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),
+        (process, "TracedEndpoint", lambda *arguments, tickets: running().bind(*arguments[4:6])),
         (process, "market_data", lambda session, settings: SimpleNamespace(spec=SPEC)),
         (process, "make_connector", connector),
         (connection, "WebSocketConnection", lambda protocol, handler, path: VenueSocket(running().route, handler)),

@@ -55,7 +55,7 @@ class Port:
     def _ignore(self, setting: object) -> None:
         """Ignore a transport setting, because messages are passed as objects here."""
 
-    set_codec = set_multiplexing = set_zero_rtt = _ignore
+    trace = set_codec = set_multiplexing = set_zero_rtt = _ignore
 
     def send(self, peer_id: int, message: Application, *, round_id: int = 0) -> bool:
         link = self.links.get(peer_id)
