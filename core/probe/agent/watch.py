@@ -156,6 +156,7 @@ class Watch:
         """When the watchdog's own wait for a processor was last read, and its value."""
         self._unfinished: list[tuple[ThreadLog, list[FrameType], list[Any]]] = []
         self._cpu_by_thread: dict[int, int] = {}
+        self._used_by_thread: dict[int, int] | None = None
 
     def time_collections(self, is_on: bool) -> None:
         if is_on and self._callback not in gc.callbacks:
@@ -208,6 +209,7 @@ class Watch:
         except Exception:  # The program changed the data being read; skip this sample.
             pass
         self._unfinished.clear()
+        self._used_by_thread = None
         read_at, queued_before_ns = self._watchdog_queue
         if is_late or end - read_at > 10e9 * TICK_S:
             self._watchdog_queue = end, watchdog.scheduler_counters()[0]
@@ -266,16 +268,15 @@ class Watch:
             log.last = sample
 
     def _busiest_thread(self, except_id: int) -> tuple[str, str]:
-        """Return the name and place of the other thread that has used the most processor time since the last call."""
-        threads, before = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_by_thread
+        """Return the name and place of the other thread that has recently used the most processor time."""
         tops = sys._current_frames()
-        native_ids = {key: getattr(threads.get(key), "native_id", None) for key in tops}
-        now = {native: _cpu_ns(native) for native in native_ids.values() if native}
-        used = {key: now[native] - before.get(native, 0) for key, native in native_ids.items() if native}
-        self._cpu_by_thread = now
-        used_ns, key = max(
-            ((ns, key) for key, ns in used.items() if key not in (except_id, get_ident())), default=(0, 0)
-        )
+        if self._used_by_thread is None:  # All samples of a tick share one measurement.
+            threads, before = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_by_thread
+            native_ids = {key: getattr(threads.get(key), "native_id", None) for key in tops if key != get_ident()}
+            now = self._cpu_by_thread = {native: _cpu_ns(native) for native in native_ids.values() if native}
+            self._used_by_thread = {key: now[each] - before.get(each, 0) for key, each in native_ids.items() if each}
+        used = ((ns, key) for key, ns in self._used_by_thread.items() if key != except_id and key in tops)
+        used_ns, key = max(used, default=(0, 0))
         return (_thread_name(key), self.places.name(callers(tops[key]))) if used_ns > NOTABLE_NS else ("", "")
 
 
