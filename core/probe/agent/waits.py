@@ -127,8 +127,15 @@ def thread_wait(native_id: int, frames: list[FrameType]) -> Wait:
         wait = _call_wait(_CALLS.get(int(fields[0]), ""), int(fields[1], 16), modules)
         if wait is Wait.UNKNOWN and read_task_file(native_id, "stat").rpartition(b") ")[2].startswith(b"D"):
             return Wait.DISK  # An uninterruptible sleep, such as a page fault or a change to a directory.
-    joins = any(frame.f_code.co_name == "join" and module_of(frame) == "threading" for frame in frames[:2])
-    return Wait.WORKER if wait is Wait.LOCK and (joins or "concurrent.futures._base" in modules) else wait
+    return wait
+
+
+def awaits_worker(frames: list[FrameType]) -> bool:
+    """Return whether a stack, innermost frame first, waits for a future's result or for the end of a thread."""
+    if not frames or module_of(frames[0]) != "threading":
+        return False
+    joins = any(frame.f_code.co_name == "join" for frame in frames[:2])
+    return joins or any(module_of(frame) == "concurrent.futures._base" for frame in frames[:3])
 
 
 def _call_wait(kind: str, first_argument: int, modules: list[str]) -> Wait:

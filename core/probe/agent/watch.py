@@ -19,7 +19,7 @@ from itertools import repeat
 from time import perf_counter_ns as now_ns
 from time import process_time_ns, sleep, thread_time_ns
 
-from .waits import Places, Wait, callers, read_task_file, thread_wait
+from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -152,6 +152,10 @@ class Watch:
         self._callback = _collection_callback(self._collections)
         self._switches = _voluntary_switches()
         self._watchdog: ThreadLog | None = None
+        self._looked = (0, 0, 0)
+        """The time, the process's processor time and the watchdog's switches at the last `_look_for_freeze`."""
+        self._freezes: list[tuple[int, int, int]] = []
+        """Start, end and length of apparent freezes. The watchdog may only have been waiting for a processor."""
         self._watchdog_queue = (0, 0)
         """When the watchdog's own wait for a processor was last read, and its value."""
         self._unfinished: list[tuple[ThreadLog, list[FrameType], list[Any]]] = []
@@ -193,15 +197,9 @@ class Watch:
         `take_samples` calls `sample`. Files are read only afterwards, because that lets the other threads run on.
         """
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
-        switches, process_ns, start = self._switches(), process_time_ns(), now_ns()
+        self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
         sleep(seconds)
-        end = now_ns()
-        late_ns = end - start - int(seconds * 1e9)
-        is_late, frozen_ns = late_ns > LATE_NS, 0
-        if is_late:
-            frozen_ns = min(late_ns, end - start - (process_time_ns() - process_ns))
-            # A thread that waits for the interpreter lock wakes at every switch interval, and a frozen one does not.
-            frozen_ns *= self._switches() - switches <= 3 + frozen_ns / 20e6
+        is_late = self._look_for_freeze(seconds)
         try:
             take_samples(is_late)
             for log, frames, row in self._unfinished:
@@ -211,12 +209,25 @@ class Watch:
         self._unfinished.clear()
         self._used_by_thread = None
         read_at, queued_before_ns = self._watchdog_queue
-        if is_late or end - read_at > 10e9 * TICK_S:
-            self._watchdog_queue = end, watchdog.scheduler_counters()[0]
-            if watchdog.has_queue and frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:
-                self.intervals.append((end, end - late_ns, Pause.STOPPED, 0))
+        if self._freezes or now_ns() - read_at > 10e9 * TICK_S:
+            self._watchdog_queue = now_ns(), watchdog.scheduler_counters()[0]
+            for start, end, frozen_ns in self._freezes if watchdog.has_queue else ():
+                if frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:
+                    self.intervals.append((end, start, Pause.STOPPED, 0))
+            self._freezes.clear()
         self.take_collections()
         return is_late
+
+    def _look_for_freeze(self, slept_s: float) -> bool:
+        """Note whether the process stood still since the previous call. Return whether this call is late."""
+        start, process_ns, switches = self._looked
+        self._looked = end, process_after_ns, switches_after = now_ns(), process_time_ns(), self._switches()
+        late_ns = end - start - int(slept_s * 1e9)
+        frozen_ns = min(late_ns, end - start - (process_after_ns - process_ns))
+        # A thread that waits for the interpreter lock wakes at every switch interval, and a frozen one does not.
+        if start and frozen_ns > LATE_NS and switches_after - switches <= (3 if slept_s else 5) + frozen_ns / 20e6:
+            self._freezes.append((end - late_ns, end, frozen_ns))
+        return late_ns > LATE_NS
 
     def take_collections(self) -> None:
         """Record the finished garbage collections as intervals. The short ones are summed into a single interval."""
@@ -243,6 +254,8 @@ class Watch:
         row += (log.is_in_kernel(cpu_ns), *details)
         if cpu_ns >= 0 and now - last[0] - (cpu_ns - last[2]) < NOTABLE_NS:
             row[6] = wait or Wait.RUNNING
+        elif wait is None and awaits_worker(frames):
+            row[4], row[6] = -1, Wait.WORKER
         elif wait is None or has_rival:
             self._unfinished.append((log, frames, row))
             return
@@ -251,8 +264,7 @@ class Watch:
     def _finish_sample(self, log: ThreadLog, frames: list[FrameType], row: list[Any]) -> None:
         # After each read, another thread may keep the interpreter lock for long. Later values would mislead.
         stale_ns, blocked = row[0] + 2e9 * TICK_S, Wait.RUNNING
-        if now_ns() < stale_ns:
-            row[3:5] = log.scheduler_counters()
+        row[3:5] = log.scheduler_counters() if now_ns() < stale_ns else (row[3], -1)
         if now_ns() < stale_ns and log.read_ns < row[0]:
             blocked = thread_wait(log.native_id, frames)
             # A fast disk blocks the thread so briefly that most samples find it running in the kernel.

@@ -32,6 +32,7 @@ class Reading(msgspec.Struct, frozen=True, array_like=True, gc=False):
     queue_ns: Bounded
     """The thread's total wait for a processor. Linux adds each wait only when it ends."""
     wakeups: Bounded
+    """How often the thread has been given a processor; -1 in a sample that could not read it in time."""
     process_cpu_ns: Bounded
     wait: Wait = Wait.NOT_SAMPLED
     where: str = ""

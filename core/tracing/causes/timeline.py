@@ -64,6 +64,7 @@ class _Slice:
     after: Reading
     amounts_ns: list[int]
     """The time spent running, blocked and waiting for a processor, indexed by `_CPU`, `_BLOCKED` and `_QUEUE`."""
+    wakeups: int
 
     @property
     def others_cpu_ns(self) -> int:
@@ -103,7 +104,8 @@ _TIME: Final = attrgetter("time_ns")
 
 def _slices(readings: Sequence[Reading]) -> list[_Slice]:
     slices: list[_Slice] = []
-    cpu_ns = _cpu_times(readings)
+    cpu_ns = _interpolated(readings, [each.cpu_ns for each in readings])
+    wakeups = _interpolated(readings, [each.wakeups for each in readings])
     queue_ns = [0] * len(readings)
     for at, reading in enumerate(readings):  # A sample may repeat an older value.
         queue_ns[at] = max(reading.queue_ns, queue_ns[at - 1] if at else 0)
@@ -116,19 +118,20 @@ def _slices(readings: Sequence[Reading]) -> list[_Slice]:
         carried_ns += queue_ns[at] - queue_ns[at - 1]
         queued_ns = min(carried_ns, wall_ns - ran_ns)
         carried_ns = carried_ns - queued_ns if before.wait else 0
-        slices.append(_Slice(before, after, [ran_ns, wall_ns - ran_ns - queued_ns, queued_ns]))
+        slices.append(
+            _Slice(before, after, [ran_ns, wall_ns - ran_ns - queued_ns, queued_ns], wakeups[at] - wakeups[at - 1])
+        )
     return slices[::-1]
 
 
-def _cpu_times(readings: Sequence[Reading]) -> list[int]:
-    """Return the thread's processor time at each reading, interpolated where a sample lacks it."""
-    times_ns = [each.cpu_ns for each in readings]
-    for first, last in pairwise([at for at, each in enumerate(times_ns) if each >= 0]):
-        start_ns, rise_ns = readings[first].time_ns, times_ns[last] - times_ns[first]
+def _interpolated(readings: Sequence[Reading], values: list[int]) -> list[int]:
+    """Fill in a counter's `values`, one per reading, where they are negative because a sample lacks them."""
+    for first, last in pairwise([at for at, each in enumerate(values) if each >= 0]):
+        start_ns, rise = readings[first].time_ns, values[last] - values[first]
         for at in range(first + 1, last):
             share = (readings[at].time_ns - start_ns) / max(readings[last].time_ns - start_ns, 1)
-            times_ns[at] = times_ns[first] + int(share * rise_ns)
-    return times_ns
+            values[at] = values[first] + int(share * rise)
+    return values
 
 
 def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Reading]) -> tuple[Label, Label, Label]:
@@ -163,7 +166,7 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
         of_blocked = of_cpu  # The sample itself held up the thread.
     else:
         is_long = part.amounts_ns[_BLOCKED] > 2e9 * TICK_S  # The thread kept the interpreter lock while it was blocked.
-        of_blocked = Label(CycleCause.UNKNOWN, ends[0].where) if ends and is_long else _UNSAMPLED
+        of_blocked = Label(CycleCause.UNKNOWN, ends[0].where, wait=Wait.UNKNOWN) if ends and is_long else _UNSAMPLED
     return of_cpu, of_blocked, _QUEUED
 
 
@@ -187,10 +190,12 @@ def _waits_for_gil(part: _Slice) -> bool:
     before, after, blocked_ns = part.before, part.after, part.amounts_ns[_BLOCKED]
     if blocked_ns < NOTABLE_NS or 4 * part.others_cpu_ns < blocked_ns:
         return False
-    if (after.wakeups - before.wakeups) * GIL_WAKEUP_NS < blocked_ns:
+    if part.wakeups * GIL_WAKEUP_NS < blocked_ns:
         return False
     waits = {each.wait for each in (before, after)}
     was_watchdog_held_up = blocked_ns > 2.5e9 * TICK_S
+    if Wait.WORKER in waits:
+        return False
     return was_watchdog_held_up or waits <= {Wait.NOT_SAMPLED, Wait.RUNNING, Wait.LOCK}
 
 

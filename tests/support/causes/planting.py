@@ -27,6 +27,8 @@ from tests.support.processes.swarm import running_swarm, until
 
 HERE = Path(__file__).parent
 KINDS = tuple(Stalls.KINDS)
+UNSAMPLED = ("compute_in_c", "hog_in_c")
+"""These keep the interpreter lock throughout, so their place is not promised; `main` counts how often it is found."""
 STYLES = ("plain", "threaded", "asyncio")
 PLACES = ("node-0", "node-2", "gateway", "venue", "strategy")
 
@@ -58,7 +60,7 @@ class Outcome(NamedTuple):
     def is_right_despite_load(self) -> bool:
         """Whether the explanation is right, or would be without the wait for a processor that other tests cause."""
         if self.found != CycleCause.CPU_QUEUE or self.planted["cause"] == CycleCause.CPU_QUEUE:
-            return self.is_right and self.planted["function"] in (None, self.function)
+            return self.is_right and self.planted["function"] in (None, *UNSAMPLED, self.function)
         others = [each for each in self.traced.path if each.cause is not CycleCause.CPU_QUEUE]
         times_ns = Counter()
         for each in others:
