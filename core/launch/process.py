@@ -61,6 +61,8 @@ def run_process(
     `/healthz` and `/readyz`.
     """
     write_plain_errors()
+    if name != "recorder":
+        FLIGHT_RECORDER.start()
     with in_use(session.directory):
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))
 
@@ -76,8 +78,6 @@ async def _run(
         stop_when_closed(loop, stopping.set)
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
-    if name != "recorder":
-        FLIGHT_RECORDER.start()
     watchdog = asyncio.create_task(feed_watchdog())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:

@@ -128,6 +128,21 @@ def _collection_callback(events: deque[tuple[bool, int, int]]) -> Callable[..., 
     return partial(getattr, type("Phases", (), {"start": appender(True), "stop": appender(False)})())
 
 
+def _without_collections(take_samples: Callable[[bool], None], is_late: bool) -> None:
+    """Call `take_samples(is_late)` with the garbage collector off.
+
+    Reading another thread's stack allocates frame objects. Before Python 3.12 that can start a collection, whose
+    finalisers may let the thread run on while the interpreter is still reading its frames.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        take_samples(is_late)
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def _voluntary_switches() -> Callable[[], int]:
     """Return a function that counts how often the calling thread has blocked; it returns 0 except on Linux."""
     was_loaded = "resource" in sys.modules
@@ -201,7 +216,7 @@ class Watch:
         sleep(seconds)
         is_late = self._look_for_freeze(seconds)
         try:
-            take_samples(is_late)
+            _without_collections(take_samples, is_late)
             for log, frames, row in self._unfinished:
                 self._finish_sample(log, frames, row)
         except Exception:  # The program changed the data being read; skip this sample.
