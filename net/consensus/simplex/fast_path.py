@@ -242,7 +242,7 @@ class FastBftVoting(BftVoting):
     """Voting on the fast path: a proposal's signature is not a vote, and one FAST certificate decides a block."""
 
     def _vote_for_own(self, slot: Slot, block: Block, signature: bytes, now: float) -> None:
-        """As the leader, vote for its own block. The vote, unlike the proposal, waits for a disk sync (F1)."""
+        """Vote for the block that this node proposed. The vote, unlike the proposal, waits for a disk sync (F1)."""
         slot.notarize.add(self._state.node, block.digest, signature)
         self._vote(slot, block, now)
 
