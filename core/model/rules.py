@@ -26,7 +26,7 @@ RULES_OF_INSTRUMENT_STATES: Final = 3
 """The first version in which a live step is decided without the bars of late, halted and delisted instruments."""
 RULES_OF_SYMBOL_SPELLING: Final = 3
 """The first version in which starting holdings may name a symbol in any case, with or without a slash."""
-NEWEST_RULES: Final = 3
+NEWEST_RULES: Final = 4
 """The newest version that this release supports; new sessions start with it."""
 
 

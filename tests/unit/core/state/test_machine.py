@@ -113,7 +113,7 @@ def test_a_report_counts_once_and_a_gap_is_refused() -> None:
     assert state.last_report == 1
 
 
-@pytest.mark.parametrize("rules", [1, 2, 3])
+@pytest.mark.parametrize("rules", [1, 2, 3, 4])
 def test_what_the_account_gains_by_no_order_is_held_and_no_profit(rules: int) -> None:
     """Five lots of instrument 1 and 7,000 quanta came in, and two lots went out again."""
     state = make_state(rules=rules)
