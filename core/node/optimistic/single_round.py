@@ -10,7 +10,7 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from core.model.proposals import Veto, tally
 from core.model.toggles import Consensus, Toggles
@@ -21,6 +21,7 @@ from core.state.late_opinions import late_vetoes
 from core.state.machine import SwarmState
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import Verifier
+from net.consensus.membership import Membership
 from net.consensus.payload_batch import payloads_of
 
 KEPT_MAX: Final = 4_096
@@ -37,6 +38,13 @@ class Log(Protocol):
     def set_pipelined(self, is_on: bool) -> None: ...
 
 
+class _Gathered(NamedTuple):
+    payload: bytes
+    """The encoded `LateOpinions`."""
+    members: Membership
+    """The members at the time of the request."""
+
+
 class SingleRound:
     """Commits batches while the peers are still judging them, and keeps the opinions for the gateway and the log."""
 
@@ -50,8 +58,8 @@ class SingleRound:
         """The last order deadline that the peers accepted, minus the monotonic time of their acceptance, in
         milliseconds."""
         self._is_pipelined = False
-        self._gathered: dict[tuple[int, int], bytes] = {}
-        """Encoded `LateOpinions` by log index and part, oldest first."""
+        self._gathered: dict[tuple[int, int], _Gathered] = {}
+        """The opinions by log index and part, oldest first."""
         self._unlogged: deque[bytes] = deque(maxlen=KEPT_MAX)
         self._vetoed = 0
 
@@ -81,6 +89,7 @@ class SingleRound:
         if not self._is_pipelined:
             self._is_pipelined = True
             self._log.set_pipelined(True)
+        members = self._state.membership
         # This entry tells the peers that the previous one is committed; they judge after applying that one.
         request = self._opinions.begin(batch.step, batch.proposals, batch.bars, batch.deadline_ms, batch.judged_index)
         try:
@@ -91,7 +100,8 @@ class SingleRound:
             self._opinions.end(request)
         committed, applied = decided[-1]
         if any(batch.proposals["side"].tolist()):
-            self._keep(LateOpinions(committed.entry.index, payloads_of(committed.entry).index(payloads[-1]), opinions))
+            part = payloads_of(committed.entry).index(payloads[-1])
+            self._keep(LateOpinions(committed.entry.index, part, opinions), members)
             voters = len(self._state.membership.voters)
             vetoes = tally(batch.proposals, {each.peer: each.opinions for each in opinions}, voters).tolist()
             late = [vetoes[each.position] for each in applied.accepted]
@@ -132,7 +142,7 @@ class SingleRound:
         """Return to two rounds after a takeover or a fault, and gather the opinions that open decisions lack."""
         self.pause()
         self._is_optimistic = False
-        state, verifier = self._state, Verifier(self._state.membership.voter_keys)
+        state = self._state
         generation, in_doubt = state.generations.current.number, state.generations.in_doubt
         sendable = [
             each
@@ -140,24 +150,31 @@ class SingleRound:
             if each.generation == generation and name not in in_doubt
         ]
         for place, decision in _by_place(sendable).items():
-            if place in self._gathered:
-                try:
-                    late_vetoes(decision.batch(), self._gathered[place], [verifier])
-                except ValueError:  # the voters have changed, or a peer's signature is wrong
-                    del self._gathered[place]
+            self._drop_if_invalid(place, decision)  # a peer's signature may be wrong
         await self.complete(sendable)
 
     async def complete(self, decisions: Iterable[OpenDecision]) -> None:
-        """Request the peers' opinions again for those `decisions` that have none, in their log entry or in memory."""
+        """Request the peers' opinions again for those `decisions` that have none which the gateway would accept."""
         for place, decision in _by_place(decisions).items():
+            members = self._state.membership
+            if place in self._gathered and self._gathered[place].members is not members:
+                self._drop_if_invalid(place, decision)  # the new voters may need a larger quorum
             if place not in self._gathered and not (batch := decision.batch()).opinions:
-                verifier = Verifier(self._state.membership.voter_keys)
-                opinions = await self._opinions.recall(batch, verifier, self._state.applied_index)
-                self._keep(LateOpinions(*place, opinions, is_recalled=True))
+                opinions = await self._opinions.recall(batch, Verifier(members.voter_keys), self._state.applied_index)
+                self._keep(LateOpinions(*place, opinions, is_recalled=True), members)
+
+    def _drop_if_invalid(self, place: tuple[int, int], decision: OpenDecision) -> None:
+        """Forget the opinions on a batch unless a quorum of the current voters signed them."""
+        if (payload := self.opinions_on(*place)) is not None:
+            try:
+                late_vetoes(decision.batch(), payload, [Verifier(self._state.membership.voter_keys)])
+            except ValueError:
+                del self._gathered[place]
 
     def opinions_on(self, index: int, part: int) -> bytes | None:
         """Return the encoded opinions on payload `part` of entry `index`; None if the entry itself contains them."""
-        return self._gathered.get((index, part))
+        gathered = self._gathered.get((index, part))
+        return None if gathered is None else gathered.payload
 
     def take_unlogged(self) -> list[bytes]:
         """Return the opinions that the next entry should record, as payloads."""
@@ -170,12 +187,13 @@ class SingleRound:
         vetoed, self._vetoed = self._vetoed, 0
         return vetoed
 
-    def _keep(self, late: LateOpinions) -> None:
+    def _keep(self, late: LateOpinions, members: Membership) -> None:
         gathered, decisions = self._gathered, self._state.open_decisions.values()
         oldest = next(iter(decisions)).committed.entry.index if decisions else late.index
         while gathered and ((first := next(iter(gathered)))[0] < oldest or len(gathered) >= KEPT_MAX):
             del gathered[first]
-        payload = gathered[late.index, late.part] = encode_late_opinions(late, self._state.toggles.serialization)
+        payload = encode_late_opinions(late, self._state.toggles.serialization)
+        gathered[late.index, late.part] = _Gathered(payload, members)
         self._unlogged.append(payload)
 
 

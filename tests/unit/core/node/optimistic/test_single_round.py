@@ -21,6 +21,7 @@ from core.state.entries import DecisionBatch, decode, encode_reports
 from core.state.late_opinions import late_vetoes, portfolio_before
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import Verifier
+from net.consensus.membership import Member, Membership
 from net.messages import Application
 from tests.support.state.generations import DEADLINE_MS, Log, signer
 from tests.support.state.machine import SPEC, committed, encoded
@@ -110,6 +111,23 @@ def test_a_new_leader_gets_the_first_opinions_and_a_node_that_lost_them_vetoes(
         await (successor := swarm.lead(1)).start_over()
         first, other = swarm.vetoes(batch, successor)
         assert (bool(first), other, len(successor.take_unlogged())) == (True, second, 1)
+
+    asyncio.run(work())
+
+
+def test_opinions_are_gathered_again_if_a_voter_joins_before_their_entry_is_committed() -> None:
+    class Growing(Swarm):
+        async def agree(self, payloads: list[bytes], prepare: object) -> list[Any]:
+            state = self.log.state
+            state.membership = Membership((*state.membership.members, Member(4, bytes(32))))
+            self.nodes[0].set_voters(range(4), state.opinion_quorum)  # the new voter does not respond
+            return await super().agree(payloads, prepare)
+
+    async def work() -> None:
+        swarm = Growing(Veto.NONE)
+        batch = await swarm.decide()
+        await swarm.leader.complete(swarm.log.state.open_decisions.values())
+        assert swarm.vetoes(batch, swarm.leader) == [0, 0]
 
     asyncio.run(work())
 
