@@ -30,6 +30,7 @@ import numpy as np
 from core.model.node_status import OwnParameter, StrategyStatus
 from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
+from core.probe.agent.stacks import stack_from, top_frames
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Parameter, Strategy, Switch
@@ -148,23 +149,17 @@ class _Thread(threading.Thread):
 
     def line(self, source: StrategySource) -> int | None:
         """Return the line of the strategy's file that this thread is executing, if any."""
-        frames = _stack(sys._current_frames().get(self.ident or 0))
+        frames = stack_from(top_frames().get(self.ident or 0))
         return next((frame.f_lineno for frame in frames if is_of(source, frame.f_code.co_filename)), None)
 
     def is_compiling(self) -> bool:
         """Return whether the running call is compiling a function or importing a module. Both are one-time costs."""
-        return _is_in(COMPILERS, sys._current_frames().get(self.ident or 0))
-
-
-def _stack(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame is not None:
-        yield frame
-        frame = frame.f_back
+        return _is_in(COMPILERS, top_frames().get(self.ident or 0))
 
 
 def _is_in(modules: str | tuple[str, ...], frame: FrameType | None) -> bool:
     """Return whether `frame` or one of its callers belongs to a module whose name begins with one of `modules`."""
-    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in _stack(frame))
+    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in stack_from(frame))
 
 
 @contextlib.contextmanager

@@ -10,6 +10,7 @@ from .installer import Installer
 from .lookup import module_names
 from .recording import Recorder
 from .spans import Cycle
+from .stacks import top_frames
 from .waits import Places, awaited_tasks, callers, task_wait
 from .watch import OVERDUE_NS, ThreadLog
 
@@ -49,7 +50,7 @@ class OverdueSampler:
         old_ns = now_ns() - (0 if is_late else OVERDUE_NS)
         logs = [log for log in map(watch.threads.get, threads) if log is not None and log.read_ns < old_ns]
         for log in logs:
-            top, cycle = sys._current_frames().get(log.id), cycles.get(log.id)
+            top, cycle = top_frames().get(log.id), cycles.get(log.id)
             if cycle is not None and cycle.task is not None:
                 for each in [each for each in list(recorder.open) if each.thread == log.id][:CYCLES_MAX]:
                     self._sample_task(log, top, each)

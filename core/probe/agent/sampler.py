@@ -12,6 +12,7 @@ from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_names, name_of, reads_frames, refusal_of
 from .recording import Recorder
 from .spans import CURRENT_CALL, Call, Role
+from .stacks import attribute, stack_from, top_frames
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -117,22 +118,18 @@ class Sampler:
 
     def _stacks(self) -> Iterator[tuple[bool, tuple[int, ...], bool]]:
         """Yield (works for a cycle, stack, is busy) for each thread and waiting asyncio task."""
-        cycles, threads = list(self._recorder.open), sys._current_frames()
+        cycles, threads = list(self._recorder.open), top_frames()
         del threads[thread_id()]
         marked = {cycle.frame for cycle in cycles}
         loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
         chains = []
         for thread, top in threads.items():
-            frames: list[FrameType] = []
-            frame: FrameType | None = top
-            while frame is not None:
-                frames.append(frame)
-                frame = frame.f_back
-            frames.reverse()
+            frames = stack_from(top)[::-1]
             chains.append((frames, self._recorder.workers.get(thread), not top.f_code.co_filename.startswith(STDLIB)))
             for each in () if self._recorder.begun else frames[:12]:
                 if each.f_globals.get("__package__") == "asyncio" and each.f_code.co_name == "run":
-                    loops.add(each.f_locals.get("loop") or getattr(each.f_locals.get("self"), "_loop", None))
+                    names = attribute(each, "f_locals")
+                    loops.add(names.get("loop") or getattr(names.get("self"), "_loop", None))
         for loop in loops - {None}:
             chains += self._waiting_tasks(loop)
         for frames, call, busy in chains:
@@ -152,8 +149,8 @@ class Sampler:
             frames, awaited = [], task.get_coro()
             if getattr(awaited, "cr_running", True):
                 continue
-            while getattr(awaited, "cr_frame", None) is not None:
-                frames.append(awaited.cr_frame)
+            while (frame := attribute(awaited, "cr_frame")) is not None:
+                frames.append(frame)
                 awaited = awaited.cr_await
             # Before Python 3.12, a task's context can be reached only through the future that it waits for.
             callbacks = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()

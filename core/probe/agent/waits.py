@@ -7,6 +7,8 @@ import sys
 from _stat import S_ISREG, S_ISSOCK
 from enum import IntEnum
 
+from .stacks import attribute, stack_from
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -67,14 +69,15 @@ def callers(top: FrameType | None, outermost: FrameType | None = None) -> list[F
     The list ends with `outermost` if that frame comes first. It is empty if `top` is an idle event loop.
     """
     frames: list[FrameType] = []
-    while top is not None:
-        module, name = module_of(top), top.f_code.co_name
+    for frame in stack_from(top):
+        module, name = module_of(frame), frame.f_code.co_name
         if module == "asyncio.base_events" and name in _LOOP_FUNCTIONS:
             return []  # The loop is waiting for events: a callback's stack ends earlier, at `asyncio.events`.
         if module in _EVENT_LOOPS or name == "whole_cycle":
             break
-        frames.append(top)
-        top = None if top is outermost else top.f_back
+        frames.append(frame)
+        if frame is outermost:
+            break
     return frames
 
 
@@ -163,8 +166,8 @@ def awaited_tasks(task: Any) -> dict[Any, list[FrameType]]:
     while pending and len(found) < TASKS_MAX:
         task, above = pending.pop()
         frames, coroutine = [], task.get_coro()
-        while getattr(coroutine, "cr_frame", None) is not None:
-            frames.append(coroutine.cr_frame)
+        while (frame := attribute(coroutine, "cr_frame")) is not None:
+            frames.append(frame)
             coroutine = None if coroutine.cr_running else coroutine.cr_await
         found[task] = frames[::-1] + above
         pending += [(child, found[task]) for child in _children(task, frames) if child not in found]
@@ -175,7 +178,7 @@ def _children(task: Any, frames: list[FrameType]) -> Iterator[Any]:
     waiter = getattr(task, "_fut_waiter", None)
     candidates = [waiter, *getattr(waiter, "_children", ())]
     if waiter is not None and frames and module_of(frames[-1]) in ("asyncio.tasks", "asyncio.taskgroups"):
-        names = frames[-1].f_locals  # `wait`, `wait_for` and task groups await a future of their own.
+        names = attribute(frames[-1], "f_locals")  # `wait`, `wait_for` and task groups await a future of their own.
         candidates += [names.get("fut"), *names.get("fs", ()), *getattr(names.get("self"), "_tasks", ())]
     return (each for each in candidates if isinstance(each, sys.modules["asyncio"].Task) and not each.done())
 

@@ -19,6 +19,7 @@ from itertools import repeat
 from time import perf_counter_ns as now_ns
 from time import process_time_ns, sleep, thread_time_ns
 
+from .stacks import top_frames
 from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
 
 TYPE_CHECKING = False
@@ -128,21 +129,6 @@ def _collection_callback(events: deque[tuple[bool, int, int]]) -> Callable[..., 
     return partial(getattr, type("Phases", (), {"start": appender(True), "stop": appender(False)})())
 
 
-def _without_collections(take_samples: Callable[[bool], None], is_late: bool) -> None:
-    """Call `take_samples(is_late)` with the garbage collector off.
-
-    Reading another thread's stack allocates frame objects. Before Python 3.12 that can start a collection, whose
-    finalisers may let the thread run on while the interpreter is still reading its frames.
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        take_samples(is_late)
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
 def _voluntary_switches() -> Callable[[], int]:
     """Return a function that counts how often the calling thread has blocked; it returns 0 except on Linux."""
     was_loaded = "resource" in sys.modules
@@ -216,7 +202,7 @@ class Watch:
         sleep(seconds)
         is_late = self._look_for_freeze(seconds)
         try:
-            _without_collections(take_samples, is_late)
+            take_samples(is_late)
             for log, frames, row in self._unfinished:
                 self._finish_sample(log, frames, row)
         except Exception:  # The program changed the data being read; skip this sample.
@@ -296,7 +282,7 @@ class Watch:
 
     def _busiest_thread(self, except_id: int) -> tuple[str, str]:
         """Return the name and place of the other thread that has recently used the most processor time."""
-        tops = sys._current_frames()
+        tops = top_frames()
         if self._used_by_thread is None:  # All samples of a tick share one measurement.
             threads, before = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_by_thread
             native_ids = {key: getattr(threads.get(key), "native_id", None) for key in tops if key != get_ident()}

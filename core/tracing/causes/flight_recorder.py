@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from core.probe.agent.stacks import top_frames
 from core.probe.agent.waits import Places, Wait, callers, module_of
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch
 from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, around
@@ -92,7 +93,7 @@ class FlightRecorder:
     def _sample(self, is_late: bool) -> None:
         for log in (self._loop, *tuple(self._jobs)):
             if log is not None and (is_late or perf_counter_ns() - log.read_ns > OVERDUE_NS):
-                frames = callers(sys._current_frames().get(log.id))
+                frames = callers(top_frames().get(log.id))
                 if log is self._loop:
                     self._watch.sample(log, frames, None if frames else Wait.IDLE, _other_task(frames))
                 else:
