@@ -2,7 +2,8 @@
 
 Like Binance, it accepts a client order id again once the first order is closed, checks a request's receive window
 against its own clock, may take 10 s to process an order, and answers lookups from data that may be 5 s old. It shares
-no code with the gateway. Prices and quantities are whole numbers.
+no code with the gateway. Prices and quantities are whole numbers; fees are multiples of 0.25, which
+floats hold exactly.
 """
 
 from __future__ import annotations
@@ -11,18 +12,30 @@ import random
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Any, Final
 
 from core.simulation.scheduler import START_S, Scheduler
 
 SYMBOLS: Final = ("AAAUSD", "BBBUSD")
 PRICE: Final = 100
-FEE: Final = 1
-"""The fee per trade, in the quote currency."""
+PRICE_MIN: Final = 91
+"""Prices move between this and `PRICE`, so that a position limit always allows the same number of lots."""
+QUOTE, THIRD = "USD", "BNB"
+THIRD_PRICE: Final = 4
 FUNDS: Final = 1_000_000
 """The account's starting balance of each asset."""
 PROCESSING_S_MAX: Final = 9.9
 LOOKUP_LAG_S_MAX: Final = 4.9
+
+
+class Fees(Enum):
+    """The asset in which a trade's fee is paid."""
+
+    QUOTE = auto()
+    RECEIVED = auto()
+    THIRD = auto()
+
 
 Json = dict[str, Any]
 Respond = Callable[[Json], None]
@@ -34,6 +47,9 @@ class Trade:
     order: Order
     quantity: int
     time_ms: int
+    price: int
+    fee: float
+    fee_asset: str
 
 
 @dataclass(eq=False, slots=True)
@@ -43,6 +59,8 @@ class Order:
     symbol: str
     side: int
     quantity: int
+    limit: int
+    """The limit price; 0 for the market orders that the account's owner places by hand."""
     status: str = "NEW"
     trades: list[Trade] = field(default_factory=list)
     visible: tuple[str, int] | None = None
@@ -59,6 +77,10 @@ class Exchange:
         self.trouble = 0.0
         self.is_liquid = False
         """Whether every order is filled in one trade."""
+        self.fees = Fees.QUOTE
+        self.prices = dict.fromkeys(SYMBOLS, PRICE)
+        self.deposits: Counter[str] = Counter()
+        """Deposits minus withdrawals, by asset."""
         self.orders: list[Order] = []
         self.trades: list[Trade] = []
         self.streams: list[Respond] = []
@@ -87,6 +109,24 @@ class Exchange:
         else:
             respond(self._answer(method, params))
 
+    def move_prices(self, chance: random.Random) -> None:
+        self.prices = {symbol: chance.randint(PRICE_MIN, PRICE) for symbol in SYMBOLS}
+
+    def trade_by_hand(self, symbol: str, lots: int) -> None:
+        """Fill a market order of the account's owner; `lots` is negative for a sale."""
+        number = len(self.orders) + 1
+        self.orders.append(Order(number, f"web_{number}", symbol, 1 if lots > 0 else -1, abs(lots), 0))
+        self._match(self.orders[-1], abs(lots), 0.0, _ignore)
+
+    def changes(self, trades: list[Trade]) -> dict[str, float]:
+        """Return, by asset, how the deposits and `trades` have changed the account."""
+        held = {asset: float(self.deposits[asset]) for asset in (QUOTE, THIRD, *(symbol[:3] for symbol in SYMBOLS))}
+        for trade in trades:
+            held[trade.order.symbol[:3]] += trade.order.side * trade.quantity
+            held[QUOTE] -= trade.order.side * trade.quantity * trade.price
+            held[trade.fee_asset] -= trade.fee
+        return held
+
     def _now_ms(self) -> int:
         return START_S * 1_000 + int(self._scheduler.now_s * 1e3)
 
@@ -109,7 +149,7 @@ class Exchange:
                 return
             respond = _ignore
         side = 1 if params["side"] == "BUY" else -1
-        order = Order(len(self.orders) + 1, name, params["symbol"], side, int(params["quantity"]))
+        order = Order(len(self.orders) + 1, name, params["symbol"], side, int(params["quantity"]), int(params["price"]))
         self.orders.append(order)
         self._counts["orders"] += 1
         end_s = self._extreme(PROCESSING_S_MAX) if self._is_troubled("slow orders", 0.6) else 0.002
@@ -128,13 +168,16 @@ class Exchange:
     def _match(self, order: Order, lots: int, lag_s: float, respond: Respond | None) -> None:
         """Fill `lots` of an order. If `respond` is given, expire the rest of the order and send the response."""
         if lots:
-            trade = Trade(len(self.trades) + 1, order, lots, self._now_ms())
+            price = self.prices[order.symbol]
+            price = (min if order.side > 0 else max)(price, order.limit or price)
+            trade = Trade(len(self.trades) + 1, order, lots, self._now_ms(), price, *self._fee(order))
             self.trades.append(trade)
             order.trades.append(trade)
             order.status = "FILLED" if _filled(order.trades) == order.quantity else "PARTIALLY_FILLED"
             self._counts["fills"] += 1
             self.on_trade(trade)
-            self._publish(order, {"x": "TRADE", "t": trade.id, "l": str(lots), "L": str(PRICE), "n": str(FEE)})
+            fee = {"n": str(trade.fee), "N": trade.fee_asset}
+            self._publish(order, {"x": "TRADE", "t": trade.id, "l": str(lots), "L": str(price)} | fee)
         if respond is not None:
             if order.status != "FILLED":
                 order.status = "EXPIRED"
@@ -142,6 +185,15 @@ class Exchange:
             fills = [_trade_row(trade) | {"tradeId": trade.id} for trade in order.trades]
             respond(_result(self._order_row(order, order.status, len(order.trades)) | {"fills": fills}))
         self._scheduler.world.after(lag_s, setattr, order, "visible", (order.status, len(order.trades)))
+
+    def _fee(self, order: Order) -> tuple[float, str]:
+        if self.fees is Fees.THIRD:
+            self._counts["fees in a third asset"] += 1
+            return 1 / THIRD_PRICE, THIRD
+        if self.fees is Fees.RECEIVED and order.side > 0:
+            self._counts["fees in the base asset"] += 1
+            return 0.25, order.symbol[:3]
+        return 1, QUOTE
 
     def _publish(self, order: Order, details: Json) -> None:
         event = {"e": "executionReport", "s": order.symbol, "c": order.client_id, "C": "", "i": order.id, "N": "USD"}
@@ -169,7 +221,7 @@ class Exchange:
             case "userDataStream.subscribe.signature":
                 return _result({})
             case "avgPrice":
-                return _result({"price": str(PRICE)})
+                return _result({"price": str(self.prices.get(params["symbol"], THIRD_PRICE))})
             case "order.status" | "openOrders.status":
                 return self._look_up(params)
             case "myTrades":
@@ -201,11 +253,8 @@ class Exchange:
         return found[: params["limit"]] if "fromId" in params else found[-params["limit"] :]
 
     def _balances(self) -> list[Json]:
-        held = dict.fromkeys(("USD", *(symbol[:3] for symbol in SYMBOLS)), FUNDS)
-        for trade in self._visible_trades():
-            held[trade.order.symbol[:3]] += trade.order.side * trade.quantity
-            held["USD"] -= trade.order.side * trade.quantity * PRICE + FEE
-        return [{"asset": asset, "free": str(amount), "locked": "0"} for asset, amount in held.items()]
+        changes = self.changes(self._visible_trades())
+        return [{"asset": asset, "free": str(FUNDS + change), "locked": "0"} for asset, change in changes.items()]
 
 
 def _filled(trades: list[Trade]) -> int:
@@ -215,8 +264,8 @@ def _filled(trades: list[Trade]) -> int:
 def _trade_row(trade: Trade) -> Json:
     order = trade.order
     row = {"symbol": order.symbol, "id": trade.id, "orderId": order.id, "isBuyer": order.side > 0}
-    row |= {"price": str(PRICE), "qty": str(trade.quantity), "commission": str(FEE), "commissionAsset": "USD"}
-    return row | {"time": trade.time_ms}
+    row |= {"price": str(trade.price), "qty": str(trade.quantity), "commission": str(trade.fee)}
+    return row | {"commissionAsset": trade.fee_asset, "time": trade.time_ms}
 
 
 def _symbol_row(symbol: str) -> Json:

@@ -12,7 +12,7 @@ from core.client.gateways import confirms
 from core.model.messages import Control, application, unpack
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.simulation.disks import Disks, damage
-from core.simulation.exchange import PRICE
+from core.simulation.exchange import PRICE, QUOTE, SYMBOLS
 from core.simulation.gateway import SimulatedGateway
 from core.simulation.log import OrderedLog
 from core.simulation.network import DEAD_AFTER_S, Port
@@ -40,6 +40,8 @@ class Faults:
         """The latest process of each gateway, by gateway id. Duplicates started as a fault are not included."""
         self._backups: dict[int, Path] = {}
         self._repairs: list[Callable[[], None]] = []
+        self.has_owner = False
+        """Whether the account's owner acts by hand. Halts are then more frequent, because owners act during them."""
         self._has_damaged = False
         self._signed_ns = self._resumed_ns = 0
         for gateway_id in range(GATEWAY_ID, GATEWAY_ID + world.settings.gateways):
@@ -52,6 +54,7 @@ class Faults:
         faults = [self._crash, self._freeze, self._freeze, self._cut_from_nodes, self._cut_from_exchange]
         faults += [self._slow_link, self._wrong_clock, self._new_leader, self._lagging_node, self._slow_consensus]
         faults += [self._kill_switch, self._change_limit]
+        faults += [self._kill_switch] * 4 * self.has_owner
         if not keeps_journals:
             faults += [self._lose_journal, self._restore_journal, self._damage_journal, self._duplicate] * 2
             faults += [self._overtake_entries, self._damage_journal]
@@ -102,6 +105,23 @@ class Faults:
             candidacy = self._chance.choice(self._log.appointments)
             self._world.fault("repeated appointments", f"of gateway {candidacy.gateway}")
             self._submit(encode_appointment(candidacy))
+
+    def act_by_hand(self) -> None:
+        """Deposit, withdraw or trade at the exchange, as the account's owner may at any time."""
+        world, chance = self._world, self._world.market_chance
+        symbol, lots, draw = chance.choice(SYMBOLS), chance.choice((-3, -2, -1, 1, 2, 3)), chance.random()
+        if draw < 0.4:
+            world.fault("trades by hand", f"{lots:+} of {symbol}")
+            world.exchange.trade_by_hand(symbol, lots)
+        else:
+            asset, amount = (QUOTE, 1_000 * lots) if draw < 0.7 else (symbol[:3], lots)
+            world.fault("deposits" if lots > 0 else "withdrawals", f"{amount:+} {asset}")
+            world.exchange.deposits[asset] += amount
+        world.judge.moved(symbol, 0 if 0.4 <= draw < 0.7 else lots)
+        world.counts["actions by hand during a halt"] += self._log.state.trading is TradingState.HALTED
+        world.counts["actions by hand without a gateway"] += self._hosts[
+            self._log.state.generations.current.gateway
+        ].is_dead
 
     def back_up(self) -> None:
         gateway = self._hosts[self._log.state.generations.current.gateway]

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from core.simulation.exchange import FEE, PRICE, SYMBOLS, Trade
+from core.simulation.exchange import QUOTE, SYMBOLS, THIRD, THIRD_PRICE, Trade
 
 CANCELS_MAX: Final = 30
 """Maximum cancel requests per order. A closed order looks open for at most 15 s, so more imply a missing backoff."""
@@ -39,7 +40,8 @@ class Judge:
         self._trades: dict[int, Trade] = {}
         self._booked: set[int] = set()
         self._positions: Counter[str] = Counter()
-        self._cash = 0
+        self._unseen: Counter[str] = Counter()
+        """By symbol, the lots that left or joined the account without an order of the swarm, in either direction."""
 
     def fail(self, text: str) -> None:
         self.violation = self.violation or text
@@ -87,34 +89,58 @@ class Judge:
         if self._cancels[client_id] > CANCELS_MAX:
             self.fail(f"exchange flooded: more than {CANCELS_MAX} requests to cancel {client_id}")
 
+    def moved(self, symbol: str, lots: int) -> None:
+        """Record a change of a position that no decision caused. The limits cannot allow for it until it is booked."""
+        self._unseen[symbol] += abs(lots)
+
     def traded(self, trade: Trade) -> None:
         """Check that a trade matches the decided order, and that the position stays within the limit.
         If the limit has changed since the decision, its highest value applies."""
         order = trade.order
         self._trades[trade.id] = trade
         self._positions[order.symbol] += order.side * trade.quantity
-        self._cash -= order.side * trade.quantity * PRICE + FEE
+        self.moved(order.symbol, _is_paid_in_lots(trade))
         *terms, since = self._decided.get(order.client_id, (0,))
         if terms != [order.symbol, order.side, order.quantity]:
             self.fail(f"order not decided: {order.client_id} differs from its decision {terms}")
-        elif order.side * (lots := self._positions[order.symbol]) > (limit := max(self._limits[since:])):
+            return
+        lots, limit = self._positions[order.symbol], max(self._limits[since:])
+        if order.side * lots > limit + self._unseen[order.symbol]:
             self.fail(f"limit exceeded: {order.client_id} takes {order.symbol} to {lots} lots; the limit is {limit}")
 
     def booked(self, client_id: str, trade_id: int, lots: int) -> None:
         trade = self._trades.get(trade_id)
-        if trade is None or (trade.order.client_id, trade.quantity) != (client_id, lots):
+        if trade is None or trade.order.client_id != client_id or lots not in _bookable_lots(trade):
             self.fail(f"fill miscounted: the exchange has no trade {trade_id} of {lots} lots for {client_id}")
         if trade_id in self._booked:
             self.fail(f"fill miscounted: trade {trade_id} of {client_id} was booked twice")
         self._booked.add(trade_id)
 
-    def close_books(self, positions: Sequence[int], cash_change: int) -> None:
-        """Compare the log's positions and cash with the exchange's, once no order is in flight."""
+    def close_books(self, positions: Sequence[int], cash_change: int, changes: Mapping[str, float]) -> None:
+        """Compare the log's positions and cash with the account's `changes` by asset, once no order is in flight.
+
+        Positions are rounded down, and the log pays for its fees in the third asset with cash.
+        """
         for trade in self._trades.values():
-            if trade.id not in self._booked:
+            if trade.id not in self._booked and 0 not in _bookable_lots(trade):
                 self.fail(f"fill uncounted: trade {trade.id} of {trade.order.client_id}, {trade.quantity} lots")
-        ours, theirs = (list(positions), cash_change), ([self._positions[symbol] for symbol in SYMBOLS], self._cash)
-        if ours != theirs:
+        cash = changes[QUOTE] - THIRD_PRICE * sum(each.fee for each in self._trades.values() if each.fee_asset == THIRD)
+        # A purchase that leaves less than a lot after its fee is paid for with the instrument's next fill.
+        is_deferred = any(each.id not in self._booked for each in self._last_trades())
+        ours, theirs = (list(positions), cash_change), ([math.floor(changes[each[:3]]) for each in SYMBOLS], int(cash))
+        if ours[0] != theirs[0] or (ours[1] != theirs[1] and not is_deferred):
             self.fail(f"books differ: the log has positions and cash {ours}, the exchange {theirs}")
         for client_id in self._overdue:
             self.fail(f"deadline ignored: the request for {client_id} was valid beyond its deadline")
+
+    def _last_trades(self) -> list[Trade]:
+        return list({trade.order.symbol: trade for trade in self._trades.values()}.values())
+
+
+def _is_paid_in_lots(trade: Trade) -> bool:
+    return trade.fee_asset not in (QUOTE, THIRD)
+
+
+def _bookable_lots(trade: Trade) -> tuple[int, int]:
+    """Return the lots that the log may book for a trade. A fee in the base asset can cost a whole lot."""
+    return trade.quantity, trade.quantity - _is_paid_in_lots(trade)

@@ -23,7 +23,7 @@ from core.node.gateways.links import GatewayLinks
 from core.node.leader import Leader
 from core.node.optimistic.single_round import SingleRound
 from core.runtime.session import GATEWAY_ID
-from core.simulation.exchange import PRICE, SYMBOLS
+from core.simulation.exchange import SYMBOLS
 from core.simulation.log import OrderedLog
 from core.simulation.network import Port
 from core.simulation.peers import Peer, Peers, tampered
@@ -245,6 +245,7 @@ class SimulatedNode:
             payloads.append(encode_reports(reported, toggles.serialization))
         if self._appetite.steps > 0:
             self._appetite.steps -= 1
+            self._world.exchange.move_prices(self._world.market_chance)
             self.process.wake()
             # Use a single round whenever possible, even if the real cycle would expect vetoes and use two.
             is_single = single.is_on(toggles) and single.is_approved(self._deadline_ms())
@@ -279,7 +280,7 @@ class SimulatedNode:
         if self._appetite.is_greedy:
             side = side if abs(held) > 2 else (1, -1)[instrument]
             lots = chance.randint(LIMIT_LOTS // 2, LIMIT_LOTS - 2)
-        return step, lots, PRICE, 0, 1.0, instrument, side, 0
+        return step, lots, self._world.exchange.prices[SYMBOLS[instrument]], 0, 1.0, instrument, side, 0
 
     def _opinion(self, peer: int, rows: NDArray[np.void], deadline_ms: int) -> SignedOpinions:
         """Return a peer's signed opinions. The peer vetoes only if the deadline is too far ahead of its clock."""

@@ -39,6 +39,8 @@ class Peers:
         self.nodes: list[Peer] = []
         self.veto_chance = 0.0
         """Probability that a node vetoes an order, drawn again each time the node judges it."""
+        self.judge_again = False
+        """Whether a node's opinions follow from the proposals, as with a user's strategy on a recording."""
         self.delay_s = 0.0
         self.vetoers = list(NODES)
         """The nodes whose vetoes most recently reached a proposer."""
@@ -53,6 +55,9 @@ class Peer(Opinions):
         self._world, self._network, self._port = world, peers, port
         self._first_answers: dict[int, tuple[int, dict[int, NDArray[np.void]]]] = {}
         """By request id, the deadline of each of this node's proposals and the first responses to it, by peer."""
+        self.judges_again = peers.judge_again
+        self._verdicts: dict[bytes, NDArray[np.void]] = {}
+        """If `judges_again`, the opinions on each batch of proposals. They survive `forget`."""
         peers.nodes.append(self)
 
     def forget(self) -> None:
@@ -89,7 +94,10 @@ class Peer(Opinions):
     def _toss(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void]:
         noise, chance = self._world.noise, self._network.veto_chance
         rows = [(step, 1.0, row[5], row[6], Veto.MEMORY * (noise.random() < chance)) for row in proposals.tolist()]
-        return np.array(rows, OPINION_DTYPE)
+        if not self.judges_again:
+            return np.array(rows, OPINION_DTYPE)
+        self._world.counts["batches judged again"] += proposals.tobytes() in self._verdicts
+        return self._verdicts.setdefault(proposals.tobytes(), np.array(rows, OPINION_DTYPE)).copy()
 
 
 def tampered(message: Application, lie: str, node: int) -> Application:

@@ -14,6 +14,7 @@ GATEWAY_KINDS: Final = {
     "gateways, a standby": GatewayKind(2),
     "gateways, upgrade": GatewayKind(1, upgrades=True),
     "gateways, single round": GatewayKind(2, has_vetoes=True),
+    "gateways, judged again": GatewayKind(2, has_vetoes=True, judges_again=True),
 }
 
 

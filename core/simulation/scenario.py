@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from core.model.rules import RULES_OF_GENERATIONS
+from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS
 from core.simulation.disks import Disks
-from core.simulation.exchange import SYMBOLS, Trade
+from core.simulation.exchange import SYMBOLS, Fees, Trade
 from core.simulation.faults import Faults
 from core.simulation.gateway import sandbox
 from core.simulation.judge import BrokenPromiseError
@@ -25,6 +25,8 @@ from core.state.signed_changes import TradingState
 
 RECOVERY_S: Final = 150.0
 """Time allowed for each stage of recovery after the last fault, such as resolving orders or resuming trading."""
+TAKEOVER_S: Final = 45.0
+"""Time for a gateway to take over and to settle the orders in doubt."""
 _MEMORY: Final = Path("/dev/shm")
 """An in-memory file system on Linux, used for the journals so that they never wait for a disk."""
 
@@ -38,6 +40,10 @@ class GatewayKind:
     """Whether the session starts in the log version without gateway failover, and is upgraded during the faults."""
     has_vetoes: bool = False
     """Whether decisions commit before the peers have voted on them, with many vetoes and faults in the voting."""
+    judges_again: bool = False
+    """Whether a new leader has the peers judge a committed batch again, instead of asking what they remember."""
+    has_owner: bool = False
+    """Whether the account's owner deposits, withdraws and trades by hand, and fees are paid in other assets too."""
 
 
 class Scenario:
@@ -48,11 +54,15 @@ class Scenario:
         toggles = chance.choice(("baseline", "p", "o,p,c", "c")) + chance.choice(("", ",m=raft"))
         if kind.has_vetoes:
             toggles = chance.choice(("o,m=raft", "o,p,c,m=raft"))
-        rules = RULES_OF_GENERATIONS - kind.upgrades
+        rules = RULES_OF_GENERATIONS - 1 if kind.upgrades else NEWEST_RULES
         self.world = world = World(chance, settings_of(kind.gateways, rules, toggles, chance.choice((3.0, 10.0))))
         self.log = OrderedLog(world)
         self._appetite, self._peers = Appetite(), Peers()
         self._peers.veto_chance = 0.65 * kind.has_vetoes
+        self._peers.judge_again, self._has_owner = kind.judges_again, kind.has_owner
+        self._starting_cash = self.log.state.portfolio.cash
+        if kind.has_owner:
+            world.exchange.fees = world.market_chance.choice(list(Fees))
         self._awaited: tuple[str, asyncio.Future[None]] | None = None
         world.on_moment = self._on_moment
         world.exchange.on_request = world.judge.requested
@@ -67,6 +77,7 @@ class Scenario:
             world.root = root
             nodes = [SimulatedNode(world, self.log, node, self._appetite, self._peers) for node in NODES]
             faults = Faults(world, self.log, nodes, Disks(Path(root)), self._peers)
+            faults.has_owner = self._has_owner
             self.log.elect(0)
             story = scheduler.world.spawn(self._play(faults))
             try:
@@ -91,8 +102,9 @@ class Scenario:
 
     def _on_trade(self, trade: Trade) -> None:
         self.world.note(f"trade {trade.id}: {trade.quantity} lots of {trade.order.client_id}")
-        self.world.judge.traded(trade)
-        self._on_moment("trade")
+        if trade.order.limit:
+            self.world.judge.traded(trade)
+            self._on_moment("trade")
 
     def _on_moment(self, moment: str) -> None:
         if self._awaited is not None and self._awaited[0] == moment and not self._awaited[1].done():
@@ -126,7 +138,13 @@ class Scenario:
             if at == upgrade_at:
                 world.fault("upgrades", f"to rules {RULES_OF_GENERATIONS}")
                 self.log.upgrade()
+            self._maybe_act_by_hand(faults)
             faults.inject(keeps_journals=not state.generations.current.number)
+            if self._has_owner:
+                await asyncio.sleep(world.market_chance.choice((0.1, 2.0)))
+                self._maybe_act_by_hand(faults)
+                # The next fault may strike while the gateway notices the change, or after it has reported it.
+                await asyncio.sleep(world.market_chance.uniform(0.0, 70.0) * world.market_chance.randrange(2))
             await asyncio.sleep(chance.choice((0.0, 1.0, 3.0, 8.0, 30.0)))
             if chance.random() < 0.05:
                 faults.repeat_appointment()
@@ -135,6 +153,11 @@ class Scenario:
         self._peers.veto_chance = 0.0
         faults.heal()
         await self._check_recovery(faults)
+
+    def _maybe_act_by_hand(self, faults: Faults) -> None:
+        # The balances that the first gateway finds are its starting point, so the owner waits for the first trade.
+        if self._has_owner and self.world.exchange.trades and self.world.market_chance.random() < 0.5:
+            faults.act_by_hand()
 
     async def _check_recovery(self, faults: Faults) -> None:
         world, state, trades = self.world, self.log.state, self.world.exchange.trades
@@ -156,7 +179,12 @@ class Scenario:
             lambda: None,
             "a halt that a gateway confirmed is not in the log",
         )
+        if self._has_owner and state.trading is TradingState.HALTED:
+            await asyncio.sleep(TAKEOVER_S)
+            if is_settled():
+                await self._compare_books()
         await self._until(is_settled, resume_if_halted, "orders are still open or in doubt")
+        world.exchange.fees = Fees.QUOTE  # so that the last fills bring any deferred cash into the log
         before, self._appetite.is_greedy = len(trades), False
         await self._until(
             lambda: {trade.order.symbol for trade in trades[before:]} == set(SYMBOLS),
@@ -165,10 +193,14 @@ class Scenario:
         )
         self._appetite.steps = 0
         await self._until(is_settled, resume_if_halted, "the last orders are still open")
-        # A gateway reports a difference in the balances only after two reconciliations.
+        await self._compare_books()
+
+    async def _compare_books(self) -> None:
+        """Wait for the two reconciliations after which a gateway reports a difference, and judge the log's books."""
+        world, portfolio = self.world, self.log.state.portfolio
         await asyncio.sleep(2 * world.settings.reconcile_interval_s + 10.0)
-        portfolio = state.portfolio
-        world.judge.close_books(portfolio.positions.tolist(), portfolio.cash - portfolio.starting_cash)
+        changes = world.exchange.changes(world.exchange.trades)
+        world.judge.close_books(portfolio.positions.tolist(), portfolio.cash - self._starting_cash, changes)
 
     async def _until(self, is_reached: Callable[[], bool], act: Callable[[], None], complaint: str) -> None:
         until_s = self.world.scheduler.now_s + RECOVERY_S

@@ -24,7 +24,7 @@ LIMIT_LOTS: Final = 8
 """The initial position limit. Orders are at least half this size, so that one forgotten order can exceed it."""
 SPEC: Final = MarketSpec(
     name="simulated",
-    title="two instruments at a constant price",
+    title="two instruments at random prices",
     instruments=tuple(Instrument(at, symbol) for at, symbol in enumerate(SYMBOLS)),
     tick_size=1.0,
     lot_size=1.0,
@@ -85,6 +85,8 @@ class World:
         """The temporary folder of this run, which is left out of the trace so that a seed repeats exactly."""
         self.noise = random.Random(chance.random())
         """A separate generator for latencies and nonces, so that extra messages do not change a seed's faults."""
+        self.market_chance = random.Random(str(self.noise.getstate()[1][:4]))
+        """A separate generator for prices, fees and the actions of the account's owner."""
         self.network = Network(self.scheduler, self.noise)
         self.judge = Judge(LIMIT_LOTS)
         self.exchange = Exchange(self.scheduler, chance, self.counts)

@@ -27,6 +27,7 @@ FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
     *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
     *("lying leaders", "leaders lost between commit and opinions", "forgotten opinions"),
+    "batches judged again",
 }
 
 
@@ -42,7 +43,7 @@ def fails_only_with(mutation: Mutation, run: int) -> bool:
 
 def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -> None:
     output = io.StringIO()
-    assert simulate("gateways", 60, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
+    assert simulate("gateways", 90, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
     counts = json.loads((tmp_path / "sim.json").read_text())["total"]["counts"]
     assert {
         *FAULTS,
