@@ -22,6 +22,7 @@ from core.venue.binance.server import VenueServer
 from core.venue.binance.symbols import legal_symbol
 from core.venue.clock import SkewedClock
 from core.venue.instrument_rules import InstrumentRules, Status
+from core.venue.settings import AccountKind
 
 USAGE: Final = {
     "halt": "SYMBOL [STATUS]",
@@ -38,6 +39,8 @@ USAGE: Final = {
     "refuse-streams": "TIME",
     "throttle": "TIME",
     "shutdown": "[NOTICE]",
+    "deposit": "ASSET AMOUNT",
+    "withdraw": "ASSET AMOUNT",
 }
 """The arguments of each fault. The `Control` method with the fault's name applies it."""
 TIME_MS_MAX: Final = 86_400_000
@@ -204,6 +207,33 @@ class Control:
         return at
 
     # Faults of the whole exchange
+
+    def _deposit(self, asset: str, amount: str) -> None:
+        self._transfer(asset, amount, 1)
+
+    def _withdraw(self, asset: str, amount: str) -> None:
+        self._transfer(asset, amount, -1)
+
+    def _transfer(self, asset: str, amount: str, sign: int) -> None:
+        exchange, scale = self._exchange, self._exchange.scale
+        (account,) = exchange.accounts.values()
+        bases = [exchange.assets.name(at) for at in range(len(scale.instruments))]
+        if asset == scale.quote_asset:
+            unit, free = scale.quantum, account.cash - account.locked_cash(exchange.settings)
+        elif asset in bases:
+            at = bases.index(asset)
+            unit = scale.lots[at]
+            free = account.base[at] + exchange.assets.extra_lots(account, at) - account.locked_base(at)
+        else:
+            listed = ", ".join([scale.quote_asset, *bases[:20]])
+            raise ValueError(f"the exchange trades no asset {asset[:60]!r}; it trades {listed}")
+        count = _count(amount, unit, "amount")
+        if sign < 0 and count > free and exchange.settings.account is AccountKind.SPOT:
+            raise ValueError(f"cannot withdraw {unit.text(count)} {asset}: only {unit.text(free)} is free")
+        if asset == scale.quote_asset:
+            exchange.move_cash(account.owner, sign * count, self._now_ms())
+        else:
+            exchange.credit(account.owner, asset, sign * int((count * unit.step).scaleb(8)), self._now_ms())
 
     def _lag(self, time: str) -> None:
         self._market.lag_ms = self._api.histories.lag_ms = _time_ms(time)

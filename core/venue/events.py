@@ -118,11 +118,21 @@ class Credited:
     amount_e8: int
 
 
-VenueEvent = AccountOpened | StepAdvanced | OrderAccepted | Traded | OrderEnded | OrderReplaced | Credited
+@dataclass(frozen=True, slots=True)
+class CashMoved:
+    """Cash was deposited into an account, or withdrawn if `cash_quanta` is negative."""
+
+    number: int
+    time_ms: int
+    owner: int
+    cash_quanta: int
+
+
+VenueEvent = AccountOpened | StepAdvanced | OrderAccepted | Traded | OrderEnded | OrderReplaced | Credited | CashMoved
 
 _KINDS: Final[tuple[type[Any], ...]] = (
     *(AccountOpened, StepAdvanced, OrderAccepted, Traded, OrderEnded, OrderReplaced),
-    Credited,
+    *(Credited, CashMoved),
 )
 _CODE: Final = {kind: code for code, kind in enumerate(_KINDS)}
 _FIELDS: Final[dict[type[Any], Callable[[Any], tuple[Any, ...]]]] = {

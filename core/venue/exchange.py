@@ -21,6 +21,7 @@ from core.venue.archive import OrderArchive
 from core.venue.assets import Assets
 from core.venue.events import (
     AccountOpened,
+    CashMoved,
     Credited,
     OrderAccepted,
     OrderEnded,
@@ -323,6 +324,10 @@ class Exchange(ExchangeState):
     def credit(self, owner: int, asset: str, amount_e8: int, now_ms: int) -> None:
         """Credit a base asset or BNB to an account. Raises ValueError for an unknown asset."""
         self._emit(Credited(self.events_total + 1, now_ms, owner, self.assets.number(asset), amount_e8))
+
+    def move_cash(self, owner: int, cash_quanta: int, now_ms: int) -> None:
+        """Deposit cash into an account, or withdraw it if `cash_quanta` is negative."""
+        self._emit(CashMoved(self.events_total + 1, now_ms, owner, cash_quanta))
 
     def take_happened(self) -> list[Happened]:
         """Return and clear the events since the last call. Journal them before reporting them to any client."""

@@ -17,6 +17,7 @@ from core.venue import rejects
 from core.venue.account import Account, VenueOrder
 from core.venue.archive import Checkpoint, Ended, OrderArchive, pack_order, unpack_order
 from core.venue.events import (
+    CashMoved,
     Credited,
     OrderAccepted,
     OrderEnded,
@@ -165,6 +166,8 @@ class ExchangeState:
             return self._apply_replaced(event)
         if isinstance(event, StepAdvanced):
             self.step, self.closes = event.step, event.closes
+        elif isinstance(event, CashMoved):
+            self.accounts[event.owner].cash += event.cash_quanta
         elif isinstance(event, Credited):
             self._credit(event.owner, event.asset, event.amount_e8)
         else:

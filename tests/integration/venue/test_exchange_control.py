@@ -121,3 +121,20 @@ def test_ccxt_recognises_each_fault(tmp_path: Path) -> None:
                 await exchange.close()
 
     asyncio.run(work())
+
+
+def test_deposits_and_withdrawals_change_the_balances_but_cannot_overdraw_a_spot_account(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with running_exchange(tmp_path, "--balance", "USD=100") as (_, address):
+            for words in ("deposit USD 50", "withdraw USD 120", "deposit KO 10", "withdraw KO 4"):
+                await command(address, f"inject {words}")
+            for words, complaint in (
+                ("withdraw USD 31", r"only 30(\.0+)? is free"),
+                ("withdraw KO 7", r"only 6(\.0+)? is free"),
+                ("deposit KO -1", "invalid amount"),
+                ("deposit GOLD 1", "trades no asset 'GOLD'"),
+            ):
+                with pytest.raises(ConfigError, match=complaint):
+                    await command(address, f"inject {words}")
+
+    asyncio.run(work())
