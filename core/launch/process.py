@@ -28,7 +28,7 @@ from core.runtime.hosts.own_keys import stored_listen_address
 from core.runtime.hosts.service import STOP_SIGNAL
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
-from core.runtime.process_care import EXIT_STOPPED, end_at_once, tune_garbage_collection
+from core.runtime.process_care import EXIT_STOPPED, collect_in_small_steps, end_at_once, tune_garbage_collection
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
@@ -79,6 +79,7 @@ async def _run(
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
     watchdog = asyncio.create_task(feed_watchdog())
+    collector = asyncio.create_task(collect_in_small_steps())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
         async with _stoppable(name, session, stopping, owned=owned), HEALTH.served(health):
@@ -96,6 +97,7 @@ async def _run(
         raise
     finally:
         watchdog.cancel()
+        collector.cancel()
         permit.cancel()
     if permit.done():
         permit.result()

@@ -78,6 +78,27 @@ def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collec
     gc.set_threshold(*thresholds)
 
 
+COLLECT_INTERVAL_S: Final = 0.1
+GROWTH_CHECK_STEPS: Final = 100
+GROWTH_BLOCKS_MAX: Final = 500_000
+
+
+async def collect_in_small_steps() -> None:
+    """Collect young objects every `COLLECT_INTERVAL_S`, and all objects once memory has grown by `GROWTH_BLOCKS_MAX`.
+
+    Python starts a collection by the net growth, but examines every object that was created since the last one. Buffers
+    that replace their contents hardly grow, so a node's collections came seldom and took 50 to 110 ms each.
+    """
+    blocks = sys.getallocatedblocks()
+    while True:
+        for _ in range(GROWTH_CHECK_STEPS):
+            await asyncio.sleep(COLLECT_INTERVAL_S)
+            gc.collect(1)
+        if sys.getallocatedblocks() > blocks + GROWTH_BLOCKS_MAX:
+            gc.collect()
+            blocks = sys.getallocatedblocks()
+
+
 def give_way() -> None:
     """Stop this process from preempting others. Meant for processes that only observe; call it before starting threads.
 

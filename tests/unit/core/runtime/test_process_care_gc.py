@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import subprocess
 import sys
+import weakref
 from math import prod
 
 import pytest
 
+from core.runtime import process_care
 from core.runtime.process_care import SCREENS
 
 CHANGES_OF_SCREENS = """
@@ -60,3 +64,34 @@ def test_a_quarter_of_a_million_objects_wait_at_most() -> None:
 @pytest.mark.slow
 def test_a_sitting_of_changing_screens_leaves_less_that_waits() -> None:
     assert most_objects("screens") < 0.7 * most_objects("seldom")
+
+
+@pytest.mark.slow
+def test_small_steps_free_young_garbage_at_once_and_old_garbage_when_memory_grows(monkeypatch) -> None:
+    class Loop:
+        def __init__(self) -> None:
+            self.itself = self
+
+    async def steps() -> None:
+        for _ in range(3 * process_care.GROWTH_CHECK_STEPS):
+            await asyncio.sleep(0)
+
+    async def run() -> None:
+        collector, kept = asyncio.create_task(process_care.collect_in_small_steps()), Loop()
+        young, old = weakref.ref(Loop()), weakref.ref(kept)
+        await steps()
+        del kept
+        await steps()
+        assert (young(), type(old())) == (None, Loop)
+        ballast = [object() for _ in range(2 * process_care.GROWTH_BLOCKS_MAX)]
+        await steps()
+        assert old() is None, len(ballast)
+        collector.cancel()
+
+    monkeypatch.setattr(process_care, "COLLECT_INTERVAL_S", 0)
+    gc.collect()
+    gc.disable()
+    try:
+        asyncio.run(run())
+    finally:
+        gc.enable()
