@@ -75,6 +75,8 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 from net.transport.traced_endpoint import TracedEndpoint
 
 LEARN_INTERVAL_S = 1.0
+LESSONS_INTERVAL_S = 0.1
+"""How often closed trades are stored. A whole second's trades block the event loop for 10 ms."""
 ALONE_INTERVALS = 30
 """A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
 because those peers may have been replaced."""
@@ -418,6 +420,7 @@ class Node(FormerNodeMethods):
         self._telemetry.start()
         HEALTH.why_not_ready = self._reporter.why_not_ready
         self._spawn(self._learn_forever())
+        self._spawn(self._check_peers_forever())
         if self._kernels.missing:
             self._spawn(self._switch_kernels())
         self._spawn(self._gossip.run())
@@ -473,7 +476,12 @@ class Node(FormerNodeMethods):
             self._event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
 
     async def _learn_forever(self) -> None:
-        """Every second, learn from closed trades, request missing proofs, and check whether this node is isolated."""
+        while True:
+            await asyncio.sleep(LESSONS_INTERVAL_S)
+            self._trader.learn()
+
+    async def _check_peers_forever(self) -> None:
+        """Every second, request missing proofs and check whether this node is isolated."""
         alone = 0
         while True:
             await asyncio.sleep(LEARN_INTERVAL_S)
@@ -483,7 +491,6 @@ class Node(FormerNodeMethods):
                 self._observer.dial_everybody()
             if self._checkpoint.entries_unproven:
                 self._endpoint.broadcast(peers, application(Channel.CONTROL, Control.PROOFS_WANTED))
-            self._trader.learn()
 
     # Callbacks from the transport
 

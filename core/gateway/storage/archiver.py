@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,7 @@ TOTALS_KEY: Final = "archived"
 SEGMENT_REPORTS: Final = 8_192
 """Reports per segment. The journal itself keeps between one and two times as many."""
 ROWS_PER_DELETE: Final = 64
+DELETE_PAUSE_S: Final = 0.001
 
 _DELETE: Final = "DELETE FROM orders WHERE entry = ? AND client_order_id = ? AND checksum = ?"
 _FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
@@ -149,5 +151,8 @@ class Archiver:
         return int(later[-1][0]) if later else sequence
 
 
-def _chunks(rows: Sequence[Row]) -> list[Sequence[Row]]:
-    return [rows[first : first + ROWS_PER_DELETE] for first in range(0, len(rows), ROWS_PER_DELETE)]
+def _chunks(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
+    """Yield a few rows at a time, and pause in between: locks are not fair, so a waiting order would starve."""
+    for first in range(0, len(rows), ROWS_PER_DELETE):
+        yield rows[first : first + ROWS_PER_DELETE]
+        time.sleep(DELETE_PAUSE_S)
