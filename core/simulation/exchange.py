@@ -24,7 +24,7 @@ PRICE_MIN: Final = 91
 QUOTE, THIRD = "USD", "BNB"
 THIRD_PRICE: Final = 4
 FUNDS: Final = 1_000_000
-"""The account's starting balance of each asset."""
+"""The account's starting cash and `THIRD` asset. Like the log, it starts without positions, and may go short."""
 PROCESSING_S_MAX: Final = 9.9
 LOOKUP_LAG_S_MAX: Final = 4.9
 
@@ -254,7 +254,9 @@ class Exchange:
 
     def _balances(self) -> list[Json]:
         changes = self.changes(self._visible_trades())
-        return [{"asset": asset, "free": str(FUNDS + change), "locked": "0"} for asset, change in changes.items()]
+        changes[QUOTE] += FUNDS
+        changes[THIRD] += FUNDS
+        return [{"asset": asset, "free": str(amount), "locked": "0"} for asset, amount in changes.items()]
 
 
 def _filled(trades: list[Trade]) -> int:

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from core.simulation.exchange import QUOTE, SYMBOLS, THIRD, THIRD_PRICE, Trade
+from core.simulation.exchange import QUOTE, SYMBOLS, THIRD, Trade
 
 CANCELS_MAX: Final = 30
 """Maximum cancel requests per order. A closed order looks open for at most 15 s, so more imply a missing backoff."""
@@ -117,14 +117,11 @@ class Judge:
         self._booked.add(trade_id)
 
     def close_books(self, positions: Sequence[int], cash_change: int, changes: Mapping[str, float]) -> None:
-        """Compare the log's positions and cash with the account's `changes` by asset, once no order is in flight.
-
-        Positions are rounded down, and the log pays for its fees in the third asset with cash.
-        """
+        """Compare the log's positions and cash with the account's `changes` by asset, once no order is in flight."""
         for trade in self._trades.values():
             if trade.id not in self._booked and 0 not in _bookable_lots(trade):
                 self.fail(f"fill uncounted: trade {trade.id} of {trade.order.client_id}, {trade.quantity} lots")
-        cash = changes[QUOTE] - THIRD_PRICE * sum(each.fee for each in self._trades.values() if each.fee_asset == THIRD)
+        cash = changes[QUOTE]
         # A purchase that leaves less than a lot after its fee is paid for with the instrument's next fill.
         is_deferred = any(each.id not in self._booked for each in self._last_trades())
         ours, theirs = (list(positions), cash_change), ([math.floor(changes[each[:3]]) for each in SYMBOLS], int(cash))
