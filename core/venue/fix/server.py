@@ -422,9 +422,10 @@ def _check(message: FixMessage) -> None:
 def _count(message: FixMessage, tag: int, unit: DecimalScale, filter_name: str) -> int:
     """Parse field `tag` as a count of `unit` (ticks or lots).
 
-    If the field is missing or invalid, raise VenueReject for a violation of the filter `filter_name`.
+    Raises TagError if the field is missing, and VenueReject for the filter `filter_name` if its value is invalid.
     """
+    text = message.text(tag)
     with contextlib.suppress(ValueError):
-        if len(text := message.text(tag)) <= 40:
+        if len(text) <= 40:
             return unit.count(text)
     raise rejects.filter_failure(filter_name)

@@ -67,13 +67,26 @@ async def client_of(folder: Path) -> AsyncIterator[tuple[Client, Venue]]:
 def test_a_missing_field_is_rejected_by_its_tag_and_the_next_order_is_taken(tmp_path: Path) -> None:
     async def work() -> None:
         async with client_of(tmp_path) as (client, venue):
-            for tag in (11, 54, 55, 40):
+            for tag in (11, 54, 55, 40, 38, 44):
                 reject = await client.ask("D", {each: value for each, value in ORDER.items() if each != tag})
                 assert (reject.kind, reject.get(371), reject.get(373), reject.get(372)) == ("3", str(tag), "1", "D")
             away = await client.ask("D", {115: "DESK", 116: "7"} | ORDER | {40: "w"})
             assert (away.kind, away.get(371), away.get(128), away.get(129)) == ("3", "40", "DESK", "7")
             assert (await client.ask("D", ORDER)).get(150) == "0"
             assert len(venue.exchange.orders_of(TRADER)) == 1
+
+    asyncio.run(work())
+
+
+def test_a_replacement_needs_quantity_and_price_and_a_market_order_no_price(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with client_of(tmp_path) as (client, _):
+            assert (await client.ask("D", ORDER)).get(150) == "0"
+            for tag in (38, 44):
+                fields = {each: value for each, value in ORDER.items() if each != tag}
+                reject = await client.ask("G", fields | {11: "b", 41: "a"})
+                assert (reject.kind, reject.get(371), reject.get(373)) == ("3", str(tag), "1")
+            assert (await client.ask("D", fields | {11: "c", 40: "1"})).get(150) == "0"
 
     asyncio.run(work())
 
