@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from pathlib import Path
 
 import pytest
@@ -13,18 +14,37 @@ from tests.support.processes.swarm import RunningSwarm, running_swarm, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 
+WITNESS = """
+import os, sys
 
-def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path) -> None:
+class Witness:
+    def find_spec(self, name, path=None, target=None):
+        if name == "net.transport.qh3_connection":
+            open(os.path.join(os.path.dirname(__file__), str(os.getpid())), "w").close()
+
+sys.meta_path.insert(0, Witness())
+"""
+"""A `sitecustomize` that records which processes import the links on qh3. That qh3 itself is loaded proves nothing,
+because every process verifies signatures with it."""
+
+
+def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    witnessed = tmp_path / "witness"
+    witnessed.mkdir()
+    (witnessed / "sitecustomize.py").write_text(WITNESS, encoding="utf-8")
+    monkeypatch.setenv("PYTHONPATH", str(witnessed), prepend=os.pathsep)
+
     async def sitting() -> Session:
         async with running_swarm(tmp_path, toggles="optimised", pace="5/s") as swarm:
             settings = swarm.session.directory / "session.toml"
             text = settings.read_text(encoding="utf-8")
             assert 'quic = "aioquic"' in text
+            assert not list(witnessed.glob("[0-9]*")), "no process uses qh3 for its links yet"
             settings.write_text(text.replace('quic = "aioquic"', 'quic = "qh3"'), encoding="utf-8")
             leader = swarm.snapshot().leader
             assert leader is not None
             for name in (f"node-{(leader + 1) % 4}", f"node-{leader}", "gateway"):
-                await begun_anew(swarm, name)
+                await begun_anew(swarm, name, witnessed)
                 await swarm.cycles(10)
             await swarm.rest()
             return swarm.session
@@ -32,12 +52,12 @@ def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path) -> None:
     check_books(asyncio.run(sitting()))
 
 
-async def begun_anew(swarm: RunningSwarm, name: str) -> None:
-    """Kill a process, and wait until its successor has loaded qh3."""
+async def begun_anew(swarm: RunningSwarm, name: str, witnessed: Path) -> None:
+    """Kill a process, and wait until its successor has loaded the links on qh3."""
     killed = swarm.kill(name)
 
     def on_qh3() -> bool:
         pid = swarm.pid(name)
-        return pid not in (0, killed) and "/qh3/" in Path(f"/proc/{pid}/maps").read_text(encoding="utf-8")
+        return pid not in (0, killed) and (witnessed / str(pid)).exists()
 
     await until(on_qh3, 90, f"{name} runs on qh3")
