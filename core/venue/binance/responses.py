@@ -16,6 +16,7 @@ import msgspec
 from core.model.orders import TimeInForce
 from core.model.scale import MarketScale
 from core.venue.account import Account, VenueOrder
+from core.venue.assets import BNB_SHARE
 from core.venue.events import OrderAccepted, OrderEnded, OrderReplaced, OrderStatus, Traded, VenueEvent
 from core.venue.exchange import NOTIONAL_QUANTA_MAX, PRICE_TICKS_MAX, QUANTITY_LOTS_MAX, Happened
 from core.venue.instrument_rules import InstrumentRules
@@ -153,7 +154,7 @@ class Answers:
                 "enabledForAccount": self._settings.commission is Commission.BNB,
                 "enabledForSymbol": True,
                 "discountAsset": "BNB",
-                "discount": "0.25000000",
+                "discount": f"{BNB_SHARE:.8f}",
             },
         }
 

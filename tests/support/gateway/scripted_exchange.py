@@ -70,7 +70,7 @@ class ScriptedExchange:
             "order.test": lambda params: {},
             "account.commission": lambda params: {
                 "standardCommission": {"maker": "0.00080000", "taker": "0.00100000"},
-                "discount": {"enabledForAccount": True, "discountAsset": "BNB", "discount": "0.25"},
+                "discount": {"enabledForAccount": True, "discountAsset": "BNB", "discount": "0.75"},
             },
         }
 

@@ -29,8 +29,9 @@ class CommissionRates:
         """Parse the result of account.commission. Raises KeyError, TypeError or ValueError if it is malformed."""
         discount = told.get("discount") or {}
         is_paid_aside = bool(discount.get("enabledForAccount") and discount.get("enabledForSymbol", True))
-        # Only the standard commission is reduced.
-        standard = 1 - decimal_of(discount["discount"]) if is_paid_aside else Decimal(1)
+        # Only the standard commission is reduced. Despite its name, `discount` is the share that is paid: the worked
+        # example multiplies by it, and the example response has 0.75 for a discount of 25 %.
+        standard = decimal_of(discount["discount"]) if is_paid_aside else Decimal(1)
 
         def total(*roles: str) -> Decimal:
             parts = [(kind, decimal_of(told[kind].get(role, 0))) for kind in _KINDS if kind in told for role in roles]

@@ -33,6 +33,13 @@ _REASONS: Final = {
     "EXPIRED_IN_MATCH": "would have traded with another order of this account",
     "CANCELED": "cancelled",
 }
+EXPIRY_REASONS: Final = {
+    "REJECTED": "rejected by the matching engine",
+    "EXCHANGE_CANCELED": "cancelled by the exchange",
+    "INSUFFICIENT_LIQUIDITY": "the order book had too little liquidity",
+    "EXECUTION_RULE_PRICE_RANGE_EXCEEDED": "would have traded outside the exchange's price range",
+}
+"""By `expiryReason`, why an order expired, if not because of its time in force."""
 _MS: Final = 1_000_000
 _NOTHING: Final = Decimal()
 
@@ -112,7 +119,7 @@ class BinanceMessages:
                 _STATES[result["status"]],
                 self._filled(request.instrument, result["executedQty"]),
                 tuple(trades),
-                _REASONS.get(result["status"], ""),
+                _reason(result["status"], result.get("expiryReason")),
                 ts_ns,
             )
         )
@@ -128,7 +135,7 @@ class BinanceMessages:
                 _STATES[result["status"]],
                 self._filled(instrument, result["executedQty"]),
                 trades,
-                _REASONS.get(result["status"], ""),
+                _reason(result["status"], result.get("expiryReason")),
                 _ts_ns(result["updateTime"]),
             )
         )
@@ -157,7 +164,7 @@ class BinanceMessages:
                 _STATES[event["X"]],
                 self._filled(instrument, event["z"]),
                 trades,
-                _REASONS.get(event["X"], ""),
+                _reason(event["X"], event.get("eR")),
                 _ts_ns(event["T"]),
             )
         )
@@ -229,6 +236,10 @@ class BinanceMessages:
         except ValueError:
             pass  # Not a whole number of quanta.
         return fee_quanta(self._scale, decimal_of(fee), asset, pair, decimal_of(row["price"]))
+
+
+def _reason(status: str, expiry: object) -> str:
+    return EXPIRY_REASONS.get(str(expiry)) or _REASONS.get(status, "")
 
 
 def _ts_ns(time_ms: object) -> int:

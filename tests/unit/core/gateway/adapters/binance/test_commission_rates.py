@@ -31,7 +31,15 @@ def test_the_three_kinds_add_up() -> None:
 
 
 def test_a_discount_reduces_the_standard_commission_alone() -> None:
-    enabled = TOLD | {"discount": {"enabledForAccount": True, "discountAsset": "BNB", "discount": "0.25"}}
+    enabled = TOLD | {"discount": {"enabledForAccount": True, "discountAsset": "BNB", "discount": "0.75"}}
     rates = CommissionRates.of(enabled)
     assert rates.asset == "BNB"
     assert rates.rate(1, is_maker=True) == Decimal("0.04000270") - Decimal("0.00000040") / 4
+
+
+def test_the_standard_commission_is_multiplied_by_the_discount() -> None:
+    """The documentation's example: 0.01049475 USDT at 260 USDT per BNB costs 0.000010091 BNB."""
+    told = {"standardCommission": TOLD["standardCommission"]}
+    told["discount"] = {"enabledForAccount": True, "discountAsset": "BNB", "discount": "0.25"}
+    paid = Decimal("17491.25") * CommissionRates.of(told).rate(-1, is_maker=False) / 260
+    assert round(paid, 9) == Decimal("0.000010091")

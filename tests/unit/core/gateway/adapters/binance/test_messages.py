@@ -96,3 +96,22 @@ def test_nonsense_is_an_error_of_the_link(tmp_path: Path) -> None:
             asyncio.run(question())
     answer = made._order_answer({"status": 200, "result": order_result("0.1", "USDT") | {"status": "ODD"}}, REQUEST)
     assert isinstance(answer, NoAnswer)
+
+
+@pytest.mark.parametrize(
+    ("expiry", "reason"),
+    [
+        ("EXECUTION_RULE_PRICE_RANGE_EXCEEDED", "would have traded outside the exchange's price range"),
+        ("EXCHANGE_CANCELED", "cancelled by the exchange"),
+        ("UNFILLED_IOC_QUANTITY_EXPIRED", "not filled at once"),
+        (None, "not filled at once"),
+    ],
+)
+def test_an_expired_order_has_the_exchange_s_reason(expiry: str | None, reason: str) -> None:
+    expired = {"status": "EXPIRED", "expiryReason": expiry}
+    updates = (
+        MESSAGES.order_result(order_result("0", "USDT") | expired, REQUEST),
+        MESSAGES.status(row("BTCUSDT") | expired, ()),
+        MESSAGES.execution_report(event("BTCUSDT", x="EXPIRED", X="EXPIRED", eR=expiry)),
+    )
+    assert [update and update.reason for update in updates] == [reason] * 3
