@@ -53,12 +53,12 @@ class RateLimit:
 
 @dataclass(frozen=True, slots=True)
 class LimitSettings:
-    """The exchange's rate limits. The defaults are the examples in Binance's documentation."""
+    """The exchange's rate limits. The defaults are the figures in Binance's documentation."""
 
     weights: tuple[RateLimit, ...] = (RateLimit(6_000, 1, "m"),)
     orders: tuple[RateLimit, ...] = (RateLimit(50, 10, "s"), RateLimit(160_000, 1, "d"))
     """Limits on an account's unfilled orders."""
-    requests: tuple[RateLimit, ...] = (RateLimit(61_000, 5, "m"),)
+    requests: tuple[RateLimit, ...] = (RateLimit(300_000, 5, "m"),)
     connections: tuple[RateLimit, ...] = (RateLimit(300, 5, "m"),)
     refusals_max: int = 10
     """A client with more refused requests than this in one interval is banned."""
@@ -152,6 +152,12 @@ class RateLimits:
         text = f"Too much request weight used; current limit is {limit.limit} request weight per {per}."
         live = "Please use WebSocket Streams for live updates to avoid polling the API."
         raise VenueReject(rejects.TOO_MANY_REQUESTS, f"{text} {live}", 429, retry_at_ms)
+
+    def succeeded(self, method: str, now_ms: int) -> None:
+        """Refund the weight of an order or cancel: Binance charges it only if the request fails."""
+        if method in ("order.place", "order.cancel", "openOrders.cancelAll"):
+            for count in self._weights:
+                count.add(-weight_of(method, {}), now_ms)
 
     def _banned(self) -> VenueReject:
         until = self.banned_until_ms

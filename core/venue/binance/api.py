@@ -224,7 +224,10 @@ class SpotApi:
     def signed(self, method: str, params: Params, owner: int, now_ms: int) -> Any:
         if self.exchange.settings.as_documented:
             check_symbols(params, self.exchange)
-        return self._signed[method](params, owner, now_ms)
+        result = self._signed[method](params, owner, now_ms)
+        if self.limits is not None:
+            self.limits.succeeded(method, now_ms)
+        return result
 
     def _signer(self, params: Params, session: ApiSession, now_ms: int) -> int:
         arrived_ms = now_ms if self._arrived_ms is None else self._arrived_ms

@@ -288,3 +288,20 @@ def test_who_logs_on_with_an_ed25519_key_signs_nothing_more(tmp_path: Path) -> N
     assert ask("session.status", {})["userDataStream"] is True
     assert ask("session.logout", {})["apiKey"] is None
     assert ask("account.status", {}) == -1102
+
+
+def test_orders_and_cancels_have_a_weight_only_if_they_fail() -> None:
+    market = Market(weights="2/10s")
+    price = market.exchange.scale.ticks[0].text(market.exchange.depth(0, 1, NOW)[0][0][0] - 5)
+    for at in range(4):
+        assert market.order("BUY", 1, f"a{at}", type="LIMIT", timeInForce="GTC", price=price)["status"] == "NEW"
+        path, name = ("order", f"&origClientOrderId=a{at}") if at % 2 else ("openOrders", "")
+        market.ask("DELETE", path, f"symbol=BTCUSDT{name}", sign=True)
+        assert market.headers["X-MBX-USED-WEIGHT-10S"] == "0"
+    assert market.ask("DELETE", "order", "symbol=BTCUSDT&origClientOrderId=b", sign=True) == (400, -2011)
+    assert market.headers["X-MBX-USED-WEIGHT-10S"] == "1"
+
+
+def test_the_reported_discount_is_the_share_of_the_commission_that_is_paid() -> None:
+    rates = Market(Commission.BNB).ask("GET", "account/commission", "symbol=BTCUSDT", sign=True)
+    assert rates["discount"]["discount"] == "0.75000000"
