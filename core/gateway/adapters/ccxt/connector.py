@@ -7,6 +7,7 @@ stream. A stream update does not contain fills, so they are queried.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from asyncio import Future
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from decimal import Decimal
@@ -26,6 +27,7 @@ from core.gateway.adapters.ccxt.exchange import (
 )
 from core.gateway.adapters.ccxt.markets import CcxtMarkets
 from core.gateway.adapters.ccxt.messages import CcxtMessages
+from core.gateway.adapters.ccxt.nonces import NonceOrder
 from core.gateway.adapters.ccxt.order_ids import WAYS, Ways, id_there
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
@@ -44,9 +46,10 @@ from core.gateway.connector import (
 )
 from core.gateway.settings import GatewaySettings
 from core.gateway.trade_numbers import first_number_after, number_of
+from core.market.live.responses import decimal_of
 from core.market.symbol_rules import SymbolRules
 from core.model.book_ladder import Level
-from core.model.orders import OrderRequest
+from core.model.orders import FINAL, OrderRequest
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 
@@ -61,6 +64,7 @@ GREETING_S: Final = 30.0
 """Extra time for a real exchange to open its order stream: some allow only one request every three seconds."""
 MARKETS_AGE_S_MAX: Final = 3_600.0
 """A new connection reads the exchange's markets again if they are older than this."""
+FEE_PRICE_EVERY_S: Final = 60.0
 
 
 class CcxtConnector:
@@ -86,7 +90,9 @@ class CcxtConnector:
         self._exchange: Any = None
         self._handler: LinkHandler | None = None
         self._requests = CcxtRequests(settings.answer_timeout_ms, self._drained, venue.exchange)
-        self._placing: set[str] = set()
+        self._placing: dict[str, VenueUpdate | None] = {}
+        """The orders that await their response, each with its latest update from the stream."""
+        self._nonces = NonceOrder()
         self._markets = CcxtMarkets(scale, is_own_venue=venue.local is not None)
         self._trades_page = TRADES_PAGE
         self._ours: dict[str, str] = {}
@@ -110,9 +116,12 @@ class CcxtConnector:
             page = exchange.feature_value(self._markets.listed[0], "fetchMyTrades", "limit")
             self._trades_page = min(page or TRADES_PAGE_UNKNOWN, TRADES_PAGE)
             watch_wire(exchange)
+            if self._ways.needs_rising_nonce:
+                self._nonces.apply_to(exchange)
             sign_within_deadlines(exchange, self._settings.recv_window_ms if self.enforces_deadlines else None)
             async with asyncio.timeout(self._settings.answer_timeout_ms / 1e3 + (0 if self.replays else GREETING_S)):
                 await self._check_clock(exchange)
+                await self._read_fee_price(exchange)
                 symbols = self._markets.listed if self._ways.each_symbol else (None,)
                 watchers += [asyncio.create_task(self._watch(exchange, symbol)) for symbol in symbols]
                 await _is_watching(exchange, watchers, self._ways.stream)
@@ -133,6 +142,20 @@ class CcxtConnector:
         self.captions = (f"ccxt: {self._venue.exchange}{where}",)
         if any(watcher.done() for watcher in watchers):
             raise ConnectorError(f"{self._venue.exchange}: the order stream ended at once after it was opened")
+        watchers.append(asyncio.create_task(self._watch_fee_price(exchange)))
+
+    async def _watch_fee_price(self, exchange: Any) -> None:
+        await asyncio.sleep(FEE_PRICE_EVERY_S)
+        while exchange is self._exchange:
+            await self._read_fee_price(exchange)
+            await asyncio.sleep(FEE_PRICE_EVERY_S)
+
+    async def _read_fee_price(self, exchange: Any) -> None:
+        """Fetch the price of the exchange's fee asset. After a failure, the previous price or an estimate applies."""
+        if (market := self._markets.fee_market) is not None:
+            with contextlib.suppress(Exception):  # ccxt can raise any exception for an unexpected response
+                ticker = await exchange.fetch_ticker(market["symbol"])
+                self._markets.fees.prices[market["base"]] = decimal_of(ticker["last"])
 
     async def _check_clock(self, exchange: Any) -> None:
         if not exchange.has.get("fetchTime"):
@@ -212,36 +235,40 @@ class CcxtConnector:
         return EncodedOrder(request, self._settings.now_ms(), b"")
 
     def place(self, order: EncodedOrder, answered: Callable[[Answer], None]) -> None:
-        moving = self._moving
-        self._spawn(lambda exchange: self._place(exchange, order.request, moving), answered, is_order=True)
+        moving, placed = self._moving, partial(self._placed, order.request.client_order_id, answered)
+        self._spawn(lambda exchange: self._place(exchange, order.request, moving), placed, is_order=True)
+
+    def _placed(self, name: str, answered: Callable[[Answer], None], answer: Answer) -> None:
+        """Pass on an order's response, and then the stream's update if that is newer."""
+        streamed = self._placing.pop(name, None)
+        answered(answer)
+        if streamed is not None and self._handler is not None and _adds_to(answer, streamed):
+            self._handler.updated(streamed)
 
     async def _place(self, exchange: Any, request: OrderRequest, moving: Future[int] | None) -> Answer:
         if moving is not None:
             await asyncio.wait([moving])
         if broken := self._messages.refusal(request):
             return Refusal(0, f"not sent: {broken}")
-        self._placing.add(request.client_order_id)
+        self._placing[request.client_order_id] = None
+        symbol, kind, side, amount, price, params = self._messages.place_arguments(request)
+        params[self._ways.place] = self._there(str(params.pop("clientOrderId")))
+        if price is not None and request.time_in_force in self._ways.in_force:
+            words = self._ways.in_force[request.time_in_force]
+            if words is None:
+                return Refusal(0, f"{self._venue.exchange} has no {request.time_in_force} orders")
+            params = {key: value for key, value in params.items() if key not in ("timeInForce", "postOnly")}
+            params |= words
+        with expiring_at(request.deadline_ms):
+            placed = await exchange.create_order(symbol, kind, side, amount, price, params)
+        if placed.get("status") is not None:
+            return self._messages.update(placed, request.client_order_id)
         try:
-            symbol, kind, side, amount, price, params = self._messages.place_arguments(request)
-            params[self._ways.place] = self._there(str(params.pop("clientOrderId")))
-            if price is not None and request.time_in_force in self._ways.in_force:
-                words = self._ways.in_force[request.time_in_force]
-                if words is None:
-                    return Refusal(0, f"{self._venue.exchange} has no {request.time_in_force} orders")
-                params = {key: value for key, value in params.items() if key not in ("timeInForce", "postOnly")}
-                params |= words
-            with expiring_at(request.deadline_ms):
-                placed = await exchange.create_order(symbol, kind, side, amount, price, params)
-            if placed.get("status") is not None:
-                return self._messages.update(placed, request.client_order_id)
-            try:
-                update = await self._query(exchange, request)
-            except ccxt_pro().BaseError as error:
-                # Only the query failed. If raised, the error would count as a rejection of the order.
-                return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
-            return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
-        finally:
-            self._placing.discard(request.client_order_id)
+            update = await self._query(exchange, request)
+        except ccxt_pro().BaseError as error:
+            # Only the query failed. If raised, the error would count as a rejection of the order.
+            return NoAnswer(f"the exchange took the order, and querying it failed: {said(error)}")
+        return update if update is not None else NoAnswer("the exchange took the order and does not show it yet")
 
     def cancel(self, request: OrderRequest, answered: Callable[[Answer], None]) -> None:
         self._spawn(lambda exchange: self._cancel(exchange, request), answered, is_order=False)
@@ -458,10 +485,14 @@ class CcxtConnector:
 
     def _watched(self, order: dict[str, Any]) -> None:
         name = self._name_of(order)
-        # An order that is being placed is reported by its own response, which includes the fills.
-        if self._handler is None or not name or name in self._placing or order["symbol"] not in self._messages.symbols:
+        if self._handler is None or not name or order["symbol"] not in self._messages.symbols:
             return
-        self._handler.updated(self._messages.update(order, name))
+        update = self._messages.update(order, name)
+        if name in self._placing:
+            # Wait for the response: it usually includes the fills, which saves a query.
+            self._placing[name] = update
+        else:
+            self._handler.updated(update)
 
     def _lose(self, reason: str) -> None:
         exchange, self._exchange = self._exchange, None
@@ -470,6 +501,13 @@ class CcxtConnector:
         self._requests.fail(f"link lost: {reason}")
         if handler is not None:
             handler.lost(reason)
+
+
+def _adds_to(answer: Answer, streamed: VenueUpdate) -> bool:
+    """Return whether a stream update shows more of an order than the response to that order."""
+    if not isinstance(answer, VenueUpdate) or streamed.cumulative_quantity > answer.cumulative_quantity:
+        return True
+    return streamed.state in FINAL and answer.state not in FINAL
 
 
 async def _is_watching(exchange: Any, watchers: Sequence[asyncio.Task[None]], stream: str) -> None:

@@ -29,6 +29,9 @@ from core.protocols.credentials import Credentials
 from net.transport.loopback import is_loopback
 from net.transport.proxy import proxy_failure
 
+_USUAL_WINDOW_MS: Final = 5_000
+"""The default receive window of bybit and mexc. A shorter one only causes rejections: it ends no order's doubt."""
+
 
 @dataclass(frozen=True, slots=True)
 class CcxtVenue:
@@ -62,7 +65,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
         raise ConnectorError(str(error)) from error
     options = {
         "defaultType": "spot",
-        "recvWindow": settings.recv_window_ms,
+        "recvWindow": max(settings.recv_window_ms, 0 if ways.enforces_deadlines else _USUAL_WINDOW_MS),
         "warnOnFetchOpenOrdersWithoutSymbol": False,
         **ways.options,
     }
@@ -122,6 +125,8 @@ def read_markets(
 ) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return ccxt's market description for each instrument (empty if unlisted), and the exchange's `options`.
 
+    The list ends with the market of the exchange's fee asset in the same quote currency, if there is one.
+
     Call this in a separate thread: an exchange lists thousands of markets, and ccxt takes seconds to parse them. Raises
     ConnectorError.
     """
@@ -135,7 +140,11 @@ async def _read_markets(
     try:
         async with asyncio.timeout(MARKETS_TIMEOUT_S):
             await exchange.load_markets()
-        return [_market_if_listed(exchange, name, scale.quote_asset) for name in scale.instruments], exchange.options
+        markets = [_market_if_listed(exchange, name, scale.quote_asset) for name in scale.instruments]
+        quote = next((market["quote"] for market in markets if market), "")
+        if venue.local is None and (fees := exchange.markets.get(f"{ways_of(venue.exchange).fee_asset}/{quote}")):
+            markets.append(fees)
+        return markets, exchange.options
     except TimeoutError:
         raise ConnectorError(f"{venue.exchange} does not list its markets within {MARKETS_TIMEOUT_S:g} s") from None
     finally:

@@ -6,9 +6,10 @@ import math
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from decimal import Decimal
 from typing import Any
 
-from core.gateway.adapters.ccxt.messages import CcxtMessages, rules_of
+from core.gateway.adapters.ccxt.messages import CcxtMessages, ThirdAssetFees, rules_of
 from core.gateway.connector import ConnectorError, not_traded
 from core.market.symbol_rules import UNLISTED, SymbolRules
 from core.model.scale import MarketScale
@@ -30,6 +31,9 @@ class CcxtMarkets:
         self.listed: tuple[str, ...] = ()
         """ccxt's symbols of the listed markets, such as BTC/USDT."""
         self.unlisted: frozenset[str] = frozenset()
+        self.fee_market: dict[str, Any] | None = None
+        """The market that prices the exchange's fee asset in the session's quote currency."""
+        self.fees = ThirdAssetFees()
 
     @property
     def age_s(self) -> float:
@@ -37,13 +41,16 @@ class CcxtMarkets:
 
     @property
     def markets(self) -> list[dict[str, Any]]:
-        return list(self._known.values())
+        fees = [self.fee_market] if self.fee_market and self.fee_market["symbol"] not in self.listed else []
+        return [*self._known.values(), *fees]
 
     def adopt(self, markets: Sequence[dict[str, Any]], options: dict[str, Any]) -> CcxtMessages:
         """Store the result of `read_markets`, and return a `CcxtMessages` for these markets.
 
         Raises ConnectorError, and changes nothing, if a market is missing or its tick and lot sizes are unusable.
         """
+        count = len(self._scale.instruments)
+        markets, fee_market = markets[:count], next(iter(markets[count:]), None)
         scale, listed = self._scale, {at: market for at, market in enumerate(markets) if market}
         if len(listed) < len(markets) and not (self.may_be_unlisted and listed):
             raise not_traded(scale.instruments[list(map(bool, markets)).index(False)])
@@ -62,7 +69,11 @@ class CcxtMarkets:
         if not self._is_own_venue:
             self.rules, self.may_be_unlisted = tuple(rules), True
         fitted = [each.in_orders_of(scale.order_step(at)) for at, each in enumerate(self.rules)]
-        return CcxtMessages(scale, symbols, fitted)
+        self.fee_market = fee_market
+        self.fees.rates = {each["symbol"]: Decimal(str(each.get("taker") or 0)) for each in known.values()}
+        messages = CcxtMessages(scale, symbols, fitted)
+        messages.third_asset_fees = self.fees
+        return messages
 
     def _check_units(self, at: int, rules: SymbolRules) -> None:
         """Raise ConnectorError if a market lacks a tick or lot size, or the session's own venue has different ones."""

@@ -7,10 +7,12 @@ rounded on the way.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import accumulate
 from typing import Any, Final
 
+from core.gateway.adapters.binance.messages import EXPIRY_REASONS
 from core.gateway.adapters.ranges import checked_account_trade, checked_balances, checked_trade, checked_update
 from core.gateway.connector import AccountTrade, Balances, Settlement, VenueTrade, VenueUpdate, fee_quanta
 from core.gateway.holdings import in_steps, whole_lots
@@ -32,6 +34,22 @@ _NOTHING: Final = Decimal()
 _REASONS: Final = {"canceled": "cancelled", "expired": "not filled at once", "rejected": "rejected"}
 
 
+@dataclass(slots=True)
+class ThirdAssetFees:
+    """Values commissions that are paid in neither asset of their symbol, such as BNB."""
+
+    prices: dict[str, Decimal] = field(default_factory=dict)
+    """By asset, its latest price in the quote currency."""
+    rates: dict[str, Decimal] = field(default_factory=dict)
+    """By symbol, ccxt's taker rate, from which a commission is estimated if its asset has no price."""
+
+    def value(self, fee: Decimal, asset: str, symbol: str, turnover: Decimal) -> Decimal:
+        """Return the value of a commission in the quote currency."""
+        if price := self.prices.get(asset):
+            return fee * price
+        return (turnover * self.rates.get(symbol, _NOTHING)).copy_sign(fee)
+
+
 class CcxtMessages:
     """Builds ccxt arguments and parses its structures. Bad input raises KeyError, TypeError or ValueError."""
 
@@ -45,6 +63,7 @@ class CcxtMessages:
         self._scale = scale
         self.symbols = tuple(symbols)
         self._instrument = {symbol: at for at, symbol in enumerate(symbols)}
+        self.third_asset_fees = ThirdAssetFees()
 
     def place_arguments(self, request: OrderRequest) -> tuple[str, str, str, str, str | None, dict[str, object]]:
         """Return the arguments for ccxt's create_order: symbol, type, side, amount, price, params."""
@@ -82,6 +101,8 @@ class CcxtMessages:
         # `rows` may hold all the fills, or only the newest.
         before = decimal_of(order.get("filled") or 0) - sum(decimal_of(row["amount"]) for row in rows)
         told = self.trades_of_order([{**row, "side": row.get("side") or order.get("side")} for row in rows], before)
+        info = order.get("info")
+        expiry = str(info.get("expiryReason") or info.get("eR")) if isinstance(info, Mapping) else ""
         return checked_update(
             VenueUpdate(
                 name,
@@ -90,7 +111,7 @@ class CcxtMessages:
                 self._state(status, filled, self._lots(instrument, order.get("amount"))),
                 filled,
                 tuple(trades or told),
-                _REASONS.get(status, ""),
+                EXPIRY_REASONS.get(expiry) or _REASONS.get(status, ""),
                 _ts_ns(order),
             )
         )
@@ -126,25 +147,26 @@ class CcxtMessages:
 
     def _exact(self, row: Mapping[str, Any], instrument: int, price: Decimal, before: Decimal) -> VenueTrade:
         scale, lot, tick = self._scale, self._scale.lots[instrument], self._scale.ticks[instrument]
-        told, (base, _, quote) = row.get("fee") or {}, str(row["symbol"]).partition("/")
-        quantity, fee, asset = (
-            decimal_of(row["amount"]),
-            decimal_of(told.get("cost") or "0"),
-            told.get("currency") or quote,
+        base, _, quote = str(row["symbol"]).partition("/")
+        quantity, fees, side = decimal_of(row["amount"]), _fees(row, quote), 1 if row["side"] == "buy" else -1
+        asset = next((each for each in fees if fees[each]), next(iter(fees)))
+        in_base, in_quote = fees.get(base, _NOTHING), fees.get(quote, _NOTHING)
+        aside = sum(
+            scale.quantum.count_nearest(self.third_asset_fees.value(fee, each, row["symbol"], quantity * price))
+            for each, fee in fees.items()
+            if fee and each not in (base, quote)
         )
-        side = 1 if row["side"] == "buy" else -1
         settlement = Settlement(
-            in_steps(side * quantity - (fee if asset == base else 0), lot),
-            in_steps(-side * quantity * price - (fee if asset == quote else 0), scale.quantum),
+            in_steps(side * quantity - in_base, lot),
+            in_steps(-side * quantity * price - in_quote, scale.quantum),
             asset,
-            fee,
-            0,
+            fees[asset],
+            aside,
             row.get("takerOrMaker") == "maker",
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
-        return checked_trade(
-            VenueTrade(trade_number(row), lots, ticks, self._fee_quanta(row, price), _ts_ns(row), settlement)
-        )
+        quanta = scale.quantum.count_nearest(in_base * price + in_quote) + aside
+        return checked_trade(VenueTrade(trade_number(row), lots, ticks, quanta, _ts_ns(row), settlement))
 
     def balances(self, totals: Mapping[str, str | None]) -> Balances:
         """Convert the account's total of each asset to quanta and lots."""
@@ -177,6 +199,13 @@ class CcxtMessages:
         lot = self._scale.lots[instrument]
         amount = decimal_of(text or "0")
         return int(amount / lot.step) if self._rules else lot.count_decimal(amount)
+
+
+def _fees(row: Mapping[str, Any], quote: str) -> dict[str, Decimal]:
+    """Return a trade's commissions by asset; never empty. With several assets, as at gate, ccxt leaves `fee` empty."""
+    single = row.get("fee") or {}
+    listed = [single] if single.get("cost") is not None else row.get("fees") or [single]
+    return {each.get("currency") or quote: decimal_of(each.get("cost") or "0") for each in listed}
 
 
 def rules_of(name: str, market: Mapping[str, Any]) -> SymbolRules:

@@ -54,11 +54,15 @@ class Ways:
     """Whether the exchange rejects an order that arrives after the `timestamp` + `recvWindow` that we set."""
     depths: tuple[int, ...] = ()
     """The only numbers of order book levels that may be requested, ascending; empty if any number is allowed."""
+    needs_rising_nonce: bool = False
+    """Whether the exchange rejects a signed request that a later one has overtaken."""
+    fee_asset: str = ""
+    """The exchange's own token, in which an account may pay commissions; empty if there is none."""
 
 
 WAYS: Final[dict[str, Ways]] = {
-    "binance": Ways(sandbox=True, enforces_deadlines=True),
-    "bitget": Ways(sandbox=True),
+    "binance": Ways(sandbox=True, enforces_deadlines=True, fee_asset="BNB"),
+    "bitget": Ways(sandbox=True, fee_asset="BGB"),
     "bitstamp": Ways(
         cancel="",
         each_symbol=True,
@@ -78,18 +82,27 @@ WAYS: Final[dict[str, Ways]] = {
         narrows="orderLinkId",
         sandbox=True,
         trades_together=True,
+        fee_asset="MNT",
     ),
     "coinbase": Ways(
         place="client_order_id", cancel="", query="", ended="fetch_orders", stream="user", trades_together=True
     ),
     "cryptocom": Ways(
-        place="client_oid", cancel="", query="", ended="fetch_orders", sandbox=True, trades_together=True
+        place="client_oid",
+        cancel="",
+        query="",
+        ended="fetch_orders",
+        sandbox=True,
+        trades_together=True,
+        fee_asset="CRO",
     ),
-    "gate": Ways(id_length_max=28, id_prefix="t-", cancel="id", query="", sandbox=True, trades_together=True),
-    "htx": Ways(depths=(5, 10, 20, 150)),
-    "kraken": Ways("uuid", query="", narrows="clientOrderId", trades_together=True),
-    "kucoin": Ways(query="", trades_together=True, depths=(20, 100)),
-    "mexc": Ways(id_length_max=32, lists_each_symbol=True),
+    "gate": Ways(
+        id_length_max=28, id_prefix="t-", cancel="id", query="", sandbox=True, trades_together=True, fee_asset="GT"
+    ),
+    "htx": Ways(depths=(5, 10, 20, 150), fee_asset="HTX"),
+    "kraken": Ways("uuid", query="", narrows="clientOrderId", trades_together=True, needs_rising_nonce=True),
+    "kucoin": Ways(query="", trades_together=True, depths=(20, 100), fee_asset="KCS"),
+    "mexc": Ways(id_length_max=32, lists_each_symbol=True, fee_asset="MX"),
     "okx": Ways("letters", 32, sandbox=True, trades_together=True),
     "whitebit": Ways(
         id_length_max=32,
@@ -98,10 +111,14 @@ WAYS: Final[dict[str, Ways]] = {
         narrows="clientOrderId",
         each_symbol=True,
         in_force={TimeInForce.GTC: {}, TimeInForce.IOC: {"ioc": True}, TimeInForce.FOK: None},
+        needs_rising_nonce=True,
+        fee_asset="WBT",
     ),
 }
 """The supported exchanges, by ccxt id."""
-WAYS.update({"bybiteu": WAYS["bybit"], "kucoineu": WAYS["kucoin"], "myokx": WAYS["okx"], "okxus": WAYS["okx"]})
+SAME_API: Final = {"bybiteu": "bybit", "kucoineu": "kucoin", "myokx": "okx", "okxus": "okx"}
+"""Regional exchanges, each with the exchange whose API it uses."""
+WAYS.update({name: WAYS[parent] for name, parent in SAME_API.items()})
 
 _NOT_FOUND: Final = "ccxt cannot look up its orders by client order id"
 _REFUSED: Final = {
