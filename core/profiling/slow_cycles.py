@@ -19,7 +19,7 @@ from core.profiling.messages import Evidence, WatchedCycle
 from core.runtime.masking import mask_text
 from core.tracing.causes.evidence import Interval, Reading, around
 from core.tracing.causes.selection import Choice, CycleSelection
-from core.tracing.causes.timeline import Piece, ProcessTimelines
+from core.tracing.causes.timeline import Label, Piece, ProcessTimelines
 from core.tracing.causes.verdict import STAGES_MAX, Explainer, longest_stages, segments_of
 
 ROWS_KEPT: Final = 30_000
@@ -106,15 +106,19 @@ def _stages(record: CycleRecord, calls: NDArray[np.int64]) -> tuple[StageCall, .
 def _through_workers(pieces: list[Piece], timelines: ProcessTimelines) -> list[Piece]:
     """Replace each wait for other threads by what the thread that finished last was doing meanwhile."""
     jobs, path = sorted(timelines.jobs, key=attrgetter("end_ns"), reverse=True), []
-    for piece in reversed(pieces):
-        start_ns, at_ns = piece.start_ns, piece.end_ns
-        for job in jobs if piece.label.wait in _AWAITS_WORKER else ():
+    workers = {job.label for job in jobs}
+    for start_ns, end_ns, label in reversed(pieces):
+        at_ns, between = end_ns, label
+        if workers and label.rival and label.rival[1] not in workers:
+            # A worker needs the interpreter lock to begin a job and to deliver its result.
+            between = Label(CycleCause.GIL, label.rival[0], label.rival[1])
+        for job in jobs if label.wait in _AWAITS_WORKER else ():
             first_ns, last_ns = max(job.start_ns, start_ns), min(job.end_ns, at_ns)
             if first_ns < last_ns:
-                path += [Piece(last_ns, at_ns, piece.label)] * (last_ns < at_ns)
+                path += [Piece(last_ns, at_ns, between)] * (last_ns < at_ns)
                 path += reversed(timelines.of_job(job, first_ns, last_ns))
                 at_ns = first_ns
-        path += [Piece(start_ns, at_ns, piece.label)] * (start_ns < at_ns)
+        path += [Piece(start_ns, at_ns, between)] * (start_ns < at_ns)
     return path[::-1]
 
 

@@ -44,6 +44,8 @@ class Label(NamedTuple):
     """The thread or task at `where`, unless it is the thread that is being explained."""
     wait: Wait = Wait.RUNNING
     """What the thread was blocked in, if it was. NOT_SAMPLED means that it was blocked too briefly to be sampled."""
+    rival: tuple[str, str] | None = None
+    """The place and name of a thread that computed throughout a wait for workers."""
 
 
 class Piece(NamedTuple):
@@ -154,14 +156,16 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
 
     computing = CycleCause.COMPUTING
     of_cpu = Label(computing) if running is None else labelled(running, computing, Wait.RUNNING)
+    rival = next((each for each in (*ends, *following) if each.rival), None)
     if _waits_for_gil(part):
-        rival = next((each for each in (*ends, *following) if each.rival), None)
         of_blocked = Label(CycleCause.GIL, *((rival.rival_where, rival.rival) if rival else ()))
         # If the rival ran all the while, a free processor would not have helped.
         if 4 * part.others_cpu_ns >= 3 * (part.amounts_ns[_BLOCKED] + part.amounts_ns[_QUEUE]):
             return of_cpu, of_blocked, of_blocked
     elif blocked is not None:
         of_blocked = labelled(blocked, _CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
+        if rival and blocked.wait is Wait.WORKER and 4 * part.others_cpu_ns >= 3 * part.amounts_ns[_BLOCKED]:
+            of_blocked = of_blocked._replace(rival=(rival.rival_where, rival.rival))
     elif running is not None and part.amounts_ns[_BLOCKED] < NOTABLE_NS:
         of_blocked = of_cpu  # The sample itself held up the thread.
     else:
