@@ -29,6 +29,8 @@ HERE = Path(__file__).parent
 KINDS = tuple(Stalls.KINDS)
 UNSAMPLED = ("compute_in_c", "hog_in_c")
 """These keep the interpreter lock throughout, so their place is not promised; `main` counts how often it is found."""
+STARTS_MAX = 10
+"""The plans assume that node 0 leads, but another node sometimes wins the first election."""
 STYLES = ("plain", "threaded", "asyncio")
 PLACES = ("node-0", "node-2", "gateway", "venue", "strategy")
 
@@ -115,17 +117,22 @@ async def plant_in_swarm(folder: Path, plans: dict, *, cut_off: int | None = Non
     (folder / "sitecustomize.py").write_text(f"import swarm_hook\nswarm_hook.install({str(folder)!r})\n", "utf-8")
     path = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
     log, count = folder / "planted.jsonl", sum(map(len, plans.values()))
-    with mock.patch.dict(os.environ, PYTHONPATH=path):
-        async with running_swarm(folder, election_timeout_ms=5_000, **flags) as swarm:
-            tracer = swarm.client.trace_slow_cycles()
-            if cut_off is not None:
-                await swarm.client.set_fault(cut_off, Fault.SILENT)
-            await swarm.cycles(30)
-            (folder / "go").touch()
-            await until(lambda: log.exists() and log.read_bytes().count(b"\n") == count, 300, "all stalls")
-            await swarm.cycles(3)
-            await tracer.catch_up()
-            return outcomes(folder, swarm.snapshot().traced)
+    for _ in range(STARTS_MAX):
+        shutil.rmtree(folder / "session", ignore_errors=True)
+        with mock.patch.dict(os.environ, PYTHONPATH=path):
+            async with running_swarm(folder, election_timeout_ms=5_000, **flags) as swarm:
+                if swarm.client.cycles[-1].leader != 0:
+                    continue
+                tracer = swarm.client.trace_slow_cycles()
+                if cut_off is not None:
+                    await swarm.client.set_fault(cut_off, Fault.SILENT)
+                await swarm.cycles(30)
+                (folder / "go").touch()
+                await until(lambda: log.exists() and log.read_bytes().count(b"\n") == count, 300, "all stalls")
+                await swarm.cycles(3)
+                await tracer.catch_up()
+                return outcomes(folder, swarm.snapshot().traced)
+    raise AssertionError("node 0 never won the first election")
 
 
 def plant_in_place(folder: Path, place: str, stalls: list[tuple[str, float]]) -> list[Outcome]:
