@@ -15,19 +15,32 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from core.commands.hosts.founding import known_members
 from core.protocols.credentials import CredentialsError, load_credentials
-from core.runtime.hosts.invitation import INPUT_SETTINGS, Invitation, Seal, digest_of, fingerprint, private_settings
+from core.runtime.hosts.invitation import (
+    INPUT_SETTINGS,
+    SESSION_FILES,
+    Invitation,
+    Seal,
+    digest_of,
+    fingerprint,
+    input_path,
+    private_settings,
+)
 from core.runtime.hosts.own_keys import HOST_ROLES, joining_key_file, own_identities
 from core.runtime.hosts.request import JoinRequest, encode_request, member_address
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError, machine
+from core.runtime.session.use import is_in_use
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings, load_settings, read_toml, write_settings
 from core.runtime.trust import session_actions
 from net.identity import Identity, Roster, parse_address
 from net.storage.files import replace_shared_file, sync_file, sync_folder
 from net.transport.loopback import family_of, host_port, is_loopback
+from net.transport.roster.chain import RosterChain
 
 _TUNING: Final = ("http_port", "quic", "gpu", "recording_mb_max", "alert_rate_max_minute", "restart_delay_ms")
 _NEEDED_BY: Final = {
@@ -38,6 +51,10 @@ _NEEDED_BY: Final = {
     "patterns": ("node",),
 }
 """For each setting that an invitation may omit, the roles that cannot run without it."""
+_SEAL_FILE: Final = "invitation-seal"
+"""Holds the signature of the invitation with which this host last asked to join."""
+_NAMES_SHOWN: Final = 10
+_OTHER_MEMBERS: Final = "the invitation's members do not follow from those that this host knows; ask for a new one"
 STANDBY_NEEDS_VENUE: Final = (
     "a gateway on another host needs an outside venue: the embedded venue and its account exist only on the first "
     "gateway's host. Create the swarm with `tradetui init --venue-address ...`; `tradetui exchange` runs such a venue"
@@ -116,6 +133,7 @@ def accept(
 ) -> None:
     """Create, update or repair this host's session directory. `role` is empty if the host requests no new role.
 
+    A request names its invitation, so with a `role` the directory afterwards holds exactly what `invitation` does.
     Raises SessionError, ConfigError or OSError, after removing the directory if this call created it.
     """
     gateways = invitation.chain().keys_ever("gateway").values()
@@ -128,6 +146,11 @@ def accept(
         raise SessionError(f"this host has not joined yet; add --role, one of {', '.join(HOST_ROLES)}")
     if session.roster_file.exists() or session.founders_file.exists() or _key_files(session):
         _check_same_swarm(session, invitation, seal)
+    if role and session.roster_file.exists() and not invitation.is_founded:
+        raise SessionError(
+            "the invitation is from before the swarm was founded; ask for a new one, or, if the swarm has not been "
+            f"founded, remove {session.directory} and join again"
+        )
     if session.settings_file.exists():
         _update(session, invitation, role, own, say)
         return
@@ -162,10 +185,65 @@ def _update(
             _store_file(session, invitation, name)
             say(f"restored {name}, which was missing")
     before = session.settings(to_run=True)
+    chosen = _earlier_choices(session, invitation) | dict(own)
+    if session.is_joined and (differing := _differences(session, invitation, chosen, own)):
+        if not role:
+            say(f"this host keeps its own {differing}, although the invitation differs; `join --role` replaces them")
+        elif _has_run(session):
+            raise SessionError(
+                f"the invitation differs in {differing} from what this host runs; stop a host that awaits admission "
+                "with `tradetui stop --local`, otherwise make them equal, or join in another folder with --session"
+            )
+        else:
+            _create(session, invitation, role, chosen, say)
+            say(f"replaced what differed from this invitation: {differing}")
+            return
     settings = _checked(load_settings(**before.all_values() | dict(own)), invitation, role, say)
     if settings != before:
         write_settings(settings, session.settings_file)
     _store_members(session, invitation)
+
+
+def _has_run(session: Session) -> bool:
+    """Return whether a process has loaded this host's settings, or stored records that depend on them."""
+    records = (path for pattern in ("node-*/*", "gateway*/*") for path in session.directory.glob(pattern))
+    return is_in_use(session.directory) or any(records)
+
+
+def _earlier_choices(session: Session, invitation: Invitation) -> dict[str, Any]:
+    """Return the stored settings that this host may have chosen itself, and that `invitation` therefore leaves alone.
+
+    If no operator of `invitation` signed the earlier one, only the settings that no invitation can set are kept.
+    """
+    values, names, file = session.settings().all_values(), list(private_settings()), session.directory / _SEAL_FILE
+    try:
+        is_genuine = msgspec.msgpack.decode(file.read_bytes(), type=Seal).is_by_operator(invitation.chain().roster)
+    except (FileNotFoundError, msgspec.MsgspecError):
+        is_genuine = not file.exists()  # `init` and release 0.3 store no signature.
+    if is_genuine or _has_run(session):
+        names += [*_TUNING, *(name for name, masked in invitation.withheld.items() if mask_url(values[name]) == masked)]
+        for name, each in invitation.inputs.items():
+            if (path := input_path(name, values[name])) and (not each.is_included or digest_of(path) == each.digest):
+                names.append(name)
+    return {name: values[name] for name in names}
+
+
+def _differences(session: Session, invitation: Invitation, chosen: Mapping[str, Any], own: Collection[str]) -> str:
+    """Name the stored settings, other than `own`, and the files that differ from the invitation's; empty if none do."""
+    stored, invited = session.settings().all_values(), _settings(session, invitation, chosen).all_values()
+    names = [name for name, value in invited.items() if name not in own and value != stored[name]]
+    names += [name for name, data in invitation.files.items() if (session.directory / name).read_bytes() != data]
+    names += _uninvited_files(session, invitation)
+    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if (more := len(names[_NAMES_SHOWN:])) else "")
+
+
+def _uninvited_files(session: Session, invitation: Invitation) -> list[str]:
+    """Return the files that only an earlier invitation had. Once processes have run, any file may be theirs."""
+    included = (f"inputs/{name}" for name, each in invitation.inputs.items() if each.is_included)
+    folders = () if _has_run(session) else (*SESSION_FILES, *included)
+    files = (file for name in folders for file in sorted((session.directory / name).rglob("*")) if file.is_file())
+    names = (file.relative_to(session.directory).as_posix() for file in files if file != session.pause_file)
+    return [name for name in names if name not in invitation.files]
 
 
 def _store_file(session: Session, invitation: Invitation, name: str) -> None:
@@ -174,13 +252,7 @@ def _store_file(session: Session, invitation: Invitation, name: str) -> None:
     replace_shared_file(file, invitation.files[name])
 
 
-def _create(
-    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
-) -> None:
-    if not session.is_joined:  # Mark it first, so that the command can be repeated after any interruption.
-        session.mark_joined()
-    for name in invitation.files:
-        _store_file(session, invitation, name)
+def _settings(session: Session, invitation: Invitation, own: Mapping[str, Any]) -> Settings:
     copies = {
         name: str(session.directory / "inputs" / name / each.name)
         for name, each in invitation.inputs.items()
@@ -188,7 +260,19 @@ def _create(
     }
     # Every setting is passed, so that none comes from this host's environment.
     values = Settings.model_construct().all_values() | invitation.settings | invitation.withheld | copies | dict(own)
-    settings = _checked(load_settings(**values), invitation, role, say)
+    return load_settings(**values)
+
+
+def _create(
+    session: Session, invitation: Invitation, role: str, own: Mapping[str, Any], say: Callable[[str], None]
+) -> None:
+    if not session.is_joined:  # Mark it first, so that the command can be repeated after any interruption.
+        session.mark_joined()
+    for name in _uninvited_files(session, invitation):
+        (session.directory / name).unlink()
+    for name in invitation.files:
+        _store_file(session, invitation, name)
+    settings = _checked(_settings(session, invitation, own), invitation, role, say)
     session.machine_file.write_text(json.dumps(machine(), indent=1) + "\n", encoding="utf-8")
     _store_members(session, invitation)
     write_settings(settings, session.settings_file)
@@ -238,10 +322,16 @@ def _check_same_swarm(session: Session, invitation: Invitation, seal: Seal) -> N
             "this host cannot check the invitation, because it does not know the operator who signed it; use one from "
             f"the machine that ran `tradetui init`, or remove {session.directory} and join again"
         )
+    # The invitation's own list of members proves nothing: it may omit a revocation, or name any key as an operator.
+    newest = RosterChain(known.first)
+    if is_founded and not all(map(newest.extend, (*known.changes, *invitation.changes[known.revision :]))):
+        raise SessionError(_OTHER_MEMBERS)
+    if not seal.is_by_operator(newest.roster):
+        raise SessionError("the invitation is not from a current operator of this host's swarm; ask for a new one")
 
 
-def _keys(roster: Roster) -> dict[int, bytes]:
-    return {entry.id: entry.public_key for entry in roster}
+def _keys(roster: Roster) -> dict[int, tuple[str, bytes]]:
+    return {entry.id: (entry.role, entry.public_key) for entry in roster}
 
 
 def _store_members(session: Session, invitation: Invitation) -> None:
@@ -257,7 +347,7 @@ def _store_members(session: Session, invitation: Invitation) -> None:
 
     chain.on_unstored = fail
     if not all(map(chain.extend, invitation.changes[chain.revision :])):
-        raise SessionError("the invitation's members do not follow from those that this host knows; ask for a new one")
+        raise SessionError(_OTHER_MEMBERS)
 
 
 def ask_to_join(
@@ -281,6 +371,7 @@ def ask_to_join(
         say(f"no --venue-keys was given, so the gateway needs {KEY_VARIABLE} and {SECRET_VARIABLE} when it starts")
     if role == "recorder" and not settings.on_alert:
         say("no --on-alert was given, so this recorder will send no alerts")
+    replace_shared_file(session.directory / _SEAL_FILE, msgspec.msgpack.encode(seal))
     request = JoinRequest(role, identity.public_key, address, seal)
     say(f"request fingerprint {fingerprint(request.digest)} ({role}{f' at {address}' if address else ''})")
     return encode_request(request, identity)

@@ -26,7 +26,7 @@ INVITATION_BYTES_MAX: Final = 512 * MIB
 _MAGIC: Final = b"tradetui invitation 1\n"
 _BANNER_BYTES_MAX: Final = 65_536
 """Maximum length of text before the invitation, such as a login banner printed by `ssh HOST tradetui invite`."""
-_SESSION_FILES: Final = ("instruments.json", "strategy", "market")
+SESSION_FILES: Final = ("instruments.json", "strategy", "market")
 
 
 class Input(msgspec.Struct, frozen=True):
@@ -93,7 +93,7 @@ def invitation_to(session: Session, chain: RosterChain) -> Invitation:
     withheld = {name: mask_url(values[name]) for name in URL_SETTINGS if mask_url(values[name]) != values[name]}
     files = {
         file.relative_to(session.directory).as_posix(): file.read_bytes()
-        for name in _SESSION_FILES
+        for name in SESSION_FILES
         for file in _files_of(session.directory / name)
         if file != session.pause_file
     }
@@ -166,10 +166,10 @@ def decode_invitation(data: bytes) -> tuple[Invitation, Seal]:
     is_safe = all(map(_is_file_name, names)) and set(invitation.inputs) <= set(INPUT_SETTINGS)
     for path in invitation.files:
         parts = PurePosixPath(path).parts
-        is_safe = is_safe and bool(parts) and parts[0] in (*_SESSION_FILES, "inputs") and all(map(_is_file_name, parts))
+        is_safe = is_safe and bool(parts) and parts[0] in (*SESSION_FILES, "inputs") and all(map(_is_file_name, parts))
     if not is_safe:
         raise SessionError("the invitation is refused: it names a file outside the folders that it may fill")
-    if private := set(invitation.settings).intersection(private_settings()):
+    if private := {*invitation.settings, *invitation.withheld}.intersection(private_settings()):
         raise SessionError(f"the invitation is refused: it sets {min(private)}, which only this host may set")
     return invitation, seal
 

@@ -113,6 +113,7 @@ def test_strategy_and_data_reach_a_host_which_is_told_what_it_will_run(
         {"files": {"keys/node-0.key": b""}},
         {"swarm": "../x"},
         {"settings": {"on_alert": "run this"}},
+        {"withheld": {"on_alert": "run this"}},
     ],
 )
 def test_an_invitation_cannot_reach_beyond_its_folders(operator: Session, changed: dict[str, object]) -> None:
