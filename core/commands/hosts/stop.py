@@ -2,12 +2,31 @@
 
 from __future__ import annotations
 
+import sys
+
 from rich.console import Console
 from rich.text import Text
 
-from core.runtime.consoles import print_error
+from core.runtime.consoles import PlainConsole, print_error
 from core.runtime.plain_text import plain
 from core.runtime.session import Session, SessionError, stop_session
+
+
+def confirm_stop(session: Session) -> None:
+    """Ask at the terminal, if there is one, before other hosts are stopped. Raises SessionError unless confirmed."""
+    if sys.stdin is None or not sys.stdin.isatty() or not session.is_spread():
+        return
+    from core.runtime.hosts.own_keys import usable_key_files
+
+    if not usable_key_files(session, "operator"):  # Without that key, only this host's processes are stopped.
+        return
+    name = plain(session.directory.name)
+    question = f"Stop {name} on all its hosts? Each must then be started again on that host. [y/N] "
+    PlainConsole(stderr=True).print(Text(question), end="", soft_wrap=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise SessionError(
+            f"nothing was stopped; `tradetui stop {name}` stops all hosts without asking, and --local only this one"
+        )
 
 
 async def stop(session: Session, console: Console, *, local: bool = False) -> bool:

@@ -75,12 +75,15 @@ def add_stop_command(commands: Commands) -> None:
 
 
 def _stop(arguments: argparse.Namespace, console: Console) -> int:
-    from core.commands.hosts.stop import stop
+    from core.commands.hosts.stop import confirm_stop, stop
 
     if (program := profiled_program(arguments.session)) is not None:
         asyncio.run(stop_program(program, console))
         return 0
-    return 0 if asyncio.run(stop(running_session(arguments.session), console, local=arguments.local)) else 1
+    session = running_session(arguments.session)
+    if arguments.session is None and not arguments.local:
+        confirm_stop(session)
+    return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
 
 
 def add_limits_command(commands: Commands) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import shutil
 from pathlib import Path
@@ -112,6 +113,29 @@ def test_stop_ends_the_nodes_before_the_gateway_and_names_who_is_left(session, r
     assert code == 1
     assert "node-0: not stopped: it did not respond" in out
     assert "node-0 may still be running" in err
+
+
+@pytest.mark.parametrize(
+    ("is_named", "is_terminal", "answer", "is_asked", "is_stopped"),
+    [
+        (False, True, "n\n", True, False),
+        (False, True, "", True, False),
+        (False, True, "yes\n", True, True),
+        (False, False, "n\n", False, True),
+        (True, True, "n\n", False, True),
+    ],
+)
+def test_stop_without_a_name_asks_at_a_terminal_before_it_stops_other_hosts(
+    session, capsys, monkeypatch, is_named, is_terminal, answer, is_asked, is_stopped
+):
+    host, typed = host_of(session, "operator-0"), io.StringIO(answer)
+    typed.isatty = lambda: is_terminal
+    monkeypatch.setattr("sys.stdin", typed)
+    monkeypatch.setattr("core.commands.swarm.arguments.running_session", lambda directory: host)
+    with served(session, monkeypatch) as swarm:
+        code, _, err = said(capsys, monkeypatch, "stop", *[str(host.directory)] * is_named)
+    assert ("on all its hosts?" in err) == is_asked
+    assert (code, len(swarm.stopped)) == ((0, len(MEMBERS)) if is_stopped else (2, 0))
 
 
 def test_the_members_of_a_session_from_elsewhere_are_not_contacted(session, run):
