@@ -55,6 +55,7 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.trust import confirm_trust
     from core.launch.start import start_swarm
     from core.runtime.hosts.admission import awaited
+    from core.runtime.hosts.systemd import logout_kills_processes
     from core.runtime.session import stop_session
 
     session = newest_session(arguments.session, console)
@@ -75,6 +76,12 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
     if failure:
         return 1
+    if logout_kills_processes():
+        warning = (
+            "systemd may end these processes when this login ends, because KillUserProcesses is on; stop them with "
+            f"`tradetui stop --local`, and run `sudo tradetui service {session.directory} --start`"
+        )
+        console.print(warning, style="yellow", highlight=False, markup=False, soft_wrap=True)
     for text in dict.fromkeys(awaited(session, role) for role in processes if session.is_joined and role != "venue"):
         if text:
             console.print(text, highlight=False, markup=False, soft_wrap=True)

@@ -7,6 +7,7 @@ import contextlib
 import functools
 import os
 import socket
+import subprocess
 import sys
 from typing import Final
 
@@ -21,6 +22,20 @@ _PRIORITY: Final = {Severity.ERROR: 3, Severity.WARNING: 4, Severity.INFO: 6}
 def is_service() -> bool:
     """Return whether a service manager waits for this process's notifications."""
     return bool(os.environ.get("NOTIFY_SOCKET"))
+
+
+def logout_kills_processes() -> bool:
+    """Return whether this process belongs to a login, and logind has `KillUserProcesses` on (logind.conf(5)).
+    The default depends on how systemd was built, so logind is asked instead of reading its files."""
+    logind = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
+    if "XDG_SESSION_ID" not in os.environ:
+        return False
+    try:
+        command = ("busctl", "get-property", *logind, "KillUserProcesses")
+        response = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=2, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return response.stdout.split() == [b"b", b"true"]
 
 
 def notify(*lines: str) -> None:

@@ -256,3 +256,18 @@ def test_a_command_does_not_guess_which_of_two_swarms_is_meant(on: Run, tmp_path
         init_swarm(load_settings(), tmp_path / "laptop" / "sessions" / name)
     code, _, err = on("laptop", command)
     assert (code, "several swarms (trial, desk), so nothing was done" in err) == (2, True)
+
+
+@pytest.mark.parametrize(("setting", "is_warned"), [("true", True), ("false", False)])
+def test_start_warns_if_the_logout_will_end_its_processes(
+    on: Run, operator: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str, is_warned: bool
+) -> None:
+    host = asyncio.run(found_swarm(operator, FOUNDERS))["node-0"]
+    (tmp_path / "busctl").write_text(f'#!/bin/sh\n[ "$5" = KillUserProcesses ] && echo b {setting}\n', encoding="utf-8")
+    (tmp_path / "busctl").chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("XDG_SESSION_ID", "7")
+    monkeypatch.setattr("core.launch.start.start_swarm", Mock())
+    monkeypatch.setattr("core.commands.hosts.start._wait_until_up", Mock(return_value=""))
+    code, out, _ = on("laptop", "start", str(host.directory), "--trust")
+    assert (code, "KillUserProcesses is on" in out) == (0, is_warned)
