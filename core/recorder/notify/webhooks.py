@@ -78,6 +78,10 @@ def alert_request(url: str, body: dict[str, object], chosen: str = "auto") -> ur
         return request
     if form == "discord":
         values = {"content": _defused(text), "allowed_mentions": {"parse": []}}
+        # Without `wait=true`, Discord reports success even for a message that it did not save.
+        parts = urlsplit(url)
+        others = [each for each in parts.query.split("&") if each.partition("=")[0] not in ("", "wait")]
+        url = parts._replace(query="&".join([*others, "wait=true"])).geturl()
     elif form == "telegram":
         chat = parse_qs(urlsplit(url).query).get("chat_id")
         if not chat:

@@ -69,6 +69,14 @@ def test_discord_and_telegram_get_their_own_fields(hook):
     assert "?chat_id=ID" in asyncio.run(deliver(f"{hook.url}/x", BODY, "telegram")).failure
 
 
+@pytest.mark.parametrize(
+    ("query", "sent"), [("", "wait=true"), ("?thread_id=5", "thread_id=5&wait=true"), ("?wait=false", "wait=true")]
+)
+def test_discord_is_asked_to_confirm_that_it_saved_the_message(hook, query, sent):
+    asyncio.run(deliver(f"{hook.url}/x{query}", BODY, "discord"))
+    assert [request.path.partition("?")[2] for request in hook.requests] == [sent]
+
+
 def test_ntfy_gets_plain_text_with_a_priority(hook):
     asyncio.run(deliver(f"{hook.url}/topic", BODY, "ntfy"))
     (request,) = hook.requests
