@@ -1,7 +1,8 @@
 """Chooses the HTTP proxy that the environment names for a URL, and opens TCP connections through it.
 
-The variables are read as curl and pip read them. Tunnels use CONNECT (RFC 9110, section 9.3.6), so TLS runs from this
-process to the server. A proxy's user name and password exist only in `Proxy.authorization`, never in a message.
+Unlike in curl, upper-case `HTTP_PROXY` applies too, and a proxy without a port has its scheme's port instead of 1080.
+Tunnels use CONNECT (RFC 9110, section 9.3.6), so TLS runs from this process to the server. A proxy's user name and
+password exist only in `Proxy.authorization`, never in a message.
 """
 
 from __future__ import annotations

@@ -29,6 +29,11 @@ def test_the_most_specific_variable_is_used(url: str, names: str, chosen: str | 
     assert (proxy and (proxy.variable, proxy.address)) == (chosen and (chosen, "http://proxy.example:3128"))
 
 
+@pytest.mark.parametrize(("value", "port"), [("proxy.example", 80), ("https://proxy.example", 443)])
+def test_a_proxy_without_a_port_has_the_port_of_its_scheme(value: str, port: int) -> None:
+    assert proxy_for("http://a.example", {"HTTP_PROXY": value}).port == port
+
+
 def test_an_empty_variable_in_lower_case_turns_the_proxy_off() -> None:
     assert proxy_for("https://a.example", {"https_proxy": "", "HTTPS_PROXY": "proxy.example"}) is None
 
