@@ -20,6 +20,39 @@ from core.state.limits import Limits, price_band
 
 JUMP: Final = 4.0
 """A price change by this factor between two quotes halts trading. It is above 2, as a crash can halve a price."""
+BACKLOG_S: Final = 5.0
+"""For this long after a gap, a stream may still deliver quotes that were buffered before it."""
+
+
+class JumpWatch:
+    """Calls `jumped` with a message when a price changes by the factor `JUMP` or more between two quotes.
+
+    Quotes are compared across a gap in the stream only if this gateway was active at both. While a standby heard
+    nothing, the active gateway watched the prices, and trading may have followed them in small steps.
+    """
+
+    def __init__(
+        self, market: LiveMarket, books: LiveBooks, jumped: Callable[[str], None], is_active: Callable[[], bool]
+    ) -> None:
+        self._market = market
+        self._books = books
+        self._jumped = jumped
+        self._is_active = is_active
+        self._last: dict[int, tuple[int, int, float, bool]] = {}
+        """By instrument: the last bid and ask in ticks, their monotonic time, and whether the gateway was active."""
+
+    def on_quote(self, instrument: int, bids: Sequence[Level], asks: Sequence[Level]) -> None:
+        if not bids or not asks:
+            return
+        bid, ask, is_active = bids[0][0], asks[0][0], self._is_active()
+        quote = bid, ask, time.monotonic(), is_active
+        last_bid, last_ask, last_s, was_active = self._last.get(instrument, quote)
+        self._last[instrument] = quote
+        is_comparable = (was_active and is_active) or last_s > self._books.gap_s + BACKLOG_S
+        if is_comparable and (ask * JUMP <= last_bid or bid >= last_ask * JUMP):
+            spec = self._market.spec
+            before, now = (f"{price * spec.tick_sizes[instrument]:,.10g}" for price in (last_bid, bid))
+            self._jumped(f"{spec.symbols[instrument]} jumped from {before} to {now} between two quotes")
 
 
 class LiveQuotes:
@@ -38,21 +71,7 @@ class LiveQuotes:
         self.books = books
         self._limits = limits
         self._clock_ms = clock_ms
-        self._jumped = jumped
-        self._last: dict[int, tuple[int, int]] = {}
-        """The last best bid and ask in ticks by instrument; kept across reconnects."""
-        books.quoted = self._look
-
-    def _look(self, instrument: int, bids: Sequence[Level], asks: Sequence[Level]) -> None:
-        if not bids or not asks:
-            return
-        bid, ask = bids[0][0], asks[0][0]
-        last_bid, last_ask = self._last.get(instrument, (bid, ask))
-        self._last[instrument] = (bid, ask)
-        if ask * JUMP <= last_bid or bid >= last_ask * JUMP:
-            spec = self._market.spec
-            before, now = (f"{price * spec.tick_sizes[instrument]:,.10g}" for price in (last_bid, bid))
-            self._jumped(f"{spec.symbols[instrument]} jumped from {before} to {now} between two quotes")
+        books.quoted = JumpWatch(market, books, jumped, lambda: True).on_quote
 
     def denials(self, requests: Sequence[OrderRequest]) -> dict[str, str]:
         """Return the reason by client order id for each order that must not be sent."""

@@ -17,7 +17,7 @@ from core.gateway.generations.parts import GatewayParts, Signers, SwarmLink
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, GatewayToggles, LimitsGate, TradingGate
 from core.gateway.kill_switch import KillSwitch
-from core.gateway.live_quotes import LiveQuotes
+from core.gateway.live_quotes import JumpWatch, LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_desk import ids_in
 from core.gateway.order_trace import EvidenceAnswers, OrderTrace, TraceAnswers, VenueTimes
@@ -148,7 +148,9 @@ class GatewayProcess:
         books = LiveBooks(
             source, count, 1, market.step_ms, partial(self._feed.event, Severity.WARNING), listings=listings
         )
-        return LiveQuotes(market, books, lambda: limits.limits, source.clock.now_ms, self._switch.pull)
+        quotes = LiveQuotes(market, books, lambda: limits.limits, source.clock.now_ms)
+        books.quoted = JumpWatch(market, books, self._switch.pull, lambda: self._failover.active is not None).on_quote
+        return quotes
 
     async def start(self) -> None:
         """Bind the socket. The venue is connected in the background, once this gateway is appointed."""

@@ -51,6 +51,8 @@ class LiveBooks:
         self._heard_s = 0.0
         self._problem = ""
         self.changes = 0
+        self.gap_s = 0.0
+        """The last monotonic time at which the stream was lost, or delivered again after a silence."""
         self.quoted: BookTeller = lambda instrument, bids, asks: None
 
     @property
@@ -100,11 +102,14 @@ class LiveBooks:
         self.quoted(instrument, bids, asks)
 
     def _heard(self) -> None:
+        if not self.is_fresh:
+            self.gap_s = time.monotonic()
         self._heard_s = time.monotonic()
         self._problem = ""
 
     def _lost(self, reason: str) -> None:
         self._books = [NO_BOOK] * len(self._books)  # changes during the outage are lost
+        self.gap_s = time.monotonic()
         self.changes += 1
         if reason != self._problem:
             self._problem = reason

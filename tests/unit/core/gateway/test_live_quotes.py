@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
-from core.gateway.live_quotes import LiveQuotes
+from core.gateway.live_quotes import JumpWatch, LiveQuotes
 from core.market.live.books import LiveBooks
 from core.model.orders import OrderRequest, TimeInForce
 from core.model.records import OrderRow, OrderState
@@ -63,6 +65,44 @@ def test_a_price_that_is_another_one_after_the_link_was_lost_is_told(bid: int, a
     books._told(0, [(bid, 5)], [(ask, 5)])
     books._told(0, [(bid, 5)], [(ask, 5)])
     assert jumps == said
+
+
+@pytest.mark.parametrize(
+    ("was_active", "is_active", "gap", "halts"),
+    [
+        (False, False, "none", True),
+        (False, False, "lost", False),
+        (False, False, "frozen", False),
+        (False, False, "frozen with a backlog", False),
+        (False, True, "lost", False),
+        (True, False, "frozen", False),
+        (True, True, "frozen", True),
+    ],
+)
+def test_only_a_gateway_that_stayed_active_compares_prices_across_a_gap(
+    monkeypatch: pytest.MonkeyPatch, was_active: bool, is_active: bool, gap: str, halts: bool
+) -> None:
+    gateway, jumps = SimpleNamespace(now_s=100.0, is_active=was_active), list[str]()
+    for module in ("core.gateway.live_quotes", "core.market.live.books"):
+        monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: gateway.now_s))
+    books = LiveBooks(Exchange(MARKET), 2, 1, STEP_MS, lambda text: None)
+    books.quoted = JumpWatch(MARKET, books, jumps.append, lambda: gateway.is_active).on_quote
+
+    def quote(bid: int) -> None:
+        gateway.now_s += 1
+        books._heard()
+        books._told(0, [(bid, 5)], [(bid + 2, 5)])
+
+    for _ in range(10):
+        quote(10_000)
+    if gap == "lost":
+        books._lost("cut")
+    gateway.now_s += 30 * gap.startswith("frozen")
+    if gap.endswith("backlog"):
+        quote(10_001)
+    gateway.is_active = is_active
+    quote(60_000)
+    assert len(jumps) == halts
 
 
 def test_denials_are_counted_by_reason_whatever_their_figures_are() -> None:
