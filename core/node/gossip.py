@@ -48,6 +48,8 @@ class Topic(IntEnum):
     """SHA-256 of the user's strategy; not published if the built-in agents trade."""
     GATEWAY_LINK = 4
     """One byte: 1 while the node reaches the gateway."""
+    FAILED_STRATEGIES = 5
+    """One byte: how many of the user's strategies did not load on the node, or have failed at every step."""
 
 
 class Liveness(NamedTuple):
@@ -182,6 +184,13 @@ class NodeGossip:
         said = (each for each in self._gossip.entries() if each.key == Topic.GATEWAY_LINK and each.value == b"\x01")
         heard = {each.origin: self._gossip.heard_at(each.origin) for each in said if each.origin != self._node}
         return {peer for peer, heard_s in heard.items() if heard_s is not None and now - heard_s < LIVE_S}
+
+    def publish_failed_strategies(self, count: int) -> None:
+        self._gossip.publish(Topic.FAILED_STRATEGIES, bytes([min(count, 255)]))
+
+    def failed_strategies(self, peer: int) -> int:
+        """Return how many strategies have never worked on `peer`; 0 if it does not report that, as in release 0.3."""
+        return int.from_bytes(self._gossip.value(peer, Topic.FAILED_STRATEGIES) or b"")
 
     def rules_known(self) -> dict[int, int]:
         """Return the newest log version that each node supports, omitting nodes that have sent no gossip."""

@@ -47,7 +47,7 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.prices import Prices, RecordedPrices
-from core.node.resignation import ResignationPolicy, resign_when_unfit
+from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
@@ -426,11 +426,10 @@ class Node(FormerNodeMethods):
         self._spawn(self._gossip.run())
         self._spawn(self._backfill.serve_forever())
         self._spawn(self._backfill.fetch_forever())
-        self._spawn(
-            resign_when_unfit(
-                self._resignation, self._state, self._agreement, self._gossip, self._gateways, self._event
-            )
-        )
+        shared = self._resignation, self._state, self._agreement, self._gossip
+        self._spawn(resign_when_unfit(*shared, self._gateways, self._event))
+        if self._trader.strategies:
+            self._spawn(resign_without_strategy(*shared, lambda: self._trader.strategies, self._event))
         if isinstance(self._prices, LivePrices):
             self._spawn(self._prices.run())
             self._spawn(self._prepare_forever(self._prices))

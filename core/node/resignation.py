@@ -1,8 +1,9 @@
 """Decides when a leader that cannot do its job hands over to another node. Times are monotonic seconds.
 
-A leader resigns in two cases:
+A leader resigns in three cases:
 
 - It cannot reach the gateway, and f + 1 other voters can. When the gateway is down for everybody, nobody resigns.
+- A strategy did not load or has failed at every step, and f + 1 other voters have fewer such strategies.
 - Cycle after cycle, the other nodes veto all its orders for a reason that another leader may not share, such as its
   clock. Each node gets one turn. If all of them are vetoed, the last one stays, and the next round of turns begins
   only after `FIRST_ROUND_S`, then after twice that time, and so on.
@@ -14,10 +15,11 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from core.model.node_status import StrategyStatus
 from core.model.proposals import Veto, veto_quorum
 from core.model.records import Severity
 from core.node.agreement import Agreement
@@ -95,6 +97,7 @@ class ResignationPolicy(LogFollower):
         self._round_ends_s = 0.0
         self._has_turn = True
         self._cut_since_s: float | None = None
+        self._failing_since_s: float | None = None
         self._again_s = 0.0
         self._attempts = 0
 
@@ -168,6 +171,24 @@ class ResignationPolicy(LogFollower):
             return self._resign(untried, reason, now_s)
         return None
 
+    def check_strategies(
+        self, now_s: float, faults: Sequence[str], voters: Sequence[int], failed: Mapping[int, int]
+    ) -> Resignation | None:
+        """Return a resignation if one is due because other nodes run more of the user's strategies.
+
+        `faults` has the error of each strategy that has never worked here, and is empty unless this node leads.
+        `failed` has the number of such strategies for each live peer that reaches the gateway.
+        """
+        able = [voter for voter in voters if failed.get(voter, len(faults)) < len(faults)]
+        if len(able) < veto_quorum(len(voters)):
+            self._failing_since_s = None
+        elif self._failing_since_s is None:
+            self._failing_since_s = now_s
+        if self._failing_since_s is None or now_s < max(self._again_s, self._failing_since_s + PATIENCE_S):
+            return None
+        untried = [voter for voter in able if voter not in self._tried]
+        return self._resign(untried or able, f"its strategy fails, unlike on {len(able)} nodes: {faults[0]}", now_s)
+
     def _resign(self, candidates: Sequence[int], reason: str, now_s: float) -> Resignation:
         """Choose a successor. A transfer of leadership can fail, so each attempt picks the next candidate."""
         successor = candidates[self._attempts % len(candidates)]
@@ -196,8 +217,30 @@ async def resign_when_unfit(
             voters=state.membership.voters,
             connected=gossip.peers_with_gateway_link(),
         )
-        if due is not None:
-            event(Severity.WARNING, f"resigning as leader: {due.reason}")
-            # These errors mean that a handover or an epoch change is in progress. The policy retries if needed.
-            with contextlib.suppress(RuntimeError, ValueError):
-                agreement.shell.resign(due.successor)
+        _hand_over(due, agreement, event)
+
+
+async def resign_without_strategy(
+    policy: ResignationPolicy,
+    state: SwarmState,
+    agreement: Agreement,
+    gossip: NodeGossip,
+    strategies: Callable[[], Sequence[StrategyStatus]],
+    event: Callable[[Severity, str], None],
+) -> None:
+    """Gossip how many strategies have never worked here, and resign when `policy` requires. Runs on every node."""
+    while True:
+        faults = [each.fault for each in strategies() if each.fault and each.silent == each.steps]
+        gossip.publish_failed_strategies(len(faults))
+        own = faults if agreement.leads() else []
+        failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
+        _hand_over(policy.check_strategies(time.monotonic(), own, state.membership.voters, failed), agreement, event)
+        await asyncio.sleep(CHECK_INTERVAL_S)
+
+
+def _hand_over(due: Resignation | None, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:
+    if due is not None:
+        event(Severity.WARNING, f"resigning as leader: {due.reason}")
+        # These errors mean that a handover or an epoch change is in progress. The policy retries if needed.
+        with contextlib.suppress(RuntimeError, ValueError):
+            agreement.shell.resign(due.successor)

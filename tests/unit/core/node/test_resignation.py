@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import Any, cast
+from unittest.mock import Mock, call
 
 import pytest
 
+from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
-from core.node.resignation import FIRST_ROUND_S, ResignationPolicy
+from core.node.resignation import FIRST_ROUND_S, ResignationPolicy, resign_without_strategy
 from core.state.entries import Applied, DecisionBatch, sum_of
 from net.messages import Mode
 from net.simulation.cluster import Cluster
@@ -67,6 +70,52 @@ def test_when_everybody_is_vetoed_each_gets_one_turn_per_round() -> None:
 @pytest.mark.parametrize(("veto", "own"), [(Veto.DAILY_LOSS, b""), (Veto.POSITION_LIMIT, bytes([Veto.POSITION_LIMIT]))])
 def test_a_veto_that_any_leader_would_get_costs_no_leader(veto: Veto, own: bytes) -> None:
     assert leaders(60, dict.fromkeys(VOTERS, veto), set(VOTERS), own) == [0]
+
+
+@pytest.mark.parametrize(
+    ("failed", "led"),
+    [
+        ((1, 0, 0, 0), [0, 1]),
+        ((1, 1, 0, 0), [0, 2]),
+        ((2, 2, 1, 1), [0, 2]),
+        ((1, 1, 1, 0), [0]),
+        ((1, 1, 1, 1), [0]),
+        ((0, 1, 1, 1), [0]),
+    ],
+)
+def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple[int, ...], led: list[int]) -> None:
+    policies, seen = [ResignationPolicy(node) for node in VOTERS], [0]
+    for now in range(60):
+        leader = seen[-1]
+        peers = {node: count for node, count in enumerate(failed) if node != leader}
+        if due := policies[leader].check_strategies(now, ["no module"] * failed[leader], VOTERS, peers):
+            assert due.reason.endswith("no module")
+            seen.append(due.successor)
+    assert seen == led
+
+
+@pytest.mark.parametrize(
+    ("steps", "silent", "fault", "failed"),
+    [(0, 0, "no module", 1), (9, 9, "no file", 1), (9, 8, "slow", 0), (0, 0, "", 0)],
+)
+def test_a_node_gossips_and_resigns_only_for_a_strategy_that_never_worked(
+    monkeypatch: pytest.MonkeyPatch, steps: int, silent: int, fault: str, failed: int
+) -> None:
+    monkeypatch.setattr("core.node.resignation.PATIENCE_S", 0.0)
+    state, agreement, gossip = Mock(), Mock(), Mock()
+    state.membership.voters = VOTERS
+    gossip.peers_with_gateway_link.return_value, gossip.failed_strategies.return_value = {2, 3}, 0
+    status = StrategyStatus("Own", "", steps, silent, fault, 0)
+
+    async def check_once() -> None:
+        watch = resign_without_strategy(ResignationPolicy(0), state, agreement, gossip, lambda: [status], Mock())
+        task = asyncio.create_task(watch)
+        await asyncio.sleep(0)
+        task.cancel()
+
+    asyncio.run(check_once())
+    gossip.publish_failed_strategies.assert_called_once_with(failed)
+    assert agreement.shell.resign.call_args_list == [call(2)] * failed
 
 
 def test_denied_cycles_are_reported_until_an_order_is_accepted() -> None:
