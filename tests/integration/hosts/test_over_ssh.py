@@ -16,12 +16,12 @@ import pytest
 from net.identity import Identity
 from tests.support.chaos import judge
 from tests.support.hosts.host import Host
+from tests.support.hosts.manual import documented
 from tests.support.hosts.market import Exchange
 from tests.support.hosts.network import Network
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.ssh import SSH_TOOLS, Ssh, pull_the_plug
 from tests.support.hosts.swarm import give_credentials, session_of, write_settings
-from tests.support.paths import REPOSITORY
 
 ROLES = {"n": "node", "g": "gateway", "r": "recorder", "s": "operator", "l": "operator"}
 """By the first letter of a host's name."""
@@ -32,14 +32,6 @@ SUCCESSORS = dict(
     zip((*FIRST, "laptop"), ("n4", "n5", "n6", "n7", "g2", "g3", "r2", "r3", "spare2", "laptop2"), strict=True)
 )
 ALERTS, NOTIFY = Path("/run/alerts"), Path("/run/notify")
-
-
-def documented(part: str) -> str:
-    """Return the one command of docs/hosts.md that contains `part`."""
-    page = (REPOSITORY / "docs" / "hosts.md").read_text(encoding="utf-8")
-    blocks = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
-    (line,) = (each.strip() for each in re.sub(r"\\\n\s*", "", blocks).splitlines() if part in each)
-    return line
 
 
 def admission(name: str) -> str:
