@@ -241,6 +241,21 @@ class OrderJournal:
         name = found[0][0] if found else self._search_archive(lambda archive: archive.name_of_venue_id(venue_order_id))
         return None if name is None else self.order(name)
 
+    def order_at_venue(self, instrument: int, venue_order_id: int) -> Order | None:
+        """Return an instrument's order with this venue id. A venue may use the same id in other instruments."""
+        query = "orders WHERE venue_order_id = ? AND venue_order_id != 0 AND instrument = ?"
+        with self._mutex:
+            if found := self._select(query, venue_order_id, instrument):
+                return self._order(found[0])
+            order = self.order_of_venue_id(venue_order_id)
+            if order is None or order.request.instrument == instrument:
+                return order
+            # The archive's index holds one order per id, so this rare case searches the whole archive.
+            archived = (row for segment in self._segments() for row in segment.orders.values())
+            key = (instrument, venue_order_id)
+            name = next((row[0] for row in archived if (row[1], row[rows.ORDER_VENUE_ID]) == key), None)
+        return None if name is None else self.order(name)
+
     def orders_in(self, states: Iterable[OrderState]) -> list[Order]:
         """Return every order in one of these states. For a final state, this reads the whole archive."""
         wanted = set(states)

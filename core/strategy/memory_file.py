@@ -44,12 +44,20 @@ class LessonFile:
 
     In WAL mode with synchronous=NORMAL, a commit is one write without fsync: a power cut may lose the last lessons, but
     cannot corrupt the file. A checkpoint needs an fsync, so a separate thread runs checkpoints on its own connection.
+    Before SQLite 3.51.3, a commit during another connection's checkpoint can corrupt the file, so rows that arrive
+    during a checkpoint wait in memory for the next write.
     """
 
     def __init__(self, path: Path, capacity: int, dimensions: int, agents: int) -> None:
         """Open or create the file. Raises MemoryFileError if that fails, or if the stored vectors have other sizes."""
         self._path = path
         self._commits = 0
+        self._turn = threading.Lock()
+        """Held during each commit and each checkpoint."""
+        self._waiting: dict[int, Row] = {}
+        """The rows that a checkpoint has delayed, by slot."""
+        self._must_clear = False
+        """Whether a delayed write has to delete all stored rows first."""
         self._due = threading.Event()
         self._closed = threading.Event()
         self.problem = ""
@@ -88,9 +96,11 @@ class LessonFile:
 
     def load(self) -> list[Row]:
         """Return all rows, oldest first."""
+        self._flush()
         return self._connection.execute("SELECT * FROM lesson ORDER BY serial").fetchall()
 
     def count(self) -> int:
+        self._flush()
         return int(self._connection.execute("SELECT count(*) FROM lesson").fetchone()[0])
 
     def write(self, rows: Sequence[Row], moved: bool = False) -> None:
@@ -98,6 +108,22 @@ class LessonFile:
 
         Never waits for a lock. Raises MemoryFileError if the write fails; nothing is written then.
         """
+        by_slot = ({} if moved else self._waiting) | {row[0]: row for row in rows}
+        if not self._turn.acquire(blocking=False):
+            self._waiting, self._must_clear = by_slot, moved or self._must_clear
+            return
+        try:
+            self._commit(list(by_slot.values()), moved or self._must_clear)
+        finally:
+            self._turn.release()
+
+    def _flush(self) -> None:
+        """Write the delayed rows, waiting for a running checkpoint. Raises MemoryFileError."""
+        if self._waiting or self._must_clear:
+            with self._turn:
+                self._commit(list(self._waiting.values()), self._must_clear)
+
+    def _commit(self, rows: Sequence[Row], moved: bool) -> None:
         try:
             self._connection.execute("BEGIN IMMEDIATE")
             if moved:
@@ -113,6 +139,7 @@ class LessonFile:
                 f"the trade memory {self._path} cannot be written: {error}; free disk space, or stop the process that "
                 "locks it"
             ) from error
+        self._waiting, self._must_clear = {}, False
         self._commits += 1
         if self._commits % CHECKPOINT_EVERY_COMMITS == 0:
             self._due.set()
@@ -126,7 +153,8 @@ class LessonFile:
                 if self._closed.is_set():
                     return
                 try:
-                    with_own.execute("PRAGMA wal_checkpoint(PASSIVE)")
+                    with self._turn:
+                        with_own.execute("PRAGMA wal_checkpoint(PASSIVE)")
                     self.problem = ""
                 except sqlite3.Error as error:
                     self.problem = f"the trade memory {self._path}: checkpoint failed: {error}"
@@ -140,7 +168,8 @@ class LessonFile:
         self._closed.set()
         self._due.set()
         self._thread.join(timeout=10.0)
-        with contextlib.suppress(sqlite3.Error):
+        with contextlib.suppress(sqlite3.Error, MemoryFileError):
+            self._flush()
             # If this fails, SQLite recovers the write-ahead log when the file is next opened.
             self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         self._connection.close()

@@ -31,6 +31,7 @@ from core.gateway.storage.rows import (
     sealed,
 )
 from core.model.orders import FINAL
+from net.storage.files import SQLITE_FULL_SYNC
 
 TOTALS_KEY: Final = "archived"
 """Name of the archive's totals in the journal's `meta` table."""
@@ -67,6 +68,7 @@ class Archiver:
         # A power cut may undo the last commits. That is safe: the rows are then archived again.
         self._db.execute("PRAGMA synchronous = NORMAL")
         self._db.execute("PRAGMA wal_autocheckpoint = 0")
+        self._db.execute(SQLITE_FULL_SYNC)  # each connection has its own setting, and this one makes checkpoints
 
     def close(self) -> None:
         self._db.close()
@@ -140,8 +142,10 @@ class Archiver:
             with self._lock, self._db:
                 self._db.executemany("DELETE FROM costs WHERE instrument = ? AND trade_id = ?", fills)
                 self._db.execute("DELETE FROM reports WHERE sequence <= ?", (chunk[-1][0],))
-        # Checkpoint here, so that the next order's commit does not have to copy these pages.
-        self._db.execute("PRAGMA wal_checkpoint(PASSIVE)")
+        # Checkpoint here, so that the next order's commit does not have to copy these pages. Hold the lock: in SQLite
+        # before 3.51.3, a checkpoint that races with another connection's commit can lose that commit.
+        with self._lock:
+            self._db.execute("PRAGMA wal_checkpoint(PASSIVE)")
 
     def _note_orders_after(self, sequence: int, names: set[str]) -> int:
         """Add the orders with reports after `sequence` to `names`, and return the last sequence number."""

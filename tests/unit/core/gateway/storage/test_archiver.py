@@ -7,6 +7,7 @@ from contextlib import closing
 from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -103,3 +104,37 @@ def test_opening_reads_no_segment_and_a_damaged_one_is_detected_when_read(tmp_pa
         assert journal.traded(2) == traded
         with pytest.raises(JournalDamagedError, match=r"\.zst is damaged"):
             journal.order("tt-3")
+
+
+@pytest.mark.parametrize("segment_reports", [1, 100])
+def test_instruments_may_share_a_venue_order_id(tmp_path: Path, segment_reports: int) -> None:
+    with closing(OrderJournal(tmp_path, "NORMAL", segment_reports)) as journal:
+        for at in range(4):
+            request = OrderRequest(f"tt-{at}", at, 1, 9, 100, TimeInForce.IOC, at, 1, at, 0)
+            report = ExecutionReport(f"tt-{at}", S.EXPIRED, 0, 0, 0, 0, 0, "", 5, at + 1, at, 1, 1, at, 0)
+            journal.write([Order(request, S.EXPIRED, venue_order_id=77)], [report])
+            journal.finish_archiving()
+        found = [journal.order_at_venue(at, 77) for at in range(5)]
+    assert [order and order.request.client_order_id for order in found] == ["tt-0", "tt-1", "tt-2", "tt-3", None]
+
+
+def test_the_archiver_checkpoints_under_the_journal_s_lock_and_with_a_full_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    checkpoints: list[tuple[bool, int]] = []
+    run = Archiver.run
+
+    def watched(self: Archiver, *arguments: Any) -> None:
+        full_sync = self._db.execute("PRAGMA fullfsync").fetchone()[0]
+
+        def note(statement: str) -> None:
+            if "wal_checkpoint" in statement:
+                checkpoints.append((self._lock._is_owned(), full_sync))  # type: ignore[attr-defined]
+
+        self._db.set_trace_callback(note)
+        run(self, *arguments)
+
+    monkeypatch.setattr(Archiver, "run", watched)
+    with closing(OrderJournal(tmp_path, "NORMAL", SEGMENT)) as journal:
+        trade(journal)
+    assert set(checkpoints) == {(True, 1)}
