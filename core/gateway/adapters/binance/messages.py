@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from itertools import accumulate
@@ -190,8 +191,8 @@ class BinanceMessages:
         steps = [(scale.quantum, self._pairs[0][1])]
         steps += [(lot, base) for lot, (base, _) in zip(scale.lots, self._pairs, strict=True)]
         exact = [in_steps(totals.get(asset, nothing), step) for step, asset in steps]
-        cash, *lots = (int(count) for count in exact)
-        return checked_balances(Balances(cash, tuple(lots), tuple(count - int(count) for count in exact)))
+        cash, *lots = map(math.floor, exact)
+        return checked_balances(Balances(cash, tuple(lots), tuple(count - math.floor(count) for count in exact)))
 
     def _trade(
         self,

@@ -6,6 +6,7 @@ rounded on the way.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
@@ -177,8 +178,8 @@ class CcxtMessages:
             return checked_balances(Balances(self.cash_quanta(cash), tuple(lots)))
         steps = (scale.quantum, *scale.lots)
         exact = [in_steps(decimal_of(amount), step) for amount, step in zip((cash, *held), steps, strict=True)]
-        quanta, *whole = (int(count) for count in exact)
-        return checked_balances(Balances(quanta, tuple(whole), tuple(count - int(count) for count in exact)))
+        quanta, *whole = map(math.floor, exact)
+        return checked_balances(Balances(quanta, tuple(whole), tuple(count - math.floor(count) for count in exact)))
 
     def account_trade(self, row: Mapping[str, Any]) -> AccountTrade:
         side = 1 if row["side"] == "buy" else -1
