@@ -24,7 +24,7 @@ from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
-from core.state.entries import encode_reports, encode_toggle_change
+from core.state.entries import ReportBatch, encode_reports, encode_toggle_change
 from core.state.machine import SwarmState
 from core.state.signed_changes import CONSENSUS_OF, ToggleChange, TradingState
 from core.state.snapshot import is_proven
@@ -33,6 +33,8 @@ from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 CHANGES_QUEUED_MAX = 64
 CHECK_INTERVAL_S = 0.05
 REPORTS_TIMEOUT_S = 2.0
+REPORTS_INTERVAL_S = 1.0
+"""Interval between requests for reports while no cycle runs. The account can change without an order."""
 TROUBLE_AGAIN_S = 1.0
 """Delay before orders are sent again to a gateway that could not accept them."""
 SWITCH_TIMEOUT_S = 10.0
@@ -95,6 +97,7 @@ class Leader:
         """Toggle changes that wait for the next cycle boundary."""
         self._task: asyncio.Task[None] | None = None
         self._next_start = 0.0
+        self._next_request_s = 0.0
         self.cycles_max = settings.cycles
         """Number of cycles after which trading stops; 0 means no limit. A client that has lost some cycle records
         raises the number with `Control.CYCLES`."""
@@ -256,6 +259,8 @@ class Leader:
                 if self._state.open_decisions:  # the next decisions should take these fills into account
                     await self._commit_reports()
                     self._cycle.learn()
+                else:
+                    await self._poll_reports()
                 await asyncio.wait({coming}, timeout=CHECK_INTERVAL_S)
             return coming.result()
         finally:
@@ -273,6 +278,8 @@ class Leader:
             waited = True
             if self._state.open_decisions and self.venue is VenueState.CONNECTED:
                 await self._commit_reports()
+            else:
+                await self._poll_reports()
             await asyncio.sleep(CHECK_INTERVAL_S)
             if rest.is_outage and self.venue is VenueState.CONNECTED:
                 await self._reconcile()
@@ -426,6 +433,16 @@ class Leader:
             raise GatewayAwayError(f"venue is {self.venue.value}")
         await self._commit_reports(once=True)
 
+    async def _poll_reports(self) -> None:
+        """Commit the reports that have arrived, and request more now and then. Never wait for the gateway."""
+        if self.venue is not VenueState.CONNECTED:
+            return
+        if (batch := self._orders.take_reports(self._state.last_report)) is not None:
+            await self._commit_batch(batch)
+        if time.monotonic() >= self._next_request_s:
+            self._next_request_s = time.monotonic() + REPORTS_INTERVAL_S
+            self._orders.request_reports(self._state.last_report)
+
     async def _commit_reports(self, *, once: bool = False) -> None:
         while self.venue is VenueState.CONNECTED:
             batch = self._orders.take_reports(self._state.last_report)
@@ -439,20 +456,24 @@ class Leader:
                     self._event(Severity.WARNING, "the gateway sent no order reports in time; retrying")
                     continue
                 batch = self._orders.take_reports(self._state.last_report)
-            payloads = [] if self._single_round is None else self._single_round.take_unlogged()
-            if batch is not None:
-                payloads.append(encode_reports(batch, self._state.toggles.serialization))
-            try:
-                if len(payloads) > 1:
-                    await self._agreement.agree(payloads, None)
-                elif payloads:
-                    await self._agreement.commit(payloads[0])
-            except RefusedError as error:
-                text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
-                self._event(Severity.ERROR, text)
-                await asyncio.sleep(REPORTS_TIMEOUT_S)
+            await self._commit_batch(batch)
             if once or batch is None:
                 return
+
+    async def _commit_batch(self, batch: ReportBatch | None) -> None:
+        """Commit `batch`, after any opinions that the log still lacks."""
+        payloads = [] if self._single_round is None else self._single_round.take_unlogged()
+        if batch is not None:
+            payloads.append(encode_reports(batch, self._state.toggles.serialization))
+        try:
+            if len(payloads) > 1:
+                await self._agreement.agree(payloads, None)
+            elif payloads:
+                await self._agreement.commit(payloads[0])
+        except RefusedError as error:
+            text = f"the gateway's reports were rejected, retrying: {error}; check that its key matches the roster"
+            self._event(Severity.ERROR, text)
+            await asyncio.sleep(REPORTS_TIMEOUT_S)
 
 
 def _tell(future: asyncio.Future[ToggleAnswer], answer: ToggleAnswer | None) -> None:

@@ -1,0 +1,35 @@
+"""The leader commits the gateway's reports even while it runs no cycles."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import numpy as np
+import pytest
+
+from core.model.orders import TRANSFER
+from core.model.records import VenueState
+from core.node.agreement import LeadershipLostError
+from core.node.leader import Leader
+from core.runtime.settings import Settings
+from core.state.entries import REPORT_DTYPE, ReportBatch, decode
+from core.state.signed_changes import TradingState
+from tests.support.state.generations import Log
+
+
+def test_a_transfer_is_committed_during_a_halt() -> None:
+    log, arrived = Log(), list[ReportBatch]()
+    log.appoint()
+    log.state.trading = TradingState.HALTED
+    batch = ReportBatch(np.array([(1, 0, 0, -3, 0, TRANSFER.encode(), 0)], REPORT_DTYPE), bytes(64), 1)
+    orders = Mock(
+        request_reports=lambda since: arrived.append(batch), take_reports=lambda since: next(iter(arrived), None)
+    )
+    agreement = Mock(commit=AsyncMock(side_effect=LeadershipLostError()))
+    leader = Leader(Settings(), log.state, Mock(), orders, agreement, Mock(), Mock(), Mock())
+    leader.venue = VenueState.CONNECTED
+    leader._reconcile = AsyncMock()  # type: ignore[method-assign]
+    with pytest.raises(LeadershipLostError):
+        asyncio.run(asyncio.wait_for(leader.run(), 10))
+    assert decode(agreement.commit.await_args.args[0]).reports.tolist() == batch.reports.tolist()
