@@ -71,6 +71,16 @@ class MarketClose:
 
 
 @dataclass(frozen=True, slots=True)
+class Transfer:
+    """A change of the account that none of the swarm's orders caused. It is valued at the close of `step`."""
+
+    step: int
+    instrument: int
+    lots: int
+    cash_quanta: int
+
+
+@dataclass(frozen=True, slots=True)
 class EveryStep:
     """The closing prices needed to value the account at every step. Venue events cover only steps with an order."""
 
@@ -108,6 +118,10 @@ class Performance:
     """
     step: int = 0
     """The step at whose close open positions are valued."""
+    transfers: int = 0
+    """Number of transfers, which are neither profit nor loss."""
+    transferred: int = 0
+    """Net value of the transfers. `starting_cash` and `equity` include it; `closes` and `drawdown` do not."""
 
     @property
     def hit_rate(self) -> float:
@@ -147,7 +161,7 @@ class AverageCost:
 
 
 def performance(
-    events: Iterable[VenueEvent],
+    events: Iterable[VenueEvent | Transfer],
     owner: int,
     instruments: int,
     quote: Quote = lambda step, instrument, close: close,
@@ -192,11 +206,14 @@ class _Replay:
         self._closed: list[ClosedTrade] = []
         self._step = 0
         self._order_step = 0
+        self._transfers = self._transferred = 0
         self._named_equity = [cash]
         """Equity at the steps that appear in the events; this is the equity curve if `steps` is None."""
 
-    def take(self, event: VenueEvent, owner: int) -> None:
-        if isinstance(event, StepAdvanced):
+    def take(self, event: VenueEvent | Transfer, owner: int) -> None:
+        if isinstance(event, Transfer):
+            self._transfer(event)
+        elif isinstance(event, StepAdvanced):
             self._mark()
             self._step, self._closes = event.step, event.closes
             self._mark()
@@ -210,6 +227,16 @@ class _Replay:
         elif isinstance(event, Traded) and event.order_id in self._orders:
             self._trade(event, self._orders[event.order_id])
 
+    def _transfer(self, transfer: Transfer) -> None:
+        at, lots, price = transfer.instrument, transfer.lots, self._closes[transfer.instrument]
+        if self._steps is not None:
+            self._follow(self._steps, transfer.step)
+            price = int(self._steps.closes_of(transfer.step)[at])
+        self._transferred += self._portfolio.transfer(at, lots, transfer.cash_quanta, max(price, 1))
+        self._transfers += 1
+        if lots:
+            self._average[at].trade(1 if lots > 0 else -1, abs(lots), max(price, 1))
+
     def _follow(self, steps: EveryStep, last: int) -> None:
         """Extend the equity curve up to and including step `last`."""
         for step in range(len(self._marks), last + 1):
@@ -217,7 +244,7 @@ class _Replay:
 
     def _add_close(self, step: int, closes: NDArray[np.int64]) -> None:
         exposure = int(np.abs(self._portfolio.positions * closes).sum())
-        equity = self._portfolio.equity(closes)
+        equity = self._portfolio.equity(closes) - self._transferred
         self._marks.append(MarketClose(step, equity, exposure, sum(self._fees), sum(self._turnover)))
 
     def _trade(self, trade: Traded, order: OrderAccepted) -> None:
@@ -237,7 +264,7 @@ class _Replay:
 
     def _mark(self) -> None:
         if self._steps is None and any(self._closes):
-            self._named_equity.append(self._equity())
+            self._named_equity.append(self._equity() - self._transferred)
 
     def result(self) -> Performance:
         self._mark()
@@ -272,6 +299,8 @@ class _Replay:
             closed_trades=len(self._closed),
             winning_trades=sum(trade.profit > 0 for trade in self._closed),
             step=self._step,
+            transfers=self._transfers,
+            transferred=self._transferred,
             closes=tuple(self._marks),
             paid=((self._paid[0][0], self._paid[0][1]), (self._paid[1][0], self._paid[1][1])),
         )

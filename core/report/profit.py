@@ -107,7 +107,7 @@ def equity_curve(session: Session) -> EquityCurve:
         fees,
         turnover,
         spec.annualisation,
-        found.starting_cash * quantum,
+        (found.starting_cash - found.transferred) * quantum,
     )
 
 

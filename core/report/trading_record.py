@@ -6,6 +6,7 @@ They come from the embedded venue or, for an outside venue, from the gateways' j
 from __future__ import annotations
 
 import logging
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from functools import partial
@@ -16,10 +17,12 @@ from numpy.typing import NDArray
 from core.gateway.storage.rows import JOURNAL_NAME, cost_of
 from core.market.events import MarketData
 from core.market.feed import Feed
+from core.model.market_time import step_time_ns
+from core.model.orders import TRANSFER
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.report.orders.sources import NODES, Report, complete_reports, order_sources
-from core.report.performance import Commission, EveryStep, Performance, Quote, performance
+from core.report.performance import Commission, EveryStep, Performance, Quote, Transfer, performance
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import Settings
 from core.state.snapshot import starting_portfolio
@@ -62,8 +65,8 @@ def performance_of(
         if not sources.journals and not sources.books and not sources.covered():
             raise SessionError(f"{session.directory.name} has no gateway/{JOURNAL_NAME}; nothing was traded")
         start, fees = starting_portfolio(settings, spec), _Commissions()
-        events = _events(map(fees.add, complete_reports(sources)), data, start.starting_cash)
-        found = performance(events, TRADER, count, quote, start, steps)
+        reported = _events(map(fees.add, complete_reports(sources)), data, start.starting_cash, last_step)
+        found = performance(reported, TRADER, count, quote, start, steps)
         for name, text in sources.damage:
             _log.warning("%s is damaged (%s); another copy of its orders was used", name, text)
     return found, fees.by_asset(spec.quantum) or _in_cash(found, spec.quantum)
@@ -91,12 +94,17 @@ def quotes_of(data: MarketData) -> Quote:
     return middle
 
 
-def _events(reports: Iterable[Report], data: MarketData, cash: int) -> Iterator[VenueEvent]:
+def _events(reports: Iterable[Report], data: MarketData, cash: int, last_step: int) -> Iterator[VenueEvent | Transfer]:
     """Convert execution reports to venue events that `performance` can replay.
     Each fill becomes an order of its own, placed at the step at which the original order was decided."""
     prices, step = ReplayedPrices(data), -1
     yield AccountOpened(1, 0, TRADER, cash)
     for report in reports:
+        if report.name == TRANSFER:
+            # Only a live market's steps have the time of day. Otherwise the step of the latest order has to do.
+            later = range(max(step, 0) + 1, last_step + 1 if data.spec.is_live else 0)
+            when = max(step, 0) + bisect_right(later, report.ts_ns, key=partial(step_time_ns, data))
+            yield Transfer(when, report.instrument, report.price_ticks, -report.fee_quanta)
         if not report.lots or report.terms is None:
             continue
         at, side, lots, limit_ticks, decided = report.terms

@@ -246,7 +246,7 @@ class _Comparison:
         state = self._longest.state
         positions, cash = self._start.positions.tolist(), self._start.cash
         books = sorted(self._books, key=lambda book: -book.state.last_report)
-        last = reports = fills = uncounted = 0
+        last = reports = fills = uncounted = transfers = unbooked = 0
         for report in self._sources.reports():
             if report.sequence != last + 1:
                 self._reports_are_missing(last + 1, report.sequence - 1)
@@ -261,6 +261,7 @@ class _Comparison:
             elif state.rules >= RULES_OF_OWN_UNITS:
                 positions[report.instrument] += report.price_ticks
                 cash -= report.fee_quanta
+                transfers, unbooked = transfers + 1, unbooked + (last > state.last_report)
             # after a failover, known trades are repeated with 0 lots
             if report.trade_id and (report.lots or report.fee_quanta):
                 self._facts.add_trade(report.instrument, report.trade_id)
@@ -276,6 +277,12 @@ class _Comparison:
             self._book_holds(book, positions, cash)
         # A fill that arrived after the nodes stopped is uncounted until the next start's leader commits its report.
         self._count(reports=reports, fills=fills, fills_that_no_log_counts_yet=uncounted)
+        if transfers:
+            self._count(transfers=transfers)
+        if unbooked and self._books:
+            self._verdict.unchecked.append(
+                f"{unbooked:,} transfers: the gateway reported them, but no log has them yet"
+            )
 
     def _journal_with(self, sequence: int) -> bool:
         """Return whether some gateway journal should hold report number `sequence`. Archived reports do not count."""
@@ -354,6 +361,10 @@ class _Comparison:
             unchecked.append(f"the decisions of {orders:,} orders: no node's log or history here reaches back to them")
         if self._account is None:
             unchecked.append(f"the venue's own records of orders and balances: {without_venue}")
+            unchecked.append(
+                "whether the log's positions and cash equal the account's: `tradetui status` shows that while the"
+                " swarm runs"
+            )
             if in_doubt := sorted(self._longest.state.generations.in_doubt):
                 unchecked.append(
                     f"the fills of orders in doubt ({len(in_doubt):,}, such as {in_doubt[0]}): the venue has not"

@@ -54,7 +54,7 @@ def show_performance(session: Session, console: Console, last_step: int | None =
     for name, tick_size, lot_size, row in zip(
         spec.symbols, spec.tick_sizes, spec.lot_sizes, found.instruments, strict=True
     ):
-        if not row.turnover:
+        if not (row.turnover or row.position_lots or row.realised_fifo):
             continue
         money = (row.realised_fifo, row.realised_average_cost, row.unrealised, row.fees, row.turnover, row.slippage)
         average = _price(row.average_cost_ticks * tick_size) if row.position_lots else "-"
@@ -69,6 +69,10 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         " the quote at decision time",
         highlight=False,
     )
+    if found.transfers:
+        net = f"{found.transferred * quantum:+,.2f}"
+        text = f"transfers, such as deposits and trades by hand: {found.transfers:,}, worth {net}"
+        console.print(f"{text}; they count in equity, but not in profit or drawdown", highlight=False)
     valued = f"open positions are valued at the close of step {found.step:,}"
     valued += f" ({market_time(step_time_ns(data, found.step))})"
     if last_step < 0:

@@ -94,6 +94,21 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
     assert commissions == (Commission("BNB", False, 0.00375, 3 * 75, 2_000),)
 
 
+def test_a_transfer_changes_position_and_equity_but_not_profit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with closing(OrderJournal(tmp_path / "gateway")) as journal:
+        ledger = OrderLedger(journal)
+        ledger.transfer(0, 7, -50_000)
+        ledger.commit()
+    exchange = ScriptedExchange()
+    settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
+    data = load_market(settings.data)
+    found, _ = performance_of(Session(tmp_path), settings, data)
+    row = data.layout.row_of(0)
+    worth = 7 * int(data.events.closes(row, row + 1)[0][0]) - 50_000
+    assert (found.instruments[0].position_lots, found.transfers, found.transferred) == (7, 1, worth)
+    assert (found.equity - found.starting_cash, found.drawdown) == (0, 0)
+
+
 def test_a_session_that_never_started_has_traded_nothing(tmp_path):
     session = create_session(settings := load_settings(), tmp_path / "stub")
     with pytest.raises(SessionError, match=r"stub has no venue/venue\.journal; nothing was traded"):
