@@ -179,7 +179,7 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
 
 
 def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
-    """Return alerts about orders whose fate at the venue is unknown, and about cycles that deny every order."""
+    """Return alerts about orders in doubt, books that differ from the account, and cycles that deny every order."""
     found = []
     if count := snapshot.orders_to_resolve or snapshot.orders_in_doubt:
         what = "1 order is in doubt, so its instrument is"
@@ -189,6 +189,8 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
         else:
             text = f"{what} not traded until the venue's records settle it"
             found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
+    if warning := snapshot.books.warning:
+        found.append(Alert(Severity.ERROR, plain(warning), "books differ"))
     denied = next((node.denied_cycles for node in snapshot.nodes if node.node == snapshot.leader), "")
     if denied and snapshot.trading != TradingState.HALTED:
         found.append(Alert(Severity.ERROR, plain(denied), Topic.DENIED_CYCLES.value))

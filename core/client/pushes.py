@@ -13,6 +13,7 @@ from typing import Any
 
 from core.client.dates import SwarmDates
 from core.client.gateways import GatewayNews
+from core.model.books import BooksCheck
 from core.model.messages import (
     GatewayReport,
     NodeReport,
@@ -257,6 +258,7 @@ class SwarmNews:
             orders_filled_total=gateway.orders_filled if gateway else 0,
             orders_rejected_total=gateway.orders_rejected if gateway else 0,
             orders_in_doubt=linked.orders_in_doubt if linked else 0,
+            books=linked.books if linked else BooksCheck(),
             orders_to_resolve=linked.orders_to_resolve if linked else 0,
             orders=tuple(islice(reversed(self._orders.values()), ORDERS_KEPT)),
             positions=newest.positions if newest else (),

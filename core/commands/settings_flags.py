@@ -51,6 +51,8 @@ SETTINGS_FLAGS = (
     "link",
     "venue_address",
     "venue_keys",
+    "existing_holdings",
+    "capital",
     *TRADING_FLAGS,
 )
 

@@ -53,9 +53,16 @@ class OrderLedger:
         """The highest booked trade id by instrument. A trade with a higher id is certainly new."""
         self._holdings = Holdings(journal.rests())
         self._costs: list[Cost] = []
+        self._baseline: Balances | None = None
+        """The staged starting balances. They are written with the transfers that explain them, or not at all."""
+        self.paid_aside_quanta = 0
+        """The value of the commissions in a third asset that this process has booked. They cost the account no cash."""
         self._sequence = journal.last_sequence()
         self.counted: dict[str, CountedFills] = {}
         """By order, the fills that the log booked under an earlier gateway. They are reported again with 0 lots."""
+        self.on_late_fill: Callable[[Order, int], None] | None = None
+        """Receives an order that had ended, and the lots of a fill that came later. The log ignores such fills, so if
+        this is set, they are reported with 0 lots and followed by a transfer."""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -88,18 +95,34 @@ class OrderLedger:
 
     def expected(self, instruments: int) -> Balances:
         """Return the balances that the journal implies: its starting balances, which must be set, plus all fills."""
-        start, traded = self._journal.baseline(), self._journal.traded(instruments)
+        start, traded = self._baseline or self._journal.baseline(), self._journal.traded(instruments)
         assert start is not None
         base = tuple(a + b for a, b in zip(start.base_lots, traded.base_lots, strict=True))
         return Balances(start.cash_quanta + traded.cash_quanta + self._holdings.untold_quanta, base)
 
+    def reported(self, account: Balances) -> Balances:
+        """Return the account's balances without the cash that is not reported yet (`Holdings.untold_quanta`)."""
+        return Balances(account.cash_quanta - self._holdings.untold_quanta, account.base_lots)
+
     def adopt(self, venue: Balances) -> None:
         """Adjust the journal's starting balances, so that the expected balances equal those of the `venue`."""
+        self.stage_balances(venue)
+        self._journal.write(baseline=self._baseline, rests=self._holdings.rests)
+        self._baseline = None
+
+    def stage_balances(self, venue: Balances) -> None:
+        """Stage starting balances with which the expected balances equal the `venue`'s. No fill may be staged."""
         traded = self._journal.traded(len(venue.base_lots))
         base = tuple(a - b for a, b in zip(venue.base_lots, traded.base_lots, strict=True))
         self._holdings.adopt(venue.rests)
-        baseline = Balances(venue.cash_quanta - traded.cash_quanta - self._holdings.waiting_quanta, base)
-        self._journal.write(baseline=baseline, rests=self._holdings.rests)
+        self._baseline = Balances(venue.cash_quanta - traded.cash_quanta - self._holdings.waiting_quanta, base)
+
+    def stage_change(self, instrument: int, lots: int, cash_quanta: int) -> None:
+        """Stage a transfer, and add it to the starting balances if there are any."""
+        self.transfer(instrument, lots, cash_quanta)
+        if (start := self._baseline or self._journal.baseline()) is not None:
+            base = tuple(held + lots * (at == instrument) for at, held in enumerate(start.base_lots))
+            self._baseline = Balances(start.cash_quanta + cash_quanta, base)
 
     def lots_lost(self, venue: Balances, earlier: EarlierBooks) -> dict[int, int]:
         """Return, by instrument, the lots that were never reported because a journal was lost. Call before `adopt`."""
@@ -195,11 +218,17 @@ class OrderLedger:
         if trade.settlement is not None and not is_counted:
             lots, fee = self._holdings.book(request.instrument, request.side, trade)
             after = replace(after, fee_quanta=after.fee_quanta + fee)
+            self.paid_aside_quanta += trade.settlement.aside_quanta
             self._costs.append(Cost(request.instrument, trade_id, trade.fee_quanta, trade.settlement))
         self.stage(after)
         self._traded[request.instrument, trade_id] = request.client_order_id
         self._last_trade[request.instrument] = max(self._last_trade[request.instrument], trade_id)
-        self._report(after, trade.ts_ns, trade_id, lots, trade.price_ticks, fee)
+        if lots and order.state in FINAL and self.on_late_fill is not None:
+            self._report(after, trade.ts_ns, trade_id, 0, trade.price_ticks)
+            self.stage_change(request.instrument, request.side * lots, -request.side * lots * trade.price_ticks - fee)
+            self.on_late_fill(after, lots)
+        else:
+            self._report(after, trade.ts_ns, trade_id, lots, trade.price_ticks, fee)
         return after
 
     def _with_counted(self, order: Order, counted: CountedFills, update: VenueUpdate) -> Order:
@@ -243,11 +272,12 @@ class OrderLedger:
 
         Return the reports that may now be published, in order. If this raises sqlite3.Error, everything stays staged.
         """
-        if not self._dirty and not self._reports and fence is None:
+        if not self._dirty and not self._reports and fence is None and self._baseline is None:
             return []
-        rests = self._holdings.rests if self._costs else None
-        self._journal.write(self._dirty.values(), self._reports, fence, None, decided, costs=self._costs, rests=rests)
-        told, self._reports, self._costs = self._reports, [], []
+        baseline, costs = self._baseline, self._costs
+        rests = self._holdings.rests if costs or baseline is not None else None
+        self._journal.write(self._dirty.values(), self._reports, fence, baseline, decided, costs=costs, rests=rests)
+        told, self._reports, self._costs, self._baseline = self._reports, [], [], None
         self._latest += told
         if len(self._latest) > 2 * REPORTS_KEPT:
             del self._latest[:-REPORTS_KEPT]

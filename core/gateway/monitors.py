@@ -13,6 +13,7 @@ from typing import TypeVar
 from core.gateway.connector import BookSource, ConnectorError
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
+from core.model.books import BooksCheck
 from core.model.messages import Control, GatewayReport, application, report_message, unpack
 from core.model.orders import Order, OrderRequest
 from core.model.orders.ends import Cause, cause_of, why_not_filled
@@ -58,6 +59,7 @@ class MonitorFeed:
         self.is_standby = False
         self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
         """Returns how many orders have an unknown outcome, and how many of those may need an operator's decision."""
+        self.check_books: Callable[[], BooksCheck] = BooksCheck
         self._sent: set[str] = set()
         self._totals = {"sent": 0, "filled": 0, "unfilled": 0}
         self._rows: OrderedDict[str, tuple[int, Order]] = OrderedDict()
@@ -163,6 +165,7 @@ class MonitorFeed:
         report = GatewayReport(
             orders_in_doubt=in_doubt,
             orders_to_resolve=to_resolve,
+            books=self.check_books() if self.venue is VenueState.CONNECTED else BooksCheck(),
             pid=os.getpid(),
             venue=self.venue.value,
             trading=str(self.trading),

@@ -33,7 +33,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, OrderKind, Telemetry, application, unpack
 from core.model.records import Severity, VenueState
-from core.model.rules import RULES_OF_GENERATIONS
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_WHOLE_ACCOUNT
 from core.model.scale import scale_of
 from core.model.toggles import LinkToggles, parse_toggles
 from core.protocols.credentials import load_credentials
@@ -325,6 +325,7 @@ def _quote_source(session: Session, settings: Settings) -> MarketSource:
 def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | None = None) -> GatewaySettings:
     # An external venue limits connection attempts. Binance allows one per second; FIX and ccxt need more time.
     outside_backoff_ms = 3_000.0 if settings.gateway_protocol == "binance" else 10_000.0
+    is_outside_fix = settings.venue_address and settings.gateway_protocol == "fix"  # its account is never read first
     return GatewaySettings(
         folder,
         synchronous="FULL" if settings.durability == "strict" else "NORMAL",
@@ -334,6 +335,9 @@ def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | N
         rules_interval_s=settings.venue_rules_interval_s,
         backoff_max_ms=outside_backoff_ms if settings.venue_address else 1_000.0,
         clock=clock,
+        starts_with_account=settings.rules >= RULES_OF_WHOLE_ACCOUNT and not is_outside_fix,
+        keeps_holdings=settings.existing_holdings == "keep",
+        keeps_cash=settings.capital > 0,
     )
 
 

@@ -13,6 +13,8 @@ Each difference is shown and resolved by one of these rules:
 - The account's trades from before the first reconciliation are ignored. Later trades that are not ours are shown once.
 - If balances differ although all trades are counted, the venue is right: the difference is added to the journal's
   starting balances (its baseline), and reported to the swarm. Positions are the balances of the instruments.
+- The report is the difference between the account and the swarm's books (`SwarmBooks`), not the journal. It is
+  therefore booked exactly once, even if a journal is lost together with a report that the log had not committed.
 
 An order that awaits its response is left alone. A venue's balance is adopted only after two comparisons in a row, with
 no order in flight, have found the same difference. At an exchange the two must be further apart than its balances may
@@ -40,6 +42,7 @@ from core.gateway.connector import (
     VenueUpdate,
 )
 from core.gateway.doubts import DoubtWatch
+from core.gateway.generations.books import SwarmBooks
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
@@ -52,6 +55,8 @@ _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANC
 _BALANCE_TRIES: Final = 3
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
+_FLOAT_ERROR: Final = 1e-14
+"""Relative error of the starting cash, which the settings hold as a float."""
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
 
@@ -107,13 +112,31 @@ class Reconciler:
         """The balance difference found by the last comparison with no orders in flight, awaiting confirmation."""
         self._suspected_since_s = 0.0
         self.earlier_books: EarlierBooks | None = None
-        """Set if an earlier gateway may have traded, to recover fractions of lots that were lost with its journal."""
+        """Recovers fractions of lots that were lost with an earlier journal, for a caller that sets no `books`."""
+        self.books: SwarmBooks | None = None
+        """The books to keep equal to the account. None under log versions 1 and 2, which have only one journal."""
+        self._left: Balances | None = None
+        """The correction of `books` that this run has found and not booked; None until it has read the balances."""
+        self._paid_aside_quanta = 0
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
         """Reconcile orders, trades and balances. Raises ConnectorError, leaving no partial change, if the link fails.
 
         `under_way` returns the ids of the orders that await a response. It is None for a new connection.
         """
+        self._left = None
+        await self._run(under_way)
+        if self.books is not None:
+            self.books.compared(self._left, time.monotonic())
+
+    async def _read_balances(self) -> Balances | None:
+        """Query the account's balances, and journal the fills that arrived meanwhile."""
+        venue = await self._connector.balances()
+        self._commit()
+        self._left = None if venue is None or self.books is None else self._correction(self.books, venue)
+        return venue
+
+    async def _run(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         # Read this first, so that newer trades booked below cannot hide an older one that was missed.
         known = await self._known_trades()
         signed_until_ms = self._clock_ms()
@@ -138,6 +161,7 @@ class Reconciler:
             await self._take_baseline(known, under_way)
         elif await self._is_balanced():
             self._suspected = None
+            self._follow_account()
         else:
             await self._missed_trades(known, under_way)
             self._commit()
@@ -221,11 +245,7 @@ class Reconciler:
         an invented trade id could hide later trades of the venue.
         """
         if lots or cash_quanta:
-            self._ledger.transfer(order.request.instrument, lots, cash_quanta)
-            if (start := self._journal.baseline()) is not None:
-                base = list(start.base_lots)
-                base[order.request.instrument] += lots
-                self._journal.write(baseline=Balances(start.cash_quanta + cash_quanta, tuple(base)))
+            self._ledger.stage_change(order.request.instrument, lots, cash_quanta)
         self._ledger.mark(order, S.EXPIRED, reason)
         self._commit()
 
@@ -298,7 +318,7 @@ class Reconciler:
             self._journal.write(seen_trades=self._journal.seen_trades() | newest)
 
     async def _missed_trade(self, found: AccountTrade, may_be_under_way: bool) -> None:
-        order = self._journal.order_of_venue_id(found.venue_order_id)
+        order = self._journal.order_at_venue(found.instrument, found.venue_order_id)
         if order is None and not self._has_baseline():
             return  # made before this journal began, perhaps by an earlier gateway
         if order is None and may_be_under_way:
@@ -332,8 +352,7 @@ class Reconciler:
     async def _is_balanced(self) -> bool:
         """Return whether the venue's balances match the journal, in which case no trade was missed."""
         before = self._journal.last_sequence()
-        venue = await self._connector.balances()
-        self._commit()
+        venue = await self._read_balances()
         if venue is None:
             return False
         return _is_explained(_minus(venue, self._expected()), self._journal.reports_since(before, _REPORTS_MAX))
@@ -349,8 +368,7 @@ class Reconciler:
         for _ in range(_BALANCE_TRIES):
             was_busy, before = bool(under_way and under_way()), self._journal.last_sequence()
             asked_s = time.monotonic()
-            venue = await self._connector.balances()
-            self._commit()
+            venue = await self._read_balances()
             if venue is None:
                 self._journal.write(baseline=Balances(0, (0,) * count))
                 return
@@ -365,21 +383,23 @@ class Reconciler:
             return
 
     def _adopt_first(self, venue: Balances) -> None:
-        """Record the starting balances, and report whole lots that were missed because an earlier journal was lost."""
+        """Record the starting balances, and report what the swarm missed before this journal began."""
         lost = {} if self.earlier_books is None else self._ledger.lots_lost(venue, self.earlier_books)
-        self._ledger.adopt(venue)
+        self._ledger.stage_balances(venue)
         for at, lots in lost.items():
             held, what = venue.base_lots[at], "fractions of a lot from before this journal began were added"
             self._tell(Difference("balance", f"{self._instruments[at]} (lots)", str(held - lots), str(held), what))
             self._ledger.transfer(at, lots, 0)
         self._commit()
+        # Without prices, the next reconciliation books a changed position, after the first cycle has brought them.
+        if self.books is not None and (self.books.has_prices or not any(self._correction(self.books, venue).base_lots)):
+            self._follow_account()
 
     async def _balances(self, under_way: Callable[[], frozenset[str]] | None) -> None:
         for _ in range(_BALANCE_TRIES):
             quiet = not (under_way and under_way())
             before, asked_s = self._journal.last_sequence(), time.monotonic()
-            told = await self._connector.balances()
-            self._commit()  # count any fill that arrived meanwhile
+            told = await self._read_balances()
             if told is None:
                 return
             venue = told
@@ -387,6 +407,7 @@ class Reconciler:
             reports = self._journal.reports_since(before, _REPORTS_MAX)
             if _is_explained(gap, reports):
                 self._suspected = None
+                self._follow_account()
                 return
             quiet = quiet and not reports and not (under_way and under_way())
             await asyncio.sleep(0)
@@ -413,24 +434,48 @@ class Reconciler:
 
     def _adopt(self, venue: Balances) -> None:
         expected = self._expected()
-        rows = [("cash (quanta)", expected.cash_quanta, venue.cash_quanta)]
-        rows += [
-            (f"{name} (lots)", ours, theirs)
-            for name, ours, theirs in zip(self._instruments, expected.base_lots, venue.base_lots, strict=True)
-        ]
-        for subject, ours, theirs in rows:
+        gap = _minus(venue, expected) if self.books is None else self._correction(self.books, venue)
+        rows = zip(self._subjects(), _columns(expected), _columns(venue), _columns(gap), strict=True)
+        for subject, ours, theirs, change in rows:
             if ours != theirs:
-                what = "venue's balance applied, the difference is added to the baseline"
-                self._tell(Difference("balance", subject, str(ours), str(theirs), what))
-        self._ledger.adopt(venue)
-        cash = venue.cash_quanta - expected.cash_quanta
-        gaps = _minus(venue, expected).base_lots
+                what = "the difference is added to the baseline" if change else "the swarm's books stay as they are"
+                self._tell(Difference("balance", subject, str(ours), str(theirs), f"venue's balance applied, {what}"))
+        self._ledger.stage_balances(venue)
+        self._transfer(gap)
+
+    def _follow_account(self) -> None:
+        """Correct the swarm's books, now that the journal is known to match the account.
+
+        They differ after a change that no gateway with this journal saw, and by commissions paid in a third asset.
+        """
+        if self.books is None:
+            return
+        booked, gap = self.books.balances(), self._correction(self.books, self._expected())
+        rows = list(zip(self._subjects(), _columns(booked), _columns(gap), strict=True))
+        paid_quanta, self._paid_aside_quanta = self._paid_aside_quanta, self._ledger.paid_aside_quanta
+        unexplained = abs(gap.cash_quanta - (self._paid_aside_quanta - paid_quanta))
+        is_routine = unexplained <= 1 + abs(booked.cash_quanta) * _FLOAT_ERROR
+        for subject, ours, change in rows[is_routine:]:
+            if change:
+                self._tell(Difference("balance", subject, str(ours), str(ours + change), "booked as a transfer"))
+        self._transfer(gap)
+
+    def _correction(self, books: SwarmBooks, account: Balances) -> Balances:
+        expected = self._expected() if self._has_baseline() else account
+        return books.correction(self._ledger.reported(account), self._ledger.reported(expected))
+
+    def _subjects(self) -> list[str]:
+        return ["cash (quanta)", *(f"{name} (lots)" for name in self._instruments)]
+
+    def _transfer(self, gap: Balances) -> None:
+        """Report `gap` to the swarm, in one transaction with any staged starting balances."""
         # Cash that moved together with a holding belongs to that instrument, as after a manual trade.
-        payer = next((at for at, lots in enumerate(gaps) if lots), 0)
-        for at, lots in enumerate(gaps):
-            if lots or (cash and at == payer):
-                self._ledger.transfer(at, lots, cash if at == payer else 0)
+        payer = next((at for at, lots in enumerate(gap.base_lots) if lots), 0)
+        for at, lots in enumerate(gap.base_lots):
+            if lots or (gap.cash_quanta and at == payer):
+                self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0)
         self._commit()
+        self._left = _minus(gap, gap)
 
 
 def _is_explained(gap: Balances, reports: Sequence[ExecutionReport]) -> bool:
@@ -451,3 +496,7 @@ def _difference(order: Order, venue: str, resolution: str) -> Difference:
 
 def _minus(a: Balances, b: Balances) -> Balances:
     return Balances(a.cash_quanta - b.cash_quanta, tuple(x - y for x, y in zip(a.base_lots, b.base_lots, strict=True)))
+
+
+def _columns(balances: Balances) -> tuple[int, ...]:
+    return balances.cash_quanta, *balances.base_lots

@@ -41,6 +41,13 @@ class GatewaySettings:
     """Interval between readings of the venue's order rules."""
     clock: ExchangeClock | None = field(default=None, compare=False, repr=False)
     """On a live market, the exchange's clock, by which the nodes set deadlines. None: this machine's clock."""
+    starts_with_account: bool = False
+    """Whether the log is known to have started with the account's balances, so that any surplus is a later deposit.
+    Sessions from before log version 4 may have started with less, and must not begin to sell the rest."""
+    keeps_holdings: bool = False
+    """Whether the account's holdings beyond the swarm's positions are the user's, and stay out of the books."""
+    keeps_cash: bool = False
+    """Whether the account's cash beyond the swarm's cash is the user's, and stays out of the books."""
 
     def now_ms(self) -> int:
         """Return the Unix time on the clock that is used for signing requests and checking deadlines."""

@@ -178,6 +178,7 @@ def take_from_exchange(
     if not settings.venue_address or settings.gateway_protocol == "fix":
         return settings, traded
     from core.gateway.adapters.factory import look_at
+    from core.gateway.adapters.live_venue import holdings_notice
     from core.gateway.adapters.preflight import clock_trouble, settings_from
     from core.gateway.connector import ConnectorError
 
@@ -196,7 +197,11 @@ def take_from_exchange(
     if not settings.market and (trouble := clock_trouble(view)):  # a live market has the exchange's clock
         raise ConfigError(f"{mask_url(settings.venue_address)}: {trouble}")
     taken = settings_from(view, settings)
-    say(f"the account has {taken.starting_cash:,.2f} {view.symbols[0].quote} {taken.starting_holdings}".rstrip())
+    quote = view.symbols[0].quote
+    used = f", of which the swarm uses {taken.starting_cash:,.2f}" if taken.capital else ""
+    say(f"the account has {view.holding(quote):,.2f} {quote}{used}")
+    if taken.starting_holdings or taken.existing_holdings == "keep":
+        say(holdings_notice(taken))
     return taken, check_data(taken)
 
 

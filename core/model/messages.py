@@ -14,6 +14,7 @@ import msgpack
 import msgspec
 import numpy as np
 
+from core.model.books import BooksCheck
 from core.model.node_status import NodeStatus
 from core.model.records import CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
 from core.model.toggles import Toggles, from_dict
@@ -211,6 +212,7 @@ class GatewayReport:
     """Number of orders that the venue may or may not have received; their instruments are not traded."""
     orders_to_resolve: int = 0
     """Number of `orders_in_doubt` that have no deadline at the venue, and so may need `tradetui resolve`."""
+    books: BooksCheck = field(default_factory=BooksCheck)
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.books import BooksCheck
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
 from core.model.node_status import Accusation as Accusation
 from core.model.node_status import LogEnd as LogEnd
@@ -337,6 +338,8 @@ class SwarmSnapshot:
     traced: tuple[TracedCycle, ...] | None = None
     """The slow and usual cycles that `core.model.traced_cycles.worth_keeping` selects, by cycle number. They arrive a
     second or two after their records. None if the source traces no cycles, like a recording of an earlier release."""
+    books: BooksCheck = field(default_factory=BooksCheck)
+    """Whether the swarm's positions and cash equal the account's."""
 
     @property
     def loop(self) -> Loop:

@@ -19,7 +19,7 @@ PAGE_SETTINGS: Final = frozenset(
         *("checkpoint_interval_entries", "fix_heartbeat_s", "fix_reset", "fix_questions"),
         *("venue_latency_ms", "venue_jitter_ms", "venue_reject_rate", "venue_drop_rate", "venue_disconnect_rate"),
         *("venue_cancel_on_disconnect", "venue_halts", "venue_spread_bps", "venue_depth_notional"),
-        "venue_rules_interval_s",
+        *("venue_rules_interval_s", "existing_holdings", "capital"),
         *("reconcile_interval_s", "order_rate_max_s", "var_budget_fraction", "daily_loss_fraction_max"),
         *("clock_skew_max_ms", "kill_after_link_loss_s", "fault_equivocate_node", "fault_overlimit_node"),
         *("gateways", "order_lifetime_s"),

@@ -14,6 +14,7 @@ from rich.text import Text
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
+from core.model.books import BooksCheck
 from core.runtime.masking import mask_values
 from core.runtime.output_file import output_file, write_json
 from core.runtime.plain_text import plain
@@ -63,6 +64,8 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
             console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
     for each in document["instruments"]:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
+    if warning := BooksCheck(**document["books"]).warning:
+        console.print(Text(plain(warning), "bold red"))
     console.print(Text(plain(f"{document['state']}: {document['reason']}"), _STYLES[document["state"]]))
     if arguments.json is not None:
         write_json(arguments.json, document)
@@ -83,7 +86,7 @@ async def read_status(session: Session) -> dict[str, Any]:
         "reason": "the swarm is not running",
     }
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
-    document["instruments"] = []
+    document |= {"instruments": [], "books": asdict(BooksCheck())}
     if session.running() is None and not session.is_remote():
         return document
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -108,5 +111,6 @@ async def read_status(session: Session) -> dict[str, Any]:
         if role_of(entry) in ("operator", "observer"):
             document[f"{entry.role}s"].append(entry.name)
     document["instruments"] = [each.as_dict() for each in instruments_out(snapshot)]
+    document["books"] = asdict(snapshot.books)
     members = [asdict(member_status(each, snapshot)) for each in contacts]
     return document | {"state": state, "reason": reason, "members": members}

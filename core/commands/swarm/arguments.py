@@ -54,7 +54,7 @@ def check_new_swarm(settings: Settings, live: bool, console: Console) -> tuple[S
 
     Return the settings and the market, updated with the exchange's account balances and lot sizes.
     """
-    from core.gateway.adapters.live_venue import confirm_live
+    from core.gateway.adapters.live_venue import confirm_holdings, confirm_live
     from core.launch.start import check_data, take_from_exchange
     from core.strategy.load import check_strategies
 
@@ -62,7 +62,9 @@ def check_new_swarm(settings: Settings, live: bool, console: Console) -> tuple[S
     check_strategies(settings)
     traded = check_data(settings, say=say, with_dates=True)
     confirm_live(settings, live)
-    return take_from_exchange(settings, traded, say)
+    settings, traded = take_from_exchange(settings, traded, say)
+    confirm_holdings(settings)
+    return settings, traded
 
 
 def add_stop_command(commands: Commands) -> None:

@@ -10,7 +10,7 @@ _PATTERNS = {
     "Swarm": "nodes gateways toggles pace cycles restart_delay_ms",
     "Market data": "data* market* step lot_sizes headlines",
     "Strategy": "strategy* pattern* window_steps warping_window_fraction gpu memory_veto",
-    "Account": "account starting_*",
+    "Account": "account starting_* existing_holdings capital",
     "Risk limits": "*_notional_max gross_exposure_max price_band_bps short_max_bps target_* var_* daily_loss_* "
     "order_rate_max_s clock_skew_max_ms kill_after_*",
     "Consensus and network": "batch_* fast_path durability election_* checkpoint_* rules quic congestion_control",

@@ -11,6 +11,7 @@ read.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import os
 import sys
@@ -28,7 +29,7 @@ from core.protocols.credentials import Credentials, CredentialsError, load_crede
 from core.runtime.masking import mask_url
 from core.runtime.module_command import KEY_VARIABLE, PASSPHRASE_VARIABLE, SECRET_VARIABLE
 from core.runtime.session import Session, SessionError
-from core.runtime.settings import ConfigError, Settings
+from core.runtime.settings import ConfigError, Settings, parse_holdings
 
 SANDBOX_HOSTS: Final = ("ws-api.testnet.binance.vision", "demo-ws-api.binance.com", "fix-oe.testnet.binance.vision")
 """Binance's play-money hosts. Source: Binance Spot API documentation, "General API Information", "Demo Mode"."""
@@ -146,6 +147,31 @@ def _why_another_exchange(settings: Settings, address: VenueAddress) -> str:
     return f"orders priced from {prices} can only be sent to that exchange, not to {mask_url(address.text)}"
 
 
+def holdings_notice(settings: Settings) -> str:
+    """Return a sentence that lists the account's holdings that the swarm may sell, and names the setting for that."""
+    if settings.existing_holdings == "keep":
+        return "the swarm sells only what it has bought (--existing-holdings keep)"
+    held = ", ".join(f"{amount:,.12g} {name}" for name, amount, _ in parse_holdings(settings.starting_holdings))
+    listed = f" (at the session's start: {held})" if held else ""
+    return (
+        f"the swarm may sell whatever the account holds of its instruments{listed}; a new session with "
+        "--existing-holdings keep leaves that alone"
+    )
+
+
+def confirm_holdings(settings: Settings, ask: Callable[[str], str] | None = None) -> None:
+    """Ask whether a new live session may sell the account's holdings, if it has any. Raises ConfigError if not.
+
+    This follows `confirm_live`, because the exchange is not contacted before that confirmation.
+    """
+    if not settings.starting_holdings or settings.gateway_protocol == "fix" or not needs_leave(settings):
+        return
+    with contextlib.suppress(EOFError):
+        if (ask or input)(f"Note that {holdings_notice(settings)}. Type yes to continue: ").strip() == "yes":
+            return
+    raise ConfigError("selling the account's holdings was not confirmed, so nothing was started")
+
+
 def confirm_live(
     settings: Settings, live: bool, ask: Callable[[str], str] | None = None, session: Session | None = None
 ) -> None:
@@ -175,8 +201,9 @@ def confirm_live(
         if not sys.stdin.isatty():
             raise ConfigError("--live needs a terminal, where you type the address that orders go to")
         ask = input
+    notice = "" if settings.gateway_protocol == "fix" else f", and {holdings_notice(settings)}"
     try:
-        typed = ask(f"Orders will be sent to {where} with real keys. Type {where} to continue: ")
+        typed = ask(f"Orders will be sent to {where} with real keys{notice}. Type {where} to continue: ")
     except EOFError:
         typed = ""
     if typed.strip() != where:

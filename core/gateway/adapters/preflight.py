@@ -168,24 +168,35 @@ def clock_trouble(view: ExchangeView) -> str:
 def settings_from(view: ExchangeView, settings: Settings) -> Settings:
     """Return `settings` with the account's balances as the starting portfolio, and lot sizes valid at the exchange.
 
-    Raises ConfigError if the account is empty.
+    What `existing_holdings` and `capital` keep aside is left out. Raises ConfigError if nothing is left to trade with,
+    or the account has less cash than `capital`.
     """
     quote = view.symbols[0].quote
     held, priced = [], list(zip(view.symbols, view.prices, strict=True))
-    for rules, price in priced:
+    keeps = settings.existing_holdings == "keep"
+    traded = [] if keeps else priced
+    for rules, price in traded:
         if price and (amount := view.holding(rules.base)) >= rules.quantity.step:
             held.append(f"{rules.symbol}={amount.normalize():f}@{price.normalize():f}")
     cash = view.holding(quote)
+    if settings.capital > float(cash):
+        raise ConfigError(
+            f"capital = {settings.capital:,.2f}, but the account holds only {cash:,.2f} {quote}; lower it, or fund the "
+            "account"
+        )
+    cash = Decimal(str(settings.capital)) or cash
+    if not cash and keeps:
+        raise ConfigError(f"the account holds no {quote}, and its holdings are kept aside; fund the account first")
     if not cash and not held:
         raise ConfigError(
             f"the account holds no {quote} and none of the traded instruments, so it cannot trade; fund the account "
             "first"
         )
-    worth = cash + sum(view.holding(rules.base) * price for rules, price in priced)
+    worth = cash + sum(view.holding(rules.base) * price for rules, price in traded)
     steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
     changes = {
-        "account": view.kind,
+        "account": "spot" if keeps else view.kind,  # a short sale would sell what is kept
         # Starting cash must be positive, even if it is too little for an order.
         "starting_cash": max(float(cash), 1e-8),
         "starting_holdings": ",".join(held),

@@ -11,8 +11,8 @@ import numpy as np
 from core.gateway.connector import Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
+from core.gateway.generations.books import SwarmBooks
 from core.gateway.generations.parts import GatewayParts
-from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.monitors import ROWS_KEPT, Ladders
 from core.gateway.order_desk import OrderDesk
@@ -117,9 +117,15 @@ class ActiveGateway:
             guard.decided.take(instrument, (index, PAYLOADS_MAX), step)
 
     def _take_over(self, handover: Handover) -> None:
-        self._parts.guard.start_from(handover)
-        self.gateway.reconciler.earlier_books = EarlierBooks(
-            lambda: self._parts.guard.portfolio.positions.tolist(), handover.generation.number - 1
+        parts = self._parts
+        parts.guard.start_from(handover)
+        books = SwarmBooks(lambda: parts.guard.portfolio, scale_of(parts.spec), parts.settings, any(handover.marks))
+        self.gateway.reconciler.books = books
+        parts.feed.check_books = lambda: books.check
+        self.gateway.ledger.on_late_fill = lambda order, lots: parts.feed.event(
+            Severity.ERROR,
+            f"{lots:,} lots of order {order.request.client_order_id} were filled after it had ended; they are booked "
+            "as a transfer",
         )
         self._restore_feed(handover)
         sequence = handover.last_report

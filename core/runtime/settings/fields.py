@@ -99,6 +99,11 @@ class Settings(BaseSettings):
     type applies."""
     starting_holdings: str = ""
     """Initial holdings in addition to cash, with their prices: `BTCUSDT=0.5@60000,ETHUSDT=2@3000`."""
+    existing_holdings: Literal["trade", "keep"] = "trade"
+    """What the swarm does with holdings that it did not buy, at an exchange. `trade`: the strategy may sell them.
+    `keep`: it leaves them alone, and never sells short."""
+    capital: Annotated[float, Field(ge=0)] = 0.0
+    """Cash with which the swarm starts at an exchange; it leaves the rest and later deposits alone. 0: all cash."""
     batch_max: Annotated[int, Field(ge=1, le=256)] = 256
     """Maximum number of proposals per message and round when batching is on."""
     batch_wait_ms: Annotated[float, Field(ge=0, le=1_000)] = 5.0
@@ -305,6 +310,17 @@ class Settings(BaseSettings):
     def _one_market(self) -> Settings:
         if self.market and self.data != type(self).model_fields["data"].default:
             raise ValueError(f"market = {self.market!r} and data = {self.data!r}: set only one of them")
+        return self
+
+    @model_validator(mode="after")
+    def _shares_an_exchange_account(self) -> Settings:
+        if not self.capital and self.existing_holdings == "trade":
+            return self
+        if not self.venue_address or self.gateway_protocol == "fix" or self.rules < RULES_OF_GENERATIONS:
+            raise ValueError(
+                "capital and existing_holdings need an exchange's account: a venue_address with gateway_protocol "
+                f"binance or ccxt, and rules {RULES_OF_GENERATIONS} or later; otherwise set starting_cash"
+            )
         return self
 
     @field_validator("market_address")

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.client.alerts import accused, alerts
+from core.model.books import BooksCheck, BooksState
 from core.model.node_status import Accusation
 from core.model.records import Severity
 from tests.support.tui.fixtures import FakeSession
@@ -24,6 +25,13 @@ def test_orders_in_doubt_notify_a_person(to_resolve: int, severity: Severity, te
     (alert,) = alerts(taken, taken.taken_ns)
     assert alert.text.startswith(text)
     assert (alert.severity, bool(alert.kind)) == (severity, True)
+
+
+def test_a_lasting_difference_in_the_books_notifies_a_person() -> None:
+    taken = replace(FakeSession(cycles=3).snapshot(), books=BooksCheck(BooksState.DIFFERENT, ("3,000 AA less",)))
+    (alert,) = alerts(taken, taken.taken_ns)
+    assert alert.text.startswith("the account holds 3,000 AA less than the swarm's books")
+    assert (alert.severity, alert.kind) == (Severity.ERROR, "books differ")
 
 
 def test_denied_cycles_notify_a_person_once_for_all_nodes() -> None:

@@ -68,7 +68,9 @@ def test_orders_in_doubt_at_an_outside_venue_are_named(tmp_path: Path, monkeypat
     outside = session.settings().model_copy(update={"venue_address": "ws://127.0.0.1:9"})
     monkeypatch.setattr(Session, "settings", lambda self: outside)
     monkeypatch.setattr("core.report.orders.sources.replay_node", with_a_doubt)
-    assert "orders in doubt (1, such as tt-lost)" in verify.verify(session).unchecked[-1]
+    *_, balances, doubts = verify.verify(session).unchecked
+    assert "orders in doubt (1, such as tt-lost)" in doubts
+    assert balances.startswith("whether the log's positions and cash equal the account's")
 
 
 def test_an_order_that_the_venue_accepted_twice_is_found(tmp_path: Path) -> None:

@@ -86,12 +86,34 @@ def test_a_session_starts_with_what_the_account_holds(tmp_path: Path, monkeypatc
         settings, traded = take_from_exchange(given, check_data(given), said.append)
     assert (settings.account, settings.starting_cash, settings.starting_holdings) == ("spot", 1_000.0, "S0=12.5@1")
     assert [lots * size for lots, size in zip(traded.order_lots, traded.lot_sizes, strict=True)] == [1.0, 1.0]
-    assert said == ["the account has 1,000.00 USD S0=12.5@1"]
+    assert said[0] == "the account has 1,000.00 USD"
+    assert "12.5 S0" in said[1]
+    assert "--existing-holdings keep" in said[1]
     spec = load_market(settings.data, traded).spec
     portfolio = starting_portfolio(settings, spec)
     assert portfolio.positions.tolist() == [12, 0]
     assert portfolio.cash * spec.quantum == pytest.approx(1_000.0)
     assert portfolio.starting_cash * spec.quantum == pytest.approx(1_012.0), "half a lot cannot be sold"
+
+
+def test_a_session_can_start_with_part_of_the_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = ScriptedExchange()
+    exchange.balances |= {"USD": "1000.00", "S0": "12.5"}
+    said: list[str] = []
+    with served(exchange):
+        given = settings_at(exchange, tmp_path, monkeypatch)
+        given = given.model_copy(update={"existing_holdings": "keep", "capital": 400.0})
+        settings, _ = take_from_exchange(given, check_data(given), said.append)
+        with pytest.raises(ConfigError, match=r"holds only 1,000\.00 USD"):
+            take_from_exchange(given.model_copy(update={"capital": 1_001.0}), check_data(given), print)
+    assert (settings.account, settings.starting_cash, settings.starting_holdings) == ("spot", 400.0, "")
+    assert said[0] == "the account has 1,000.00 USD, of which the swarm uses 400.00"
+
+
+@pytest.mark.parametrize("setting", [{"capital": 5}, {"existing_holdings": "keep"}])
+def test_only_an_exchange_s_account_can_be_shared(setting: dict[str, object]) -> None:
+    with pytest.raises(ConfigError, match="need an exchange's account"):
+        load_settings(**setting)
 
 
 def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -81,6 +81,21 @@ class Appointed:
         assert self.log.apply(payload).problem == ""
 
 
+def test_a_fill_after_the_end_of_its_order_reaches_the_log(tmp_path: Path) -> None:
+    async def work() -> tuple[int, int]:
+        log = Log()
+        appointed, cash = Appointed(log, tmp_path), log.state.portfolio.cash
+        await appointed.active.gateway.start()
+        appointed.execute(name := log.buy(0))
+        for trades in ((), TRADES[:1], TRADES[:1]):
+            appointed.hear(name, OrderState.EXPIRED, trades)
+        appointed.commit_reports()
+        await appointed.active.gateway.stop()
+        return log.state.portfolio.positions[0], cash - log.state.portfolio.cash
+
+    assert asyncio.run(work()) == (4, 4 * PRICE_TICKS)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("tells_trades", [True, False])
 @pytest.mark.parametrize("journal", ["kept", "lost", "restored", "damaged"])

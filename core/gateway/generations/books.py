@@ -1,0 +1,73 @@
+"""Compares the swarm's books with the account: what the log must book, and which differences last. No I/O.
+
+The invariant: the log's positions and cash, plus what the user keeps aside, equal the account's. The amount kept aside
+is never stored. It is whatever the account holds beyond the books, so every gateway generation derives the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
+from core.gateway.settings import GatewaySettings
+from core.model.books import BooksCheck, BooksState
+from core.model.scale import MarketScale
+from core.state.portfolio import Portfolio
+
+NAMED_MAX: Final = 10
+
+
+class SwarmBooks:
+    """The swarm's positions and cash as the log will have them once it has committed every journalled report."""
+
+    def __init__(
+        self, portfolio: Callable[[], Portfolio], scale: MarketScale, settings: GatewaySettings, has_prices: bool = True
+    ) -> None:
+        """`has_prices` is False if the log has no price yet at which to book a change of a position."""
+        self._portfolio, self._scale, self._settings = portfolio, scale, settings
+        self.has_prices = has_prices
+        self.check = BooksCheck()
+        self._since_s: dict[tuple[int, int], float] = {}
+        """When each difference of the last comparison was first found, by column (0 is cash) and amount."""
+
+    def balances(self) -> Balances:
+        portfolio = self._portfolio()
+        return Balances(portfolio.cash, tuple(portfolio.positions.tolist()))
+
+    def correction(self, account: Balances, journal: Balances) -> Balances:
+        """Return what the books must gain to match `account`. A surplus that the user keeps aside is left out.
+
+        `journal` has the balances that the journal expects, so it shows which part of a surplus is new.
+        """
+        books, settings = self.balances(), self._settings
+
+        def change(held: int, expected: int, booked: int, keeps: bool) -> int:
+            if keeps:
+                return min(held - booked, 0)
+            return held - booked if settings.starts_with_account else held - max(booked, expected)
+
+        each = zip(account.base_lots, journal.base_lots, books.base_lots, strict=True)
+        return Balances(
+            change(account.cash_quanta, journal.cash_quanta, books.cash_quanta, settings.keeps_cash),
+            tuple(change(*amounts, settings.keeps_holdings) for amounts in each),
+        )
+
+    def compared(self, left: Balances | None, now_s: float) -> None:
+        """Record the correction that a reconciliation `left` unbooked; None if it could not read the balances.
+
+        An order in flight causes a difference too, but not the same one for longer than the venue's balances may lag.
+        """
+        amounts = () if left is None else (left.cash_quanta, *left.base_lots)
+        self._since_s = {each: self._since_s.get(each, now_s) for each in enumerate(amounts) if each[1]}
+        lasting = [each for each, since_s in self._since_s.items() if now_s - since_s >= HISTORY_LAG_MS_MAX / 1e3]
+        if lasting:
+            words = [self._in_words(*each) for each in lasting[:NAMED_MAX]] + ["…"] * (len(lasting) > NAMED_MAX)
+            self.check = BooksCheck(BooksState.DIFFERENT, tuple(words))
+        else:
+            self.check = BooksCheck(BooksState.UNKNOWN if left is None or self._since_s else BooksState.EQUAL)
+
+    def _in_words(self, column: int, amount: int) -> str:
+        scale = self._scale
+        name, unit = (scale.instruments[column - 1], scale.lots[column - 1]) if column else ("cash", scale.quantum)
+        return f"{(abs(amount) * unit.step).normalize():,f} {name} {'more' if amount > 0 else 'less'}"

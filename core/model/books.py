@@ -1,0 +1,34 @@
+"""Whether the swarm's books, which are the log's positions and cash, equal the account at the venue."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class BooksState(StrEnum):
+    EQUAL = "equal"
+    """The last comparison found no difference, apart from what the user keeps aside."""
+    DIFFERENT = "different"
+    """Two comparisons in a row found the same difference, and it could not be corrected yet."""
+    UNKNOWN = "unknown"
+    """The venue is away or reports no balances, an order is in doubt, or a difference is not confirmed yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class BooksCheck:
+    """The result of the active gateway's latest comparison of the books with the account."""
+
+    state: BooksState = BooksState.UNKNOWN
+    differences: tuple[str, ...] = ()
+    """Each lasting difference in words, such as `0.5 BTCUSDT less`, seen from the account."""
+
+    @property
+    def warning(self) -> str:
+        """A sentence about the lasting differences; empty if there are none."""
+        if self.state != BooksState.DIFFERENT:
+            return ""
+        return (
+            f"the account holds {', '.join(self.differences)} than the swarm's books; they are corrected once no order "
+            "is in flight, which `tradetui kill` brings about"
+        )

@@ -1,0 +1,148 @@
+"""The log's books follow the account: each change is booked exactly once, and a lasting difference is shown."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import sqlite3
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from core.gateway.connector import AccountTrade, Balances, VenueUpdate
+from core.gateway.generations.books import SwarmBooks
+from core.gateway.journal import OrderJournal
+from core.gateway.ledger import OrderLedger
+from core.gateway.reconcile import Difference, Reconciler
+from core.gateway.settings import GatewaySettings
+from core.model.books import BooksCheck, BooksState
+from core.model.orders import TRANSFER
+from core.model.scale import MarketScale
+from core.state.portfolio import Portfolio
+
+SCALE = MarketScale.of(["KO"], "0.01", "0.5")
+SETTINGS = GatewaySettings(Path(), starts_with_account=True)
+
+
+class Account:
+    def __init__(self, cash: int, lots: int) -> None:
+        self.cash, self.lots = cash, lots
+
+    async def open_orders(self) -> Sequence[VenueUpdate]:
+        return []
+
+    async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
+        return []
+
+    async def balances(self) -> Balances:
+        return Balances(self.cash, (self.lots,))
+
+
+def books_of(cash: int, lots: int) -> Portfolio:
+    books = Portfolio(1, cash)
+    books.transfer(0, lots, 0, 1)
+    return books
+
+
+def reconcile(journal: OrderJournal, account: Any, books: SwarmBooks | None, log: Portfolio) -> list[Difference]:
+    """Reconcile once, like a gateway that has just started, and book its transfers in `log`."""
+    ledger, told = OrderLedger(journal), list[Difference]()
+
+    def commit() -> None:
+        for report in ledger.commit():
+            log.transfer(report.instrument, report.last_price_ticks, -report.fee_quanta, 1)
+
+    reconciler = Reconciler(account, ledger, journal, SCALE.instruments, told.append, commit, lambda: 0)
+    reconciler.books = books
+    asyncio.run(reconciler.run())
+    return told
+
+
+@pytest.mark.parametrize("transaction", [1, 2])
+def test_a_withdrawal_is_reported_once_after_a_crash_at_any_transaction(tmp_path: Path, transaction: int) -> None:
+    log = books_of(1_000, 500)
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        reconcile(journal, Account(1_000, 500), None, log)
+        write, count = journal.write, itertools.count(1)
+
+        def crashing(*arguments: Any, **named: Any) -> None:
+            write(*arguments, **named)
+            if next(count) == transaction:
+                raise sqlite3.OperationalError("the process ends")
+
+        journal.write = crashing  # type: ignore[method-assign]
+        with suppress(sqlite3.OperationalError):
+            reconcile(journal, Account(1_000, 400), None, log)
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        reconcile(journal, Account(1_000, 400), None, log)
+        reports = journal.reports_since(0, 9)
+    assert [(each.client_order_id, each.last_price_ticks) for each in reports] == [(TRANSFER, -100)]
+
+
+@pytest.mark.parametrize(
+    ("keeps_holdings", "keeps_cash", "account", "booked"),
+    [
+        (False, False, (1_300, 2), (1_300, 2)),
+        (False, False, (700, 510), (700, 510)),
+        (True, False, (1_300, 510), (1_300, 10)),
+        (False, True, (1_300, 510), (1_000, 510)),
+        (True, True, (700, 2), (700, 2)),
+    ],
+)
+def test_each_new_journal_brings_the_log_to_the_account_less_what_is_kept(
+    tmp_path: Path, keeps_holdings: bool, keeps_cash: bool, account: tuple[int, int], booked: tuple[int, int]
+) -> None:
+    log, settings = books_of(1_000, 10), replace(SETTINGS, keeps_holdings=keeps_holdings, keeps_cash=keeps_cash)
+    for generation in ("first", "second"):
+        books = SwarmBooks(lambda: log, SCALE, settings)
+        with closing(OrderJournal(tmp_path / generation, "NORMAL")) as journal:
+            told = reconcile(journal, Account(*account), books, log)
+        assert (log.cash, log.positions[0]) == booked
+        assert bool(told) == (generation == "first")
+        assert books.check.state is BooksState.EQUAL
+
+
+def test_a_sale_by_hand_takes_kept_holdings_first_and_never_makes_the_swarm_short(tmp_path: Path) -> None:
+    log, positions = books_of(1_000, 10), []
+    books = SwarmBooks(lambda: log, SCALE, replace(SETTINGS, keeps_holdings=True))
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        for lots in (510, 210, 4, 0, 50):
+            reconcile(journal, Account(1_000, lots), books, log)
+            positions.append(log.positions[0])
+    assert positions == [10, 10, 4, 0, 0]
+
+
+def test_a_session_of_an_earlier_release_books_changes_but_not_an_old_surplus(tmp_path: Path) -> None:
+    log, positions = books_of(1_000, 10), []
+    books = SwarmBooks(lambda: log, SCALE, GatewaySettings(Path()))
+    for generation, lots in (("first", 510), ("first", 515), ("first", 512), ("second", 3)):
+        with closing(OrderJournal(tmp_path / generation, "NORMAL")) as journal:
+            reconcile(journal, Account(1_000, lots), books, log)
+        positions.append(log.positions[0])
+    assert positions == [10, 15, 12, 3]
+
+
+def test_a_position_is_not_booked_before_the_log_has_had_time_to_get_prices(tmp_path: Path) -> None:
+    log, positions = books_of(1_000, 0), []
+    books = SwarmBooks(lambda: log, SCALE, SETTINGS, has_prices=False)
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        for _ in range(2):
+            reconcile(journal, Account(1_000, 7), books, log)
+            positions.append(log.positions[0])
+    assert positions == [0, 7]
+
+
+def test_only_a_difference_that_stays_the_same_is_lasting() -> None:
+    books = SwarmBooks(lambda: books_of(0, 0), SCALE, SETTINGS)
+    books.compared(Balances(5, (-3,)), 0.0)
+    assert books.check == BooksCheck(BooksState.UNKNOWN)
+    books.compared(Balances(9, (-3,)), 30.0)
+    assert books.check == BooksCheck(BooksState.DIFFERENT, ("1.5 KO less",))
+    books.compared(Balances(0, (0,)), 60.0)
+    assert books.check == BooksCheck(BooksState.EQUAL)
+    books.compared(None, 90.0)
+    assert books.check == BooksCheck(BooksState.UNKNOWN)
