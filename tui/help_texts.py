@@ -105,6 +105,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("R R", "resume trading",
             "resume trading (press twice), like `tradetui resume`. Any operator can use it, even while another is in"
             " control", "resume"),
+        Key("F y", "close all positions",
+            "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "guided tour",
             "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about a minute,"
             " like `tradetui tour`. Escape stops the tour, and the toggles are restored either way. It asks first on a"

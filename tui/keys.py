@@ -34,6 +34,7 @@ BINDINGS: Final = (
     ),
     Binding("K", "twice('halted')", "kill switch", show=False, priority=True, id="halt"),
     Binding("R", "twice('active')", "resume trading", show=False, priority=True, id="resume"),
+    Binding("F", "twice('flatten')", "close all positions", show=False, id="flatten"),
     *(
         Binding(key, f"show('{mode}')", f"screen {mode}", show=False, id=f"screen_{mode}")
         for mode, key in KEY_OF_SCREEN.items()

@@ -13,6 +13,7 @@ from core.model.book_ladder import BookLadder
 from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import Fault, ProcessUse
+from core.model.resolution import OrderInDoubt
 from core.model.toggles import Toggles
 from core.state.signed_changes import TradingState
 
@@ -55,6 +56,12 @@ class SwarmClient(CycleSource, Protocol):
         self, state: TradingState, reason: str, on_gateway: Callable[[str], None] | None = None
     ) -> TradingAnswer:
         """Halt, reduce or resume trading. The gateway is informed immediately, and the swarm through its log."""
+
+    async def close_positions(self, instruments: tuple[int, ...], reason: str) -> str:
+        """Have the swarm close positions and then only reduce, and return its response. Raises an error on failure."""
+
+    async def orders_in_doubt(self) -> list[OrderInDoubt]:
+        """Return the orders that the venue may or may not have received."""
 
     async def export_pair(
         self,

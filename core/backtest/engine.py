@@ -206,11 +206,14 @@ class _Run:
                     raise self._failure(f"at {time_text(data, row)}")
                 plan = planner.plan(books, said, limits, recent, last_of_lap=row == last_row)
                 planner.open_step(books, recent, time_ns)
+                if plan.orders:
+                    times_ns = time_ns, data.ts_ns.item(row - 1)
+                    plan = planner.free_exits(plan, books, limits, recent, times_ns)
                 tracks.step_decided(step, closes, plan.targets, plan.sides, plan.reasons, books.held_lots)
                 for cut, instruments in plan.cut_instruments.items():
                     cuts[cut] = cuts.get(cut, 0) + len(instruments)
                 if plan.orders:
-                    vetoes = planner.vetoes(plan.orders, books, limits, recent, time_ns, data.ts_ns.item(row - 1))
+                    vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
                     self._execute(plan, vetoes, said, step, closes)
                     books = None
             if progress is not None:

@@ -37,6 +37,7 @@ from core.state.signed_changes import (
     ToggleChange,
     TradingState,
     encode_change,
+    sign_flatten,
     sign_limits,
     sign_parameters,
     sign_toggles,
@@ -317,6 +318,10 @@ class SwarmClient(SwarmLink):
     async def change_parameters(self, values: Mapping[str, float]) -> str:
         """Change parameters of the user's strategy, like `change_limits`. Parameters not named keep their values."""
         return await self._commit(Control.PARAMETERS, partial(sign_parameters, values))
+
+    async def close_positions(self, instruments: tuple[int, ...], reason: str) -> str:
+        """Have the swarm close the positions in `instruments` and then only reduce, like `change_limits`."""
+        return await self._commit(Control.TRADING, partial(sign_flatten, instruments, reason))
 
     async def _commit(self, kind: Control, sign: Callable[[int, int, Callable[[bytes], bytes]], SignedChange]) -> str:
         self._must_be_operator()

@@ -131,10 +131,13 @@ class TradingGate:
                 f"the gateway cannot change the trading state: log entry {committed.entry.index} holds no change of "
                 "the trading state"
             )
-        return self._decided(changes)
+        # The state machine may have refused a flatten because of this halt; `agreed` follows if it did not.
+        return self._decided([each for each in changes if not (each.closing and self.state is TradingState.HALTED)])
 
     def agreed(self, change: TradingChange) -> bool:
         """Apply a change that f + 1 voters have applied, and return whether the state changed."""
+        if change.closing and self.uncommitted is not None and self.uncommitted.state is TradingState.HALTED:
+            return False  # a flatten does not lift a halt that is still on its way to the log
         return self._decided([change])
 
     def _decided(self, changes: Sequence[TradingChange]) -> bool:

@@ -35,6 +35,8 @@ class Cut(IntEnum):
     """The strategy's limit price lies outside the limit `price_band_bps`: it was moved, or no order was placed."""
     VENUE_RULE = 11
     """The order is below the venue's minimum quantity or value, or the venue's rules have stopped the instrument."""
+    CLOSING_ONLY = 12
+    """The order would have been refused for the position that it opens, so only the part that closes one was sent."""
 
 
 class TradeCut(NamedTuple):

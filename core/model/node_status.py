@@ -194,7 +194,7 @@ class NodeStatus:
     market: MarketStatus | None = None
     """The status of the live market; None for recorded prices."""
     denied_cycles: str = ""
-    """A warning while all decisions of consecutive cycles are denied; otherwise empty."""
+    """A warning while an exit, or all decisions of consecutive cycles, keep being denied; otherwise empty."""
     history_problem: str = ""
     """What the node's order history lacks, and why; empty if it is complete."""
     rule_notices: tuple[RuleNotice, ...] | None = None

@@ -41,6 +41,8 @@ class Reason(IntEnum):
     REDUCE_RISK = 7
     END_OF_LAP = 8
     """The recording's last step closes every position, because playback then restarts at unrelated prices."""
+    FLATTEN = 9
+    """An operator asked to close the position."""
 
 
 class Veto(IntEnum):

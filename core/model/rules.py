@@ -28,6 +28,8 @@ RULES_OF_SYMBOL_SPELLING: Final = 3
 """The first version in which starting holdings may name a symbol in any case, with or without a slash."""
 RULES_OF_WHOLE_ACCOUNT: Final = 4
 """Sessions that start with this version or a later one book every surplus of the account that is not kept aside."""
+RULES_OF_EXITS: Final = 4
+"""The first version in which an operator can close positions, and decisions carry the extremes of missed bars."""
 NEWEST_RULES: Final = 4
 """The newest version that this release supports; new sessions start with it."""
 

@@ -283,9 +283,9 @@ class Cycle:
         masks = tuple([self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist()])
         judged = index, b"" if overlimit else vetoes
         sending = self._state.generations.current.number if deadline_ms else 0, deadline_ms
-        return DecisionBatch(
-            step, self._node, proposals, opinions, *judged, bars, masks if any(masks) else (), *sending
-        )
+        missed = self._prices.missed_extremes(step, proposals)
+        cuts = masks if any(masks) else ()
+        return DecisionBatch(step, self._node, proposals, opinions, *judged, bars, cuts, *sending, missed)
 
     def _news(self, toggles: Toggles, reports: bool) -> list[bytes]:
         """Return extra payloads for the next commit: opinions not yet logged and, if `reports`, execution reports."""

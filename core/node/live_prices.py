@@ -28,7 +28,7 @@ from core.model.instrument_state import Cause, InstrumentState
 from core.model.node_status import InstrumentStatus, MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
-from core.model.rules import RULES_OF_INSTRUMENT_STATES
+from core.model.rules import RULES_OF_EXITS, RULES_OF_INSTRUMENT_STATES
 from core.node.agreement import LeadershipLostError, fail_waiters
 from core.node.faults import Wire
 from core.node.opinions import OpinionKind, Opinions
@@ -37,6 +37,7 @@ from core.node.prices import Prices
 from core.state.agreed_bars import BARS_KEPT, AgreedBars
 from core.state.entries import SignedOpinions
 from core.state.machine import SwarmState
+from core.strategy.step.missed_bars import MissedBars
 from core.strategy.trader import Trader
 from net.messages import Application, Channel
 
@@ -120,6 +121,9 @@ class LivePrices(Prices):
         self._first_answered: asyncio.Future[None] | None = None
         """Resolves when a quorum has responded to a step's first request. No batch is proposed before that."""
         self.bar_check = BarCheck(state, lambda step: self._rows(step, step))
+        self._missed = MissedBars(market, feed.source, bars, state, event)
+        self._missed_closes: dict[int, list[int]] = {}
+        """By held instrument, the closes that passed undecided before the step in `_leading`."""
         feed.pass_on = self._pass_on
         trader.live_states = lambda step: [cause.state.value for cause in self._causes(step)]
 
@@ -224,6 +228,8 @@ class LivePrices(Prices):
         A step without any bar is returned only if deciding it changes the state of an instrument.
         """
         while True:
+            if self._trader.strategies:
+                await self._missed.fetch(self._feed.newest_closed())
             newest = self._feed.newest_closed()
             step = newest if newest >= 0 and not self._state.is_decided(newest) else newest + 1
             if step < 0:
@@ -234,6 +240,9 @@ class LivePrices(Prices):
                 self.prepare(step)
                 imposed = self._overruled[1] if self._overruled[0] == step else {}
                 self._leading = step, [imposed.get(at, self._own_cause(step, at)) for at in self._instruments]
+                if self._trader.strategies:
+                    self._missed_closes = self._missed.closes(step, lambda at: not self._leading[1][at])
+                    self._trader.missed = step, self._missed_closes
                 return step
 
     async def _without_own_bars(self, step: int) -> bool:
@@ -271,6 +280,12 @@ class LivePrices(Prices):
             proposals[name][is_out] = 0
         proposals["target"][is_out] = self._state.portfolio.positions[proposals["instrument"][is_out]]
         return proposals
+
+    def missed_extremes(self, step: int, proposals: NDArray[np.void]) -> tuple[int, ...]:
+        closes = self._missed_closes
+        if not closes or self._leading[0] != step or self._state.rules < RULES_OF_EXITS:
+            return ()
+        return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
 
     async def is_confirmed(self, step: int) -> bool:
         return await self.bar_check.is_confirmed(step)

@@ -55,6 +55,8 @@ class _Trading(LogFollower):
         self.gossip.applied()
         self.chart.applied()
         for at, (_, part) in enumerate(applied.parts):
+            if not recovered:
+                self.trader.refused_exits.applied(part)
             if isinstance(part.payload, LateOpinions):
                 self.denied.opinions_logged(part.payload)
             elif part.denied:

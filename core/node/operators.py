@@ -20,7 +20,7 @@ from core.client.profile_rendering import pack_session, render_in_child
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
 from core.model.node_status import StrategyStatus
 from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, ProcessUse, Severity
-from core.model.rules import RULES_OF_OWN_UNITS
+from core.model.rules import RULES_OF_EXITS, RULES_OF_OWN_UNITS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory
 from core.node.decisions import DeniedDecisions, decision_of
@@ -31,7 +31,15 @@ from core.runtime.process_care import resident_bytes
 from core.runtime.settings import Settings
 from core.state.entries import encode_limits_change, encode_parameters_change, encode_trading_change
 from core.state.machine import SwarmState
-from core.state.signed_changes import STRICTNESS, decode_limits, decode_parameters, decode_toggles, decode_trading
+from core.state.signed_changes import (
+    FLATTEN_NEEDS_RULES,
+    STRICTNESS,
+    TradingState,
+    decode_limits,
+    decode_parameters,
+    decode_toggles,
+    decode_trading,
+)
 from core.strategy.load import check_parameters
 from core.tracing.cycle_trace import TraceBuffer
 from core.tracing.sampling import profile_loop
@@ -301,6 +309,10 @@ class OperatorCommands:
         change = decode_trading(data)
         if not change.is_signed(self.state.trading_signers):
             raise ValueError("the trading state change is not signed by an authorised member")
+        if change.closing and self.state.rules < RULES_OF_EXITS:
+            raise ValueError(FLATTEN_NEEDS_RULES)
+        if change.closing and self.state.trading is TradingState.HALTED:
+            raise ValueError("trading is halted, and flatten does not lift a halt; run `tradetui reduce` first")
         if (refusal := await self._commit(encode_trading_change(change), "press the key again")) is not None:
             return refusal
         if self.state.trading_pressed_ns != change.pressed_ns:

@@ -60,6 +60,10 @@ class Prices:
         """Return the bars to log with the proposals, one BAR_DTYPE row for each, or None to log no bars."""
         return None
 
+    def missed_extremes(self, step: int, proposals: NDArray[np.void]) -> tuple[int, ...]:
+        """Return `DecisionBatch.missed` for these proposals. A recording misses no step."""
+        return ()
+
     async def is_confirmed(self, step: int) -> bool:
         """Return whether a quorum is known to have this node's bars of `step`."""
         return True

@@ -219,6 +219,7 @@ class NodeReporter:
             for link in self.endpoint.links(OPERATOR_ID)
             if link.peer in self.replica.nodes or is_gateway(link.peer)
         )
+        denied_cycles = "" if self.resignation is None else self.resignation.denied_cycles
         return NodeStatus(
             node=self.node,
             pid=os.getpid(),
@@ -234,7 +235,7 @@ class NodeReporter:
             disagreements=tuple(sorted(self.gossip.disagreements.items())),
             turned_away=self.endpoint.turned_away(),
             rules_known=NEWEST_RULES,
-            denied_cycles="" if self.resignation is None else self.resignation.denied_cycles,
+            denied_cycles="; ".join(filter(None, (self.trader.refused_exits.alert, denied_cycles))),
             history_problem="" if self.backfill is None else self.backfill.problem,
             strategies=self.trader.strategies,
             rule_notices=rule_notices(self.state.venue_rules, self.state.spec, self.trader.clock_ns() // 1_000_000),

@@ -77,6 +77,7 @@ _FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a 
 _OF_GENERATION: Final = struct.Struct("<BQH")  # kind, generation, gateway; a payload of reports follows
 _LATE_OPINIONS: Final = struct.Struct("<BQH?B")  # kind, log index, part, is recalled, opinions
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
+_MISSED_TAG: Final = b"m"  # optional, after the cuts; two uint64 per proposal follow
 
 
 DECODED_KEPT: Final = 64
@@ -138,6 +139,9 @@ class DecisionBatch:
     """The only gateway generation that may send the orders (`core.state.generations`)."""
     deadline_ms: int = 0
     """Unix time after which the venue must not accept the orders (`core.state.deadlines`); 0 only with generation 0."""
+    missed: tuple[int, ...] = ()
+    """Two prices per row: the highest and the lowest close that passed undecided while its position was held, or
+    zeros. Empty if no row has any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +230,8 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
     parts += _encode_opinions(batch.opinions, codec)
     if batch.cuts:
         parts += [_CUTS_TAG, struct.pack(f"<{len(batch.cuts)}H", *batch.cuts)]
+    if batch.missed:
+        parts += [_MISSED_TAG, struct.pack(f"<{len(batch.missed)}Q", *batch.missed)]
     return b"".join(parts)
 
 
@@ -354,10 +360,14 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
     if proposals.size and payload.startswith(_CUTS_TAG, offset):
         cuts = struct.unpack_from(f"<{proposals.size}H", payload, offset + 1)
         offset += 1 + 2 * proposals.size
+    missed: tuple[int, ...] = ()
+    if proposals.size and payload.startswith(_MISSED_TAG, offset):
+        missed = struct.unpack_from(f"<{2 * proposals.size}Q", payload, offset + 1)
+        offset += 1 + 16 * proposals.size
     if offset != len(payload):
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
-        step, proposer, proposals, opinions, judged_index, limit_vetoes, bars, cuts, generation, deadline_ms
+        step, proposer, proposals, opinions, judged_index, limit_vetoes, bars, cuts, generation, deadline_ms, missed
     )
 
 
@@ -437,6 +447,8 @@ class Applied:
     """The rows of REPORT_DTYPE that were counted."""
     vetoed: tuple[tuple[OpenDecision, int], ...] = ()
     """Accepted decisions that one payload closed as vetoed, each with its `Veto`; not summed over `parts`."""
+    ended: tuple[tuple[OpenDecision, int, int], ...] = ()
+    """The orders that one payload closed, each with its index into `REPORT_STATES` and its late `Veto` or 0."""
 
 
 def sum_of(parts: list[tuple[bytes, Applied]]) -> Applied:

@@ -307,6 +307,8 @@ class SwarmState:
             return Applied(change, problem="ignored a halt by a gateway that is not the active one")
         if change.pressed_ns <= self.trading_pressed_ns:
             return Applied(change, problem=f"the change to {change.state} was superseded by a newer trading state")
+        if change.closing and self.trading is TradingState.HALTED:
+            return Applied(change, problem="flatten does not lift a halt")
         self.trading, self.trading_pressed_ns = change.state, change.pressed_ns
         self.trading_reason, self.trading_change = change.reason, change
         return Applied(change)
@@ -511,6 +513,8 @@ class SwarmState:
             if self.rules >= RULES_OF_STRATEGY_STATE:
                 closes = batch.bars["close"][priced].tolist()
                 self.tracks.decided(rows[priced].tolist(), closes, self.portfolio.positions.tolist())
+                for row in priced.nonzero()[0].tolist() if batch.missed else ():
+                    self.tracks.widen(instruments.item(row), *batch.missed[2 * row : 2 * row + 2])
             if self.live_bars is not None:
                 self.live_bars.take(batch.bars[agreed])
                 # A starting holding without a mark price yet must still count towards equity and limits.

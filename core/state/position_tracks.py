@@ -137,6 +137,12 @@ class PositionTracks:
         self._latest = self._latest.replaced(instruments, now)
         self._newest_step = max(self._newest_step, *steps)
 
+    def widen(self, at: int, high: int, low: int) -> None:
+        """Extend the extremes of a position that `decided` has just recorded by those of its missed closes."""
+        latest = self._latest
+        if latest.sides[at] and 0 < low <= high:
+            latest.highs[at], latest.lows[at] = max(latest.highs[at], high), min(latest.lows[at], low)
+
     def step_decided(
         self,
         step: int,

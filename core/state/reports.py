@@ -55,6 +55,7 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
     strays: list[str] = []
     fills: list[Fill] = []
     vetoed: list[tuple[OpenDecision, int]] = []
+    ended: list[tuple[OpenDecision, int, int]] = []
     for at, (sequence, trade_id, quantity, price, fee, order, code) in enumerate(rows):
         name = order.decode(errors="replace")
         if name == TRANSFER and books.rules >= RULES_OF_OWN_UNITS:
@@ -80,6 +81,7 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
             if state is OrderState.DENIED and price in LATE_VETO_REASONS and books.rules >= RULES_OF_SINGLE_ROUND:
                 vetoed.append((decision, price))
                 rows[at] = (sequence, trade_id, quantity, 0, fee, order, code)  # as the journal has it
+            ended.append((decision, code, price if vetoed and vetoed[-1][0] is decision else 0))
             books.orders_closed[state] = books.orders_closed.get(state, 0) + 1
             if books.generations.counted or books.generations.in_doubt:
                 books.generations.close(name)
@@ -99,6 +101,7 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
         fills=tuple(fills),
         reports=tuple(rows),
         vetoed=tuple(vetoed),
+        ended=tuple(ended),
     )
 
 

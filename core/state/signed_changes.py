@@ -183,6 +183,7 @@ def decode_parameters(data: bytes) -> ParametersChange:
 
 
 REASON_BYTES_MAX: Final = 200
+FLATTEN_NEEDS_RULES: Final = "flatten needs newer rules; upgrade every member, then run `tradetui members rules`"
 
 
 class TradingState(StrEnum):
@@ -221,6 +222,9 @@ class TradingChange:
     """Roster id of an operator, or of the gateway."""
     reason: str
     signature: bytes
+    closing: tuple[int, ...] = ()
+    """The instruments whose positions the leader closes until the next change (`tradetui flatten`). Only with
+    REDUCING, and such a change never ends a halt."""
 
     def is_signed(self, keys: Mapping[int, bytes]) -> bool:
         """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
@@ -235,15 +239,25 @@ def sign_trading(
     return _signed(TradingChange(state, pressed_ns, signer, cut, b""), sign)
 
 
+def sign_flatten(
+    instruments: tuple[int, ...], reason: str, pressed_ns: int, signer: int, sign: Callable[[bytes], bytes]
+) -> TradingChange:
+    """Return a signed change to REDUCING that also closes the positions in `instruments`."""
+    change = sign_trading(TradingState.REDUCING, pressed_ns, signer, reason, lambda _: b"")
+    return _signed(replace(change, closing=instruments), sign)
+
+
 def decode_trading(data: bytes) -> TradingChange:
     """Undo `encode_trading` without checking the signature. Raises ValueError for invalid bytes."""
 
     def build(fields: Any, signature: bytes) -> TradingChange:
-        state, pressed_ns, signer, reason = fields
-        _check_integers(pressed_ns, signer)
+        state, pressed_ns, signer, reason, *closing = fields
+        _check_integers(pressed_ns, signer, *closing)
+        if closing and (state != TradingState.REDUCING or min(closing) < 0):
+            raise ValueError("only a change to reducing can name instruments to close")
         if type(reason) is not str:
             raise TypeError("the reason must be a string")
-        return TradingChange(TradingState(state), pressed_ns, signer, reason, signature)
+        return TradingChange(TradingState(state), pressed_ns, signer, reason, signature, tuple(closing))
 
     return _decode(data, "the trading state", build)
 
@@ -276,7 +290,7 @@ def _content(change: SignedChange) -> tuple[bytes, bytes]:
             fields = change.values, change.signed_ns, change.signer
         case TradingChange():
             label = b"tradetui trading state"
-            fields = str(change.state), change.pressed_ns, change.signer, change.reason
+            fields = str(change.state), change.pressed_ns, change.signer, change.reason, *change.closing
     return label, bytes(msgpack.packb(fields))
 
 

@@ -8,6 +8,7 @@ from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
 from core.model.proposals import absent_bar, is_absent
 from core.model.rules import (
+    RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,
     RULES_OF_LOGGED_CUTS,
@@ -17,6 +18,7 @@ from core.model.rules import (
 )
 from core.state.entries import DecisionBatch, LateOpinions, Payload, ReportBatch, opinion_bytes
 from core.state.generations import Candidacy
+from core.state.signed_changes import TradingChange
 from core.state.venue_rules import RulesUpdate
 from net.consensus.membership import Membership, byzantine_quorum
 from net.identity import verify_signature
@@ -34,6 +36,10 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_SINGLE_ROUND
     if isinstance(value, RulesUpdate):
         return rules >= RULES_OF_VENUE_RULES
+    if rules >= RULES_OF_EXITS:
+        return True
+    if (isinstance(value, TradingChange) and value.closing) or (isinstance(value, DecisionBatch) and value.missed):
+        return False
     if rules >= RULES_OF_GENERATIONS:
         return True
     return not (isinstance(value, Candidacy) or (isinstance(value, DecisionBatch | ReportBatch) and value.generation))
@@ -52,6 +58,8 @@ def decisions_are_valid(
     if len(instruments) != rows.size or not bars_are_valid(batch, spec, rules):
         return False
     if batch.cuts and rules < RULES_OF_LOGGED_CUTS:  # earlier releases cannot read the cuts
+        return False
+    if batch.missed and (not spec.is_live or max(batch.missed) >= PRICE_MAX):
         return False
     if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
         return True  # single-round execution, which is never put to a Byzantine vote

@@ -2,7 +2,7 @@
 
 Every voting node judges each proposal and may veto it with a reason; f + 1 vetoes deny the proposal. The risk checks
 add to the replicated limits and use this node's clock and feed. The daily loss is measured in market time, as is the
-order rate on a recording. An order that only reduces a position is exempt from all but the order rate and clock checks.
+order rate on a recording. An order that only reduces a position is exempt from all but the clock check.
 """
 
 from __future__ import annotations
@@ -208,9 +208,11 @@ class PreTradeRisk:
         vetoes, adds = [0] * len(orders), {}
         held, buying, selling = books.held_lots, books.buying_lots, books.selling_lots
         for row, (_, quantity, _, _, _, at, side, _) in enumerate(orders):
+            if held[at] * side < 0 and is_reduction(side, quantity, held[at], buying[at], selling[at]):
+                continue
             if row >= room:
                 vetoes[row] = Veto.ORDER_RATE.value
-            elif held[at] * side >= 0 or not is_reduction(side, quantity, held[at], buying[at], selling[at]):
+            else:
                 adds[row] = at, side * quantity
         if adds:
             loss = 1.0 - books.equity / self._day_equity if self._day_equity > 0 else 1.0

@@ -7,9 +7,9 @@ The only state is the market day's opening equity, which `Planner.open_step` rec
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
-from operator import mul, truediv
+from operator import itemgetter, mul, truediv
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
@@ -25,6 +25,7 @@ from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from core.strategy.sizing import Windows, is_far_below, value_at_risk_or_floor
 from core.strategy.step.books import Books, Course
+from core.strategy.step.exits import closing_parts, cut_to
 from core.strategy.step.orders import HEADROOM, Orders, Plan
 from core.strategy.user.answers import unset
 from net.frozen import dataclass
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 _TOLERANCE: Final = 1e-12
 """Rounding tolerance, so that a close exactly at a stop's level triggers the stop."""
 _SIDE: Final = list(PROPOSAL_DTYPE.fields or ()).index("side")
+_INSTRUMENT: Final = list(PROPOSAL_DTYPE.fields or ()).index("instrument")
 _OWN: Final = Reason.OWN.value
 _Number = TypeVar("_Number", int, float)
 
@@ -71,6 +73,8 @@ class Planner:
         self._order_lots = list(spec.order_lots)
         self.grids: Sequence[OrderGrid] = ()
         """The venue's order rules for each instrument; empty if the log has none."""
+        self.closing_only: Collection[int] = ()
+        """The instruments whose orders are expected to be refused if they open a position."""
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
@@ -199,6 +203,46 @@ class Planner:
         sure = [0.0] * len(signals) if wishes.is_silent else signals
         return orders.plan(sure, reasons, wishes.limit_prices, last_of_lap=last_of_lap)
 
+    def free_exits(
+        self, plan: Plan, books: Books, limits: Limits, history: NDArray[np.float64], times_ns: tuple[int, int]
+    ) -> Plan:
+        """Cut each order that reverses a position to its closing part, if the whole order would be refused.
+        `times_ns` are the market times of this step and the previous one. Call `open_step` first."""
+        parts = closing_parts(plan, books, self._order_lots, self.grids)
+        while parts:  # cutting one order changes the risk of the others
+            refused = {at for at in parts if at in self.closing_only}
+            if not refused:
+                each = zip(plan.orders, self.vetoes(plan.orders, books, limits, history, *times_ns), strict=True)
+                refused = {int(row[_INSTRUMENT]) for row, veto in each if veto}.intersection(parts)
+            if not refused:
+                break
+            plan = cut_to(plan, {at: parts.pop(at) for at in refused})
+        return plan
+
+    def flatten(self, plan: Plan, books: Books, limits: Limits, instruments: Collection[int]) -> Plan:
+        """Return the plan with whatever the strategy wants for `instruments` replaced by closing their positions."""
+        closed = {at for at in instruments if at < len(books.closes) and books.held_lots[at]}
+        if not closed:
+            return plan
+        config = replace(self._config, limit_offset_bps=self._config.closing_offset_bps)
+        orders = Orders(books, limits, config, self._order_lots, self.grids)
+        targets, reasons, sides = list(plan.targets), list(plan.reasons), list(plan.sides)
+        for at in closed:
+            held = books.held_lots[at]
+            closing = (books.selling_lots if held > 0 else books.buying_lots)[at]
+            if closing < abs(held):  # an order in flight that adds to the position is closed once it has filled
+                orders.reach(at, books.expected_lots[at] - (held - closing if held > 0 else held + closing))
+            orders.targets[at] = targets[at] = 0
+            reasons[at] = Reason.FLATTEN.value
+        own = orders.plan(plan.signals, reasons)
+        for at in closed:
+            sides[at] = own.sides[at]
+        rows = [row for row in plan.orders if row[_INSTRUMENT] not in closed] + own.orders
+        cuts = {cut: each - closed for cut, each in plan.cut_instruments.items()}
+        cuts |= {cut: each | cuts.get(cut, set()) for cut, each in own.cut_instruments.items()}
+        rows.sort(key=itemgetter(_INSTRUMENT))
+        return Plan(plan.step, plan.closes, targets, plan.signals, reasons, sides, rows, cuts)
+
     def open_step(self, books: Books, history: NDArray[np.float64], time_ns: int, lap: int = 0) -> None:
         """Record the day's opening equity if this step begins a market day. Call it at every step."""
         if self.risk.begins_day(time_ns, lap):
@@ -248,7 +292,8 @@ class Planner:
         the market times of this step and the previous one.
         """
         if self._checked is None or self._checked[0] is not books or self._checked[1] != limits:
-            own = self.plan(books, said, limits, history, last_of_lap=last_of_lap).proposals
+            plan = self.plan(books, said, limits, history, last_of_lap=last_of_lap)
+            own = self.free_exits(plan, books, limits, history, times_ns).proposals
             codes = self.vetoes(own.tolist(), books, limits, history, *times_ns)
             self._checked = books, limits, own, np.array(codes, np.uint8)
         _, _, proposals, vetoes = self._checked
@@ -315,11 +360,25 @@ def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
         side, close = 1 if signals[at] > 0 else -1, books.closes[at]
         courses = courses or books.courses()
         entry, _, best, _ = courses[at]
-        gain = side * (close / entry - 1.0)
-        if -gain + _TOLERANCE >= loss:
-            stops[at] = Reason.STOP_LOSS.value
-        elif gain + _TOLERANCE >= profit:
-            stops[at] = Reason.TAKE_PROFIT.value
-        elif side * (1.0 - close / best) + _TOLERANCE >= trail:
-            stops[at] = Reason.TRAILING_STOP.value
+        if books.missed and at in books.missed and books.held_lots[at] * side > 0:
+            # Replay the missed closes in order: a stop may have been reached at a price that has since recovered.
+            further = max if side > 0 else min
+            best = entry
+            if tracks.sides[at] == side:
+                best = further(entry, (tracks.highs if side > 0 else tracks.lows)[at])
+            for earlier in books.missed[at]:
+                best = further(best, earlier)
+                stops[at] = stops[at] or _stop(side, earlier, entry, best, loss, profit, trail)
+            best = further(best, close)
+        stops[at] = stops[at] or _stop(side, close, entry, best, loss, profit, trail)
     return stops
+
+
+def _stop(side: int, close: int, entry: float, best: float, loss: float, profit: float, trail: float) -> int:
+    """Return the `Reason` of the stop that `close` reaches, or 0."""
+    gain = side * (close / entry - 1.0)
+    if -gain + _TOLERANCE >= loss:
+        return Reason.STOP_LOSS.value
+    if gain + _TOLERANCE >= profit:
+        return Reason.TAKE_PROFIT.value
+    return Reason.TRAILING_STOP.value if side * (1.0 - close / best) + _TOLERANCE >= trail else 0

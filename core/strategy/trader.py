@@ -31,6 +31,7 @@ from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
 from core.state.machine import SwarmState
 from core.state.portfolio import ClosedTrade, Portfolio
+from core.state.signed_changes import TradingState
 from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vectors
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
@@ -56,6 +57,7 @@ from core.strategy.sizing import (
     within_value_at_risk,
 )
 from core.strategy.step.books import Books, books_at
+from core.strategy.step.exits import RefusedExits
 from core.strategy.step.orders import Plan
 from core.strategy.user.answers import constant
 from core.tracing.tracer import CycleTracer
@@ -143,6 +145,9 @@ class Trader:
         """Returns an instrument's order book on a live market; used only if `needs_books`."""
         self.live_states: Callable[[int], Sequence[str]] | None = None
         """Returns the state of each instrument at a step of a live market."""
+        self.missed: tuple[int, dict[int, list[int]]] = (-1, {})
+        """A live step that this node leads, and its `Books.missed`."""
+        self.refused_exits = RefusedExits(state)
         self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
         # Last, because an RSS feed starts a thread that nothing would stop if this constructor raised.
         self._headlines = headline_feed(settings, symbols)
@@ -277,6 +282,8 @@ class Trader:
             # On a recording no order is sent until its whole step is decided, so none of these has a fill.
             unsent = () if self._is_live else [each for each in state.open_decisions.values() if each.step == step]
             self._books = books_at(step, self.marks.tolist(), state.portfolio, state.tracks, unsent)
+            if self.missed[0] == step and self.missed[1]:
+                self._books = replace(self._books, missed=self.missed[1])
         return self._books
 
     def _open_day(self) -> None:
@@ -439,9 +446,9 @@ class Trader:
     def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
         """Plan the step's orders, and return one proposal per instrument, PROPOSAL_DTYPE[n]."""
         start_ns = perf_counter_ns()
-        self._planned = self._plan()
-        proposals = self._planned.proposals
         self._open_day()
+        self._planned = self._with_exits(self._plan())
+        proposals = self._planned.proposals
         tracer.timed("strategy_decision_logic", start_ns)
         _time_strategy(tracer, start_ns, 1)
         self._observe(self._view(leads=True))
@@ -462,6 +469,31 @@ class Trader:
             self._feed.data.spec.order_lots,
             grids=grids,
         )
+
+    def _with_exits(self, plan: Plan) -> Plan:
+        """Add the orders of an operator's `flatten`, and cut reversals that would be refused to their closing part."""
+        state, planner = self._state, self._planner
+        is_reducing, refused = state.trading is TradingState.REDUCING, self.refused_exits.instruments
+        if self._wishes is None and not (is_reducing or refused):
+            return plan  # the built-in agents reverse too often to check each reversal; a refusal costs them one step
+        held, closing = state.portfolio.positions.tolist(), state.trading_change.closing if state.trading_change else ()
+        if not (closing or any(row[6] * held[row[5]] < 0 for row in plan.orders)):
+            return plan
+        if self._wishes is None:
+            books = books_at(self.step, plan.closes, state.portfolio, with_history=False)
+        else:
+            books = self._opening_books()
+        if closing:
+            plan = planner.flatten(plan, books, state.limits, closing)
+        # Other nodes and the gateway may refuse what this node expects to pass; the next attempt then only closes.
+        planner.closing_only = range(len(held)) if is_reducing else refused
+        return planner.free_exits(plan, books, state.limits, self._prepare().closes, self._times_ns())
+
+    def _times_ns(self) -> tuple[int, int]:
+        """Return the market times of the current step and the previous one."""
+        assert self._step is not None
+        data = self._feed.data
+        return self._step.ts_ns, data.time_ns(data.layout.row_of(self._step.number) - 1)
 
     def _grids(self) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
@@ -509,8 +541,7 @@ class Trader:
         passed = (proposals["side"] * (vetoes == 0)).nonzero()[0]
         assert self._step is not None
         if len(passed) and in_lockstep:
-            data, planner = self._feed.data, self._planner
-            times_ns = self._step.ts_ns, data.time_ns(data.layout.row_of(step) - 1)
+            planner, times_ns = self._planner, self._times_ns()
             planner.grids = state.venue_rules.grids
             terms = self._opening_books(), said, state.limits, closes, times_ns
             vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=self._step.last_of_lap)

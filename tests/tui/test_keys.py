@@ -21,6 +21,7 @@ from tui.widgets.table_panel import TablePanel
 def test_keys_of_ones_own_are_parsed_and_none_has_two_meanings(tmp_path, monkeypatch):
     assert parse_keys("") == {}
     assert parse_keys("inject_fault=F, next_row=down n,help=F5,leave=Ctrl+X") == {
+        "flatten": "unbound",
         "inject_fault": "F", "next_row": "down,n", "help": "f5", "leave": "ctrl+x",
     }  # fmt: skip
     assert parse_keys("filter=?,help=/") == {"filter": "question_mark", "help": "slash"}, "two may change places"

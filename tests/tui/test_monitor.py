@@ -388,6 +388,26 @@ def test_trouble_is_unmissable_and_vanishes(size):
 
 
 @pytest.mark.slow
+def test_flatten_asks_first_and_reports_what_remains(monkeypatch):
+    monkeypatch.setattr("core.client.flatten.WAIT_S", 0.0)
+    monkeypatch.setattr("core.client.flatten.RULES_OF_EXITS", 1)  # the version that the fixture's nodes report
+
+    async def body(app, client, pilot):
+        await settle(app, pilot)
+        await pilot.press("F")
+        await pilot.pause()
+        assert "y within 5 s: close all positions" in screen_text(app)
+        await pilot.press("n")
+        assert client.pressed == []
+        await pilot.press("F", "y")
+        await settle(app, pilot)
+        assert client.pressed == [f"close {len(client.snapshot().positions)}"]
+        assert any(each.message.startswith("remains: ") for each in app._notifications)
+
+    drive((120, 40), body)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("size", EACH_SIZE)
 def test_the_kill_switch_acts_when_pressed_twice_and_stays_unmissable_until_trading_resumes(size):
     async def body(app, client, pilot):

@@ -1,18 +1,22 @@
-"""`K` and `R`: halt and resume trading. Each key must be pressed twice."""
+"""`K`, `R` and `F`: halt trading, resume it, and close all positions. Each key must be confirmed."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from textual import work
+from textual.notifications import SeverityLevel
 
+from core.client.flatten import flatten, instruments_named, what_remains
 from core.state.signed_changes import TradingState
 from tui.dialogs.confirm import YES, AgainScreen
 from tui.monitor_base import MonitorBase, said_of
 
+_FLATTEN: Final = "flatten"
 _SAID: Final = {
     "halted": ("HALT?", "K", "stop sending orders and cancel open ones"),
     "reducing": ("REDUCE?", YES, "send only orders that reduce a position"),
+    _FLATTEN: ("CLOSE?", YES, "close all positions, then only reduce"),
     "active": ("RESUME?", "R", "the swarm sends orders again"),
 }
 """The confirmation dialog for each trading state: its headline, the confirming key, and what confirming does."""
@@ -26,18 +30,35 @@ class TradingActions(MonitorBase):
         asking = self.screen
         if isinstance(asking, AgainScreen):
             asking.dismiss()
-            if asking.state == state:
+            if asking.state == state != _FLATTEN:
                 self.action_trading(state)
         elif self._client.read_only:
-            self._say("cannot halt or resume: read-only monitor")
+            self._say(f"cannot {'close positions' if state == _FLATTEN else 'halt or resume'}: read-only monitor")
         else:
             word, key, does = _SAID[state]
-            key = self.own_keys.get(f"app.twice('{state}')", key)
+            by_key = by_key and state != _FLATTEN
+            key = key if key == YES else self.own_keys.get(f"app.twice('{state}')", key)
             self.push_screen(AgainScreen(state, word, f"{key} again" if by_key else key, does))
 
     def action_trading(self, state: str) -> None:
         """Send the new trading state without asking for confirmation."""
-        self._send_trading(TradingState(state))
+        if state == _FLATTEN:
+            self._flatten()
+        else:
+            self._send_trading(TradingState(state))
+
+    @work(group="flatten", exclusive=True, exit_on_error=False)
+    async def _flatten(self) -> None:
+        self.clear_notifications()
+        try:
+            instruments = instruments_named(self.swarm.snapshot(), ())
+            self._tell_trading(await flatten(self.swarm, instruments, "flatten, from the monitor"))
+            is_flat, lines = await what_remains(self.swarm, instruments)
+        except Exception as error:  # report any error and keep the monitor running
+            self.notify(said_of(error), title="flatten failed", severity="error", timeout=15, markup=False)
+        else:
+            severity: SeverityLevel = "information" if is_flat else "warning"
+            self.notify("\n".join(lines), title="flatten", severity=severity, timeout=30, markup=False)
 
     @work(group="trading", exit_on_error=False)
     async def _send_trading(self, state: TradingState) -> None:

@@ -43,6 +43,7 @@ _ADDERS: Final = {
     "keys": "core.commands.keys.add_keys_command",
     "sessions": "core.commands.sessions.add_sessions_command",
     "exchange": "core.commands.exchange.add_exchange_command",
+    "flatten": "core.commands.swarm.flatten.add_flatten_command",
     "kill reduce resume verify pnl": "core.commands.orders.add_order_commands",
     "risk mine": "core.commands.research.arguments.add_kernel_commands",
     "report": "core.commands.results.report.add_report_command",

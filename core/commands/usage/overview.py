@@ -28,7 +28,7 @@ COMMON: Final = {
 GROUPS: Final = {
     "trade and watch": (
         *("monitor", "tour", "run", "start", "attach", "status", "stop", "sessions", "serve", "watch", "otlp"),
-        *("replay", "export", "kill", "reduce", "resume", "resolve", "limits", "parameters", "members"),
+        *("replay", "export", "kill", "reduce", "flatten", "resume", "resolve", "limits", "parameters", "members"),
     ),
     "prove and compare": (
         *("profile", "backtest", "experiment", "report", "compare", "sweep"),

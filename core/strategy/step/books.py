@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from operator import add, mul, sub
 from typing import TypeAlias
 
@@ -56,6 +56,8 @@ class Books:
     entry_prices: list[float]
     """Average entry price of each position; 0 for a flat one."""
     tracks: Tracks
+    missed: Mapping[int, list[int]] | None = None
+    """By instrument, the closes since its last decision and before this step, oldest first; on a live market only."""
 
     @property
     def cash(self) -> int:
@@ -109,10 +111,12 @@ class Books:
         return spec.quantity(np.array(self.expected_lots, np.int64))
 
     def courses(self) -> list[Course]:
-        """Return each position's entry price, bars held, best price and worst price.
+        """Return each position's entry price, bars held, best price and worst price, including missed closes.
         A position whose opening order is still in flight counts as entered at the current close."""
         step, courses = self.step, []
         tracked = self.tracks.at_close([step] * len(self.closes), self.closes, self.held_lots)
+        for at, closes in self.missed.items() if self.missed else ():
+            tracked[2][at], tracked[3][at] = max(tracked[2][at], *closes), min(tracked[3][at], *closes)
         each = zip(self.held_lots, self.expected_lots, self.closes, self.entry_prices, *tracked, strict=True)
         for held, expected, close, entry, side, entry_step, high, low in each:
             if not expected:

@@ -89,6 +89,9 @@ class OrderRules(Protocol):
     @property
     def limit_offset_ticks_min(self) -> int: ...
 
+    @property
+    def zero_is_flat(self) -> bool: ...
+
 
 class Orders:
     """Builds the `Plan` of one step. Set the targets with `aim`, create orders with `rebalance` or `reach`, call
@@ -200,6 +203,8 @@ class Orders:
             lots = 0 if gap <= width else gap - round(width)
             if lots and lots < round(self._config.order_fraction_min * full_lots):
                 lots = 0
+            if target * expected <= 0 and lots < abs(expected) and self._config.zero_is_flat:
+                lots = abs(expected)  # the band keeps no position that the strategy has left
             if lots < gap and gap >= order_lots[at]:
                 cuts[_BAND].add(at)
             if lots:
@@ -219,11 +224,22 @@ class Orders:
         books, limits = self._books, self._limits
         largest = max(int(HEADROOM * limits.order_notional_max / (books.closes[at] * self._price_factor)), exempt_lots)
         if abs(change) > largest:
-            change = largest if change > 0 else -largest
+            if change * books.expected_lots[at] < 0:
+                largest = self._exit_slice(at, largest)
+            change = min(change, largest) if change > 0 else max(change, -largest)
             self._cuts[Cut.ORDER_LIMIT].add(at)
         if limits.short_max_bps == 0:
             change = max(change, min(books.selling_lots[at] - books.held_lots[at], 0))
         self._changes[at] = change
+
+    def _exit_slice(self, at: int, lots: int) -> int:
+        """Return `lots`, or the whole position if the slice, or what it leaves behind, is too small to be ordered."""
+        grid = self._grids[at] if self._grids else OrderGrid(self._order_lots[at])
+        position, close = abs(self._books.expected_lots[at]), self._books.closes[at]
+        lowest_price = close - max(close * self._limits.price_band_bps // 10_000, 2)
+        sliced = lots - lots % grid.order_lots
+        is_possible = grid.reaches_minimums(min(sliced, position - sliced), max(lowest_price, 1))
+        return lots if is_possible or lots >= position else position
 
     def fit_cash(self) -> None:
         """On a spot account, which has no credit, cut all purchases in proportion to the free cash."""
@@ -235,7 +251,7 @@ class Orders:
         cost = sum(lots * (books.closes[at] * factor) for at, lots in buys.items())
         share = max(HEADROOM * float(books.booked_cash) - reserved, 0.0) / max(cost, 1.0)
         for at, lots in buys.items() if share < 1.0 else ():
-            self._changes[at] = int(lots * share)
+            self._changes[at] = max(int(lots * share), min(lots, -books.expected_lots[at]))  # a short may be covered
             self._cuts[Cut.CASH].add(at)
 
     def fit_exposure(self) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from core.client.flatten import flatten, instruments_named, what_remains
 from core.model.records import OrderState
 from core.report.verify import verify
 from core.runtime.session import Session, SessionError
@@ -151,3 +152,21 @@ def check_that_verify_sees_tampering(session: Session, folder: Path) -> None:
     (copy.directory / "venue" / "venue.journal").unlink()
     with pytest.raises(SessionError, match="nothing was traded"):
         verify(copy)
+
+
+def test_flatten_closes_every_position_but_lifts_no_halt(tmp_path: Path) -> None:
+    async def work() -> Session:
+        async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
+            await until(lambda: any(row.quantity for row in swarm.snapshot().positions), 60, "a position")
+            instruments = instruments_named(swarm.snapshot(), ())
+            await press(swarm, TradingState.HALTED)
+            with pytest.raises(SessionError, match="does not lift a halt"):
+                await flatten(swarm.client, instruments, "a test")
+            await press(swarm, TradingState.ACTIVE)
+            await flatten(swarm.client, instruments, "a test")
+            assert (await what_remains(swarm.client, instruments, 60))[0]
+            await until(lambda: swarm.snapshot().trading == TradingState.REDUCING, 60, "reducing")
+            await swarm.rest()
+        return swarm.session
+
+    check_books(asyncio.run(work()))

@@ -12,6 +12,7 @@ from core.runtime.settings import Settings
 from core.state.limits import limits_for_equity
 from core.state.portfolio import Portfolio
 from core.state.position_tracks import PositionTracks
+from core.state.signed_changes import TradingState
 from core.state.venue_rules import VenueRules
 from core.strategy.trader import Trader
 from core.tracing.tracer import CycleTracer
@@ -29,6 +30,8 @@ def state_of(instruments: int) -> Any:
         toggles=BASELINE,
         parameters={},
         rules=NEWEST_RULES,
+        trading=TradingState.ACTIVE,
+        trading_change=None,
         tracks=PositionTracks(instruments),
         open_decisions={},
         venue_rules=VenueRules(DATA.spec),

@@ -483,6 +483,10 @@ class FakeClient:
         self.session.trading, self.session.trading_reason = state, reason
         return TradingAnswer(f"the gateway is {state}", f"committed: trading is {state}", 7)
 
+    async def close_positions(self, instruments: tuple[int, ...], reason: str) -> str:
+        self.pressed.append(f"close {len(instruments)}")
+        return (await self.change_trading(TradingState.REDUCING, reason)).swarm
+
     async def export_profile(self, directory: Path, svg: str, seconds: float) -> Path:
         self.exports.append((directory, seconds))
         self.svg = svg

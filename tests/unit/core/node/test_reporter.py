@@ -26,7 +26,14 @@ def test_a_change_of_the_venues_rules_is_recent_by_the_exchanges_clock():
     publish(state, rules(), rules())
     publish(state, rules(lot="10"), rules())
     parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["trader"].refused_exits.alert = parts["resignation"].denied_cycles = ""
     reporter = NodeReporter(**parts | {"state": state})
     for age_ms, count in ((1_000, 1), (61_000, 0)):
         parts["trader"].clock_ns.return_value = (READ_MS + age_ms) * 1_000_000
         assert len(reporter._status().rule_notices) == count
+
+
+def test_a_refused_exit_is_reported_beside_denied_cycles():
+    parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["trader"].refused_exits.alert, parts["resignation"].denied_cycles = "exits", "cycles"
+    assert NodeReporter(**parts | {"state": make_state()})._status().denied_cycles == "exits; cycles"

@@ -1,0 +1,95 @@
+"""Closes a swarm's positions on an operator's request, and reports what remains. Used by the command and monitor."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from core.client.alerts import market_of, rule_notices_of
+from core.market.symbols import resolve_symbol
+from core.model.records import SwarmSnapshot
+from core.model.resolution import OrderInDoubt
+from core.model.rules import RULES_OF_EXITS
+from core.runtime.session import SessionError
+from core.runtime.waiting import wait_until
+from core.state.signed_changes import FLATTEN_NEEDS_RULES, TradingState
+
+WAIT_S: Final = 15.0
+WAIT_STEPS: Final = 3
+
+
+class Swarm(Protocol):
+    """The methods of `core.client.client.SwarmClient` that closing positions needs."""
+
+    def snapshot(self) -> SwarmSnapshot: ...
+
+    async def close_positions(self, instruments: tuple[int, ...], reason: str) -> str: ...
+
+    async def orders_in_doubt(self) -> list[OrderInDoubt]: ...
+
+
+def instruments_named(snapshot: SwarmSnapshot, names: Sequence[str]) -> tuple[int, ...]:
+    """Return the indices of the named instruments, or of all without names. Raises SessionError."""
+    symbols = [row.instrument for row in snapshot.positions]
+    if not symbols:
+        raise SessionError("the leader has not reported the positions yet; try again")
+    found = set()
+    for name in names or symbols:
+        if (symbol := resolve_symbol(name, symbols)) not in symbols:
+            raise SessionError(f"this session does not trade {name}; it trades {', '.join(symbols)}")
+        found.add(symbols.index(symbol))
+    return tuple(sorted(found))
+
+
+def positions_text(snapshot: SwarmSnapshot, instruments: Sequence[int]) -> str:
+    rows = (snapshot.positions[at] for at in instruments)
+    return ", ".join(f"{row.quantity:,.10g} {row.instrument}" for row in rows if row.quantity)
+
+
+async def flatten(client: Swarm, instruments: tuple[int, ...], reason: str) -> str:
+    """Commit the request to close `instruments`, and return the leader's response. Raises SessionError if refused."""
+    snapshot = client.snapshot()
+    if any(node.node == snapshot.leader and node.rules_known < RULES_OF_EXITS for node in snapshot.nodes):
+        raise SessionError(FLATTEN_NEEDS_RULES)
+    said = await client.close_positions(instruments, reason)
+    if TradingState.reported_by(said) is not TradingState.REDUCING:
+        raise SessionError(f"nothing is closed: {said}")
+    market = market_of(snapshot)
+    return said if market is None else f"{said}; the orders go at the next step, within {market.step_ms / 1e3:g} s"
+
+
+async def what_remains(
+    client: Swarm, instruments: Sequence[int], wait_s: float | None = None
+) -> tuple[bool, list[str]]:
+    """Wait until the positions are closed. Return whether they are, and lines that say what remains and why."""
+    if wait_s is None:
+        market = market_of(client.snapshot())
+        wait_s = WAIT_S + (0 if market is None else WAIT_STEPS * market.step_ms / 1e3)
+    cycles = client.snapshot().cycles_total
+
+    def is_flat() -> bool:
+        # An order that was decided before the request may still fill, so wait for the cycles that book it.
+        now = client.snapshot()
+        return now.cycles_total > cycles and bool(now.positions) and not positions_text(now, instruments)
+
+    await wait_until(is_flat, wait_s)
+    snapshot, doubtful = client.snapshot(), set()
+    if not snapshot.positions:
+        return False, ["the positions are unknown: the leader does not respond"]
+    if snapshot.orders_in_doubt:
+        with contextlib.suppress(SessionError):  # the lines then give no reason
+            doubtful = {order.instrument for order in await client.orders_in_doubt()}
+    market = market_of(snapshot)
+    reasons = {each.instrument: each.text for each in rule_notices_of(snapshot) or () if not each.is_change}
+    reasons |= {each.symbol: f"the instrument is {each.state}" for each in (market.instruments if market else ())}
+    reasons |= dict.fromkeys(doubtful, "skipped while an order is in doubt; see `tradetui resolve`")
+    lines = [
+        f"remains: {row.quantity:,.10g} {row.instrument}: {reasons.get(row.instrument, 'not filled so far')}"
+        for row in (snapshot.positions[at] for at in instruments)
+        if row.quantity or row.instrument in doubtful
+    ]
+    if not lines:
+        return True, [f"the positions are closed; trading is {snapshot.trading}"]
+    goes_on = "; closing goes on until that is changed" if snapshot.trading == TradingState.REDUCING else ""
+    return False, [*lines, f"trading is {snapshot.trading}{goes_on}"]

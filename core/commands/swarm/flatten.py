@@ -1,0 +1,75 @@
+"""`tradetui flatten`: close positions at the exchange through the log, and leave the swarm reducing."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import sys
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from core.commands.arguments import Commands
+from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.settings import ConfigError
+
+if TYPE_CHECKING:
+    from core.runtime.session import Session
+
+CONNECT_TIMEOUT_S = 10.0
+
+
+def add_flatten_command(commands: Commands) -> None:
+    flatten = commands.add_parser("flatten", help="close all or some positions at the next step, then only reduce")
+    add_session_argument(flatten)
+    flatten.add_argument("--symbols", default="", metavar="A,B", help="the positions to close (default: all)")
+    flatten.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    flatten.add_argument(
+        "--wait", type=float, metavar="SECONDS", help="how long to wait for the fills (default: 15 s plus three steps)"
+    )
+    flatten.add_argument("--reason", default="", help="reason, shown in every monitor and kept in the log")
+    flatten.set_defaults(run=_flatten)
+
+
+def _flatten(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.wait is not None and not arguments.wait >= 0:
+        raise ConfigError(f"--wait {arguments.wait:g}: expected 0 or more seconds")
+    session = running_session(arguments.session)
+    if not arguments.yes and not sys.stdin.isatty():
+        raise ConfigError("flatten asks for confirmation, but there is no terminal; add --yes")
+    return asyncio.run(_connected(session, arguments, console))
+
+
+async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
+    from core.client.client import attached
+    from core.client.flatten import flatten, instruments_named, positions_text, what_remains
+    from core.commands.hosts.first_halt import default_reason
+    from core.runtime.waiting import wait_until
+
+    def say(text: str) -> None:
+        console.print(text, highlight=False, markup=False)
+
+    async with attached(session, CONNECT_TIMEOUT_S) as client:
+        await wait_until(lambda: bool(client.snapshot().positions), CONNECT_TIMEOUT_S)
+        snapshot = client.snapshot()
+        instruments = instruments_named(snapshot, [name.strip() for name in arguments.symbols.split(",") if name])
+        say(f"to close: {positions_text(snapshot, instruments) or 'no position at present'}")
+        if not arguments.yes and not await _is_confirmed(console):
+            say("nothing was changed")
+            return 1
+        say(await flatten(client, instruments, arguments.reason or f"flatten, {default_reason()}"))
+        is_flat, lines = await what_remains(client, instruments, arguments.wait)
+    say("\n".join(lines))
+    return 0 if is_flat else 1
+
+
+async def _is_confirmed(console: Console) -> bool:
+    """Ask on the terminal without blocking the event loop, which keeps the links alive."""
+    console.print("Close at market prices, and then only reduce? [y/N] ", end="", highlight=False, markup=False)
+    loop, typed = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(sys.stdin, typed.set)
+    try:
+        await typed.wait()
+    finally:
+        loop.remove_reader(sys.stdin)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")

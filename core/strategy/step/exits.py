@@ -1,0 +1,94 @@
+"""Keeps exits free: separates the part of an order that closes a position, and follows exits that are refused."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from core.model.cuts import Cut
+from core.model.orders.rules import OrderGrid
+from core.model.proposals import ProposalRow, Veto
+from core.model.records import OrderState
+from core.state.entries import REPORT_STATES, Applied, DecisionBatch
+from core.state.machine import SwarmState
+from core.strategy.step.books import Books
+from core.strategy.step.orders import Plan
+
+REFUSALS_MIN: Final = 3
+"""Number of consecutive refusals of an instrument's exit that raises an alert."""
+_REFUSERS: Final = {OrderState.DENIED: "denied by the gateway", OrderState.REJECTED: "rejected by the venue"}
+
+
+def closing_parts(plan: Plan, books: Books, order_lots: Sequence[int], grids: Sequence[OrderGrid]) -> dict[int, int]:
+    """Return, by instrument, the closing lots of each order that goes beyond closing its position.
+    A part that the venue would not accept on its own is left out."""
+    parts = {}
+    for _, lots, price, _, _, at, side, _ in plan.orders:
+        closing = -side * books.held_lots[at] - (books.buying_lots if side > 0 else books.selling_lots)[at]
+        if 0 < closing < lots:
+            grid = grids[at] if grids else OrderGrid(order_lots[at])
+            closing -= closing % grid.order_lots
+            if grid.reaches_minimums(closing, price):
+                parts[at] = closing
+    return parts
+
+
+def cut_to(plan: Plan, parts: dict[int, int]) -> Plan:
+    """Return the plan with the orders of the instruments in `parts` cut to those lots."""
+    orders: list[ProposalRow] = [(row[0], parts.get(row[5], row[1]), *row[2:]) for row in plan.orders]
+    cut = plan.cut_instruments.get(Cut.CLOSING_ONLY, set()).union(parts)
+    return replace(plan, orders=orders, cut_instruments={**plan.cut_instruments, Cut.CLOSING_ONLY: cut})
+
+
+class _Refusals(NamedTuple):
+    times: int
+    reason: str
+
+
+class RefusedExits:
+    """Counts, from the log, how often in a row each instrument's order against its position was refused."""
+
+    def __init__(self, state: SwarmState) -> None:
+        self._state = state
+        self.instruments: dict[int, _Refusals] = {}
+        """The instruments whose latest exit was refused."""
+
+    @property
+    def alert(self) -> str:
+        """An alert text while an exit keeps being refused; otherwise empty."""
+        symbols, held = self._state.spec.symbols, self._state.portfolio.positions
+        stuck = [
+            f"{symbols[at]} ({each.times:,} times, last: {each.reason})"
+            for at, each in sorted(self.instruments.items())
+            if each.times >= REFUSALS_MIN and held[at]
+        ]
+        more = f" and {len(stuck) - 3} more" if len(stuck) > 3 else ""
+        return f"exits keep being refused: {', '.join(stuck[:3])}{more}" if stuck else ""
+
+    def applied(self, part: Applied) -> None:
+        """Follow one applied payload."""
+        if isinstance(part.payload, DecisionBatch) and part.vetoes and (part.denied or self.instruments):
+            rows = part.payload.proposals
+            for at, side, veto in zip(rows["instrument"].tolist(), rows["side"].tolist(), part.vetoes, strict=True):
+                if veto == Veto.DUPLICATE:
+                    continue
+                if not self._is_exit(at, side):
+                    self.instruments.pop(at, None)
+                elif veto:
+                    self._count(at, _veto_text(veto))
+        for order, code, veto in part.ended:
+            if not self._is_exit(order.instrument, order.side) or REPORT_STATES[code] not in _REFUSERS:
+                self.instruments.pop(order.instrument, None)
+            else:
+                self._count(order.instrument, _veto_text(veto) if veto else _REFUSERS[REPORT_STATES[code]])
+
+    def _is_exit(self, at: int, side: int) -> bool:
+        return bool(side * self._state.portfolio.positions.item(at) < 0)
+
+    def _count(self, at: int, reason: str) -> None:
+        self.instruments[at] = _Refusals(self.instruments[at].times + 1 if at in self.instruments else 1, reason)
+
+
+def _veto_text(code: int) -> str:
+    return next((veto.name.lower().replace("_", " ") for veto in Veto if veto == code), f"veto {code}")

@@ -1,0 +1,90 @@
+"""Finds the closes that passed while a position was held but no step was decided, as during a restart."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from core.market.live.live_bars import ROWS_KEPT, LiveBars
+from core.market.live.live_market import LiveMarket
+from core.market.live.source import MarketSource, SourceError
+from core.model.records import Severity
+from core.state.machine import SwarmState
+
+FETCHED_MAX: Final = 100_000
+"""Most missed steps per instrument that are fetched from the exchange."""
+PAGE_BARS: Final = 1_000
+FETCH_TIMEOUT_S: Final = 30.0
+"""Longest time for which fetching may delay the next step."""
+RECENT_STEPS: Final = 200
+"""The feed fetches the bars of at least this many recent steps by itself."""
+
+
+class MissedBars:
+    """Supplies the leader with missed closes: recent ones from the node's feed, older ones from the exchange."""
+
+    def __init__(
+        self,
+        market: LiveMarket,
+        source: MarketSource,
+        bars: LiveBars,
+        state: SwarmState,
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        self._market = market
+        self._source = source
+        self._bars = bars
+        self._state = state
+        self._event = event
+        self._fetched: dict[int, dict[int, int]] = {}
+        """Closes by instrument and step."""
+        self._asked_until: dict[int, int] = {}
+        """By instrument, the step before which no close is requested again."""
+
+    def _gaps(self, step: int) -> dict[int, int]:
+        """Return the first missed step before `step` of each instrument that is held."""
+        each = zip(self._state.tracks.before(step).steps, self._state.portfolio.positions.tolist(), strict=True)
+        return {at: last + 1 for at, (last, held) in enumerate(each) if held and 0 <= last < step - 1}
+
+    async def fetch(self, step: int) -> None:
+        """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
+        gaps = self._gaps(step)
+        self._fetched = {at: closes for at, closes in self._fetched.items() if at in gaps}
+        old = {at: max(first, self._asked_until.get(at, 0), step - FETCHED_MAX) for at, first in gaps.items()}
+        if not (old := {at: first for at, first in old.items() if first < step - RECENT_STEPS}):
+            return
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                for at, first in old.items():
+                    await self._fetch(at, first, step)
+        except (SourceError, TimeoutError) as error:
+            self._event(Severity.WARNING, f"cannot fetch the missed bars: {str(error) or 'the requests timed out'}")
+        self._asked_until |= dict.fromkeys(old, step)
+
+    async def _fetch(self, at: int, first: int, stop: int) -> None:
+        closes, market = self._fetched.setdefault(at, {}), self._market
+        while first < stop and len(closes) < FETCHED_MAX:
+            count = min(PAGE_BARS, stop - first)
+            page = await self._source.bars(at, market.opening_ms(first), count)
+            found = {market.step_at(each.opening_ms): each.bar[3] for each in page.bars if each.has_prices}
+            closes |= found
+            # An exchange may return fewer bars than were requested.
+            first = max(found) + 1 if found and max(found) >= first else first + count
+
+    def closes(self, step: int, traded: Callable[[int], bool]) -> dict[int, list[int]]:
+        """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`."""
+        found, bars = {}, self._bars
+        for at, first in self._gaps(step).items():
+            if not traded(at):
+                continue
+            known = dict(self._fetched.get(at, {}))
+            for missed in range(max(first, step - ROWS_KEPT), step):
+                if (bar := bars.bar(bars.first + missed, at)) is not None:
+                    known[missed] = bar[3]
+            if closes := [close for missed, close in sorted(known.items()) if first <= missed < step]:
+                found[at] = closes
+            if lacking := step - first - len(closes):
+                text = f"{self._market.traded.symbols[at]}: {lacking:,} of the {step - first:,} bars since its last"
+                self._event(Severity.WARNING, f"{text} decision are not available, so its stops ignore those bars")
+        return found

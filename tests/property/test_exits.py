@@ -1,0 +1,72 @@
+"""No protection keeps a position whose target is zero or on the other side of zero."""
+
+from __future__ import annotations
+
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from core.state.signed_changes import TradingState
+from tests.support.state.desk import Desk
+
+pytestmark = pytest.mark.slow
+AMOUNTS = st.sampled_from([1, 50_000, 2_000_000, 10**9])
+"""In quanta: below one lot, a few lots, a fraction of the position, and ample."""
+
+
+@settings(max_examples=150, deadline=None)
+@given(
+    sides=st.lists(st.sampled_from([-1, 1]), min_size=2, max_size=2),
+    against=st.lists(st.sampled_from([0.0, 0.01, 0.5, 1.0]), min_size=2, max_size=2),
+    opened=st.sampled_from([0.1, 1.0]),
+    rebalance=st.booleans(),
+    close=st.sampled_from([60, 100, 150]),
+    amounts=st.tuples(AMOUNTS, AMOUNTS, AMOUNTS),
+    short_max_bps=st.sampled_from([0, 100, 10_000]),
+    trading=st.sampled_from([TradingState.ACTIVE, TradingState.REDUCING]),
+    daily_loss=st.sampled_from([1e-6, 0.25]),
+    var_budget=st.sampled_from([1e-6, 0.1]),
+    order_rate=st.sampled_from([1, 5_000]),
+    order_lots=st.sampled_from([1, 10]),
+)
+def test_a_position_shrinks_whenever_its_target_is_zero_or_beyond(
+    sides: list[int],
+    against: list[float],
+    opened: float,
+    rebalance: bool,
+    close: int,
+    amounts: tuple[int, int, int],
+    short_max_bps: int,
+    trading: TradingState,
+    daily_loss: float,
+    var_budget: float,
+    order_rate: int,
+    order_lots: int,
+) -> None:
+    signals = [-side * strength for side, strength in zip(sides, against, strict=True)]
+    answer = f"Targets({signals}, sizes=0.1, rebalance={rebalance})"
+    risk = {"daily_loss_fraction_max": daily_loss, "var_budget_fraction": var_budget, "order_rate_max_s": order_rate}
+    with tempfile.TemporaryDirectory() as folder:
+        desk = Desk(Path(folder), answer, [[close, close]], order_lots=order_lots, **risk)
+        state, before = desk.state, [round(side * opened * 1_000) for side in sides]
+        for at, lots in enumerate(before):
+            state.portfolio.transfer(at, lots, -lots * 10_000, 10_000)
+        order_max, position_max, gross_max = amounts
+        state.limits = replace(
+            state.limits,
+            order_notional_max=order_max,
+            position_notional_max=position_max,
+            gross_exposure_max=gross_max,
+            gross_exposure_soft=gross_max,
+            short_max_bps=short_max_bps,
+        )
+        state.trading = trading
+        desk.trade(0)
+        desk.trader.close()
+    for side, held, now in zip(sides, before, state.portfolio.positions.tolist(), strict=True):
+        assert side * now < side * held, desk.vetoes
+        assert side * now >= 0 or trading is TradingState.ACTIVE

@@ -1,0 +1,99 @@
+"""Exits under protections, the alert for refused exits, and an operator's flatten."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from core.gateway.in_force import TradingGate
+from core.model.cuts import Cut, cuts_in
+from core.model.proposals import Side, Veto
+from core.model.records import OrderState
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID
+from core.state.entries import REPORT_STATES, Applied, encode_trading_change
+from core.state.machine import SwarmState
+from core.state.signed_changes import TradingChange, TradingState, sign_flatten, sign_trading
+from core.strategy.step.exits import RefusedExits
+from tests.support.state.desk import Desk
+from tests.support.state.machine import KEYS, batch, committed, encoded, judged, make_state, proposals
+
+REVERSES = "Targets(ones if market.step < 1 else -ones, sizes=0.05, rebalance=False)"
+HOLDS = "Targets(ones, sizes=0.05, rebalance=False)"
+
+
+def sign(data: bytes) -> bytes:
+    return KEYS[OPERATOR_ID].sign(data).signature
+
+
+def apply(state: SwarmState, change: TradingChange) -> str:
+    return state.apply(committed(state.applied_index + 1, encode_trading_change(change))).problem
+
+
+def test_reduce_closes_a_reversed_position_and_refuses_only_the_new_one(tmp_path: Path) -> None:
+    desk = Desk(tmp_path, REVERSES, [100] * 3)
+    assert desk.trade(0) == [500]
+    desk.state.trading = TradingState.REDUCING
+    assert desk.trade(1) == [-500]
+    assert Cut.CLOSING_ONLY in cuts_in(desk.trader.logged_cuts()[0])
+    desk.trade(2)
+    assert (desk.state.portfolio.positions.tolist(), desk.vetoes) == ([0], [(2, Veto.REDUCING)])
+
+
+def test_a_reversal_is_one_order_unless_the_daily_loss_forbids_it(tmp_path: Path) -> None:
+    assert Desk(tmp_path, REVERSES, [100, 70]).orders() == {0: 500, 1: -1203}
+    assert Desk(tmp_path, REVERSES, [100, 70], daily_loss_fraction_max=0.01).orders() == {0: 500, 1: -500}
+
+
+def test_after_an_unexpected_veto_the_next_attempt_only_closes(tmp_path: Path) -> None:
+    desk = Desk(tmp_path, REVERSES, [100] * 3)
+    desk.trade(0)
+    rows = desk.propose(1)
+    desk.trader.refused_exits.applied(Applied(batch(rows), denied=1, vetoes=(Veto.DAILY_LOSS,)))
+    assert (rows["quantity"].tolist(), desk.propose(2)["quantity"].tolist()) == ([1000], [500])
+
+
+def test_an_exit_that_keeps_being_refused_raises_an_alert_until_one_is_accepted() -> None:
+    state = make_state()
+    state.portfolio.transfer(0, 10, 0, 100)
+    exits, rows = RefusedExits(state), proposals(0, (0, Side.SELL, 10, 100), (1, Side.SELL, 10, 100))
+    order = state.apply(committed(1, encoded(judged(state, rows)))).accepted[0]
+    for _ in range(2):
+        exits.applied(Applied(batch(rows), denied=2, vetoes=(Veto.PRICE_BAND, Veto.PRICE_BAND)))
+    assert not exits.alert
+    exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.DENIED), 0),)))
+    assert exits.alert == f"exits keep being refused: {state.spec.symbols[0]} (3 times, last: denied by the gateway)"
+    exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.FILLED), 0),)))
+    assert not exits.alert
+
+
+def test_flatten_closes_the_named_positions_also_under_a_new_leader(tmp_path: Path) -> None:
+    desk = Desk(tmp_path, HOLDS, [[100, 100]] * 5)
+    desk.trade(0)
+    assert not apply(desk.state, sign_flatten((1,), "", 1, OPERATOR_ID, sign))
+    assert desk.trade(1, fraction=0.5) == [0, -500]
+    desk.change_leader()
+    assert desk.trade(2) == [0, -250]
+    desk.trade(3)
+    assert (desk.state.portfolio.positions.tolist(), desk.state.trading) == ([500, 0], TradingState.REDUCING)
+    apply(desk.state, sign_trading(TradingState.ACTIVE, 2, OPERATOR_ID, "", sign))
+    assert desk.trade(4) == [0, 500]
+
+
+def test_flatten_lifts_no_halt_in_the_log_or_at_the_gateway(tmp_path: Path) -> None:
+    state, halt = make_state(), sign_trading(TradingState.HALTED, 1, OPERATOR_ID, "", sign)
+    flatten = sign_flatten((0,), "", 2, OPERATOR_ID, sign)
+    apply(state, halt)
+    assert (apply(state, flatten), state.trading) == ("flatten does not lift a halt", TradingState.HALTED)
+    gate = TradingGate(state.trading_signers, GATEWAY_ID, tmp_path / "trading")
+    gate.hear(halt)
+    gate.agreed(flatten)
+    gate.committed(committed(2, encode_trading_change(flatten)))
+    assert gate.state is TradingState.HALTED
+
+
+def test_older_rules_know_neither_flatten_nor_missed_bars() -> None:
+    state = make_state(rules=3)
+    assert apply(state, sign_flatten((0,), "", 1, OPERATOR_ID, sign))
+    assert state.trading is TradingState.ACTIVE
+    missed = replace(judged(state, proposals(0, (0, Side.BUY, 1, 100))), missed=(2, 1))
+    assert not state.content_is_valid(encoded(missed), signatures=False)

@@ -1,0 +1,72 @@
+"""Stops take account of the bars that passed while no step was decided."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from core.model.proposals import Reason, Side, bar_rows
+from core.state.machine import SwarmState
+from core.strategy.step.missed_bars import MissedBars
+from tests.support.market.bad_day import BadDayExchange, true_bar
+from tests.support.simulation.virtual_network import run_virtually
+from tests.support.state.desk import Desk
+from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
+
+
+@pytest.mark.parametrize(
+    ("option", "side", "missed", "reason"),
+    [
+        ("trailing_stop=0.1", 1, [120, 115], Reason.TRAILING_STOP),
+        ("trailing_stop=0.1", 1, [110, 98], Reason.TRAILING_STOP),
+        ("trailing_stop=0.1", 1, [98, 110], Reason.OWN),
+        ("trailing_stop=0.1", -1, [90], Reason.TRAILING_STOP),
+        ("stop_loss=0.1", 1, [89], Reason.STOP_LOSS),
+        ("take_profit=0.1", 1, [111], Reason.TAKE_PROFIT),
+    ],
+)
+def test_missed_closes_are_replayed_in_order(
+    tmp_path: Path, option: str, side: int, missed: list[int], reason: Reason
+) -> None:
+    desk = Desk(tmp_path, f"Targets({side} * ones, sizes=0.05, rebalance=False, {option})", [100, 100, 100, 100, 105])
+    desk.trade(0)
+    desk.trader.missed = 4, {0: [100 * close for close in missed]}
+    assert desk.propose(4)["reason"].tolist() == [reason]
+
+
+def decide(state: SwarmState, step: int, missed: tuple[int, ...] = ()) -> None:
+    rows = proposals(step, (0, Side.HOLD, 0, 100), (1, Side.HOLD, 0, 100))
+    bars = bar_rows(rows["step"], rows["instrument"], np.full((2, 5), 100))
+    decisions = replace(batch(rows), judged_index=state.applied_index, bars=bars, missed=missed)
+    assert not state.apply(committed(state.applied_index + 1, encoded(decisions))).problem
+
+
+def holding_the_first() -> SwarmState:
+    state = make_state(replace(SPEC, step_ms=1_000))
+    state.portfolio.transfer(0, 10, 0, 100)
+    decide(state, 0)
+    return state
+
+
+def test_the_log_keeps_the_extremes_of_missed_closes() -> None:
+    state = holding_the_first()
+    decide(state, 9, (120, 95, 130, 90))
+    tracks = state.tracks.before(10)
+    assert (tracks.highs, tracks.lows) == ([120, 0], [95, 0])
+
+
+def test_a_gap_beyond_the_feed_is_fetched_and_missing_bars_are_reported() -> None:
+    async def main() -> None:
+        exchange, events = BadDayExchange("1s", steps_ago=3_000), list[str]()
+        feed, bars = exchange.feed()
+        missed = MissedBars(exchange.market, feed.source, bars, holding_the_first(), lambda _, t: events.append(t))
+        assert missed.closes(2_500, lambda _: True) == {}
+        assert "2,499 of the 2,499 bars since its last decision are not available" in events.pop()
+        await missed.fetch(2_500)
+        assert missed.closes(2_500, lambda _: True) == {0: [true_bar(step, 0)[3] for step in range(1, 2_500)]}
+        assert not events
+
+    run_virtually(main())
