@@ -10,7 +10,8 @@ from pathlib import Path
 
 from tests.support.chaos.campaign import run_campaign
 from tests.support.chaos.run import Plan
-from tests.support.chaos.schedule import schedule
+from tests.support.chaos.schedule import actions, schedule
+from tests.support.hosts.market import SYMBOLS
 from tests.support.hosts.sandbox import why_unavailable
 
 
@@ -27,7 +28,8 @@ def main() -> int:
     plans = [Plan(seed, mode, arguments.seconds, arguments.gap) for seed in arguments.seeds for mode in arguments.modes]
     if arguments.list:
         for plan in plans:
-            for fault in schedule(plan.seed, plan.mode, plan.length_s, plan.gap_s):
+            faults = schedule(plan.seed, plan.mode, plan.length_s, plan.gap_s)
+            for fault in sorted([*faults, *actions(plan.seed, faults, len(SYMBOLS))], key=lambda each: each.start_s):
                 print(f"{plan.mode} seed {plan.seed} at {fault.start_s:5.1f} s: {fault}")
         return 0
     if reason := why_unavailable():

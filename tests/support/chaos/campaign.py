@@ -49,12 +49,13 @@ def run_campaign(plans: Sequence[Plan], folder: Path, jobs: int, *, keep: bool =
 
 
 def _figures(outcomes: Sequence[Outcome]) -> str:
-    names = ("orders", "fills", "doubled", "lost", "beyond limits")
+    names = ("orders", "fills", "doubled", "lost", "beyond limits", "actions by hand", "differences")
     counts = ", ".join(f"{sum(each.counts[name] for each in outcomes)} {name}" for name in names)
     return (
         f"{sum(each.faults.total() for each in outcomes)} faults, {counts}; "
         f"longest pause {max(each.pause_s for each in outcomes):.1f} s, "
         f"of one instrument {max(each.instrument_pause_s for each in outcomes):.1f} s; "
+        f"longest silent difference {max(each.difference_s for each in outcomes):.1f} s; "
         f"{sum(each.processor_s for each in outcomes):.0f} s of CPU time"
     )
 

@@ -6,8 +6,10 @@ itself here. Money is in ticks times lots; times are Unix seconds by the machine
 
 from __future__ import annotations
 
+import math
 import struct
 import zlib
+from bisect import bisect
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,9 +21,17 @@ PAUSE_MAX_S = 10.0
 INSTRUMENT_PAUSE_MAX_S = 30.0
 """An instrument with an order in doubt rests until the exchange can no longer accept that order."""
 
+BY_HAND = "hand-"
+"""The start of the client order ids of the account's owner."""
+BNB_TICKS = 60_000
+"""The price at which the exchange converts a fee into BNB."""
+BOOKS_LAG_S = 3.0
+"""How far behind the account the books that a monitor shows may be."""
+
 _MAGIC = b"TTVENUE1"
 _FRAME = struct.Struct("<II")
-_ACCEPTED, _TRADED = 2, 3
+_OPENED, _ACCEPTED, _TRADED, _CREDITED, _CASH_MOVED = 0, 2, 3, 6, 7
+_E8 = 10**8
 
 Span = tuple[float, float]
 
@@ -48,6 +58,19 @@ class Books:
     filled_lots: Mapping[str, int]
     """By client order id, for every order that the swarm has closed."""
     positions: Sequence[int]
+    cash: int = 0
+
+
+@dataclass(frozen=True)
+class Account:
+    """The account after one of the exchange's events."""
+
+    time_s: float
+    cash: int
+    positions_e8: tuple[int, ...]
+    """By instrument, in hundred-millionths of a lot."""
+    bnb_fees: int = 0
+    """The value of the fees paid in BNB so far, each rounded up."""
 
 
 @dataclass(frozen=True)
@@ -59,11 +82,10 @@ class Limits:
     """The market's lowest price. Positions are valued at it, so that a moving price is never taken for a breach."""
 
 
-def read_orders(record: bytes) -> list[Order]:
+def _events(record: bytes) -> Iterator[tuple[int, float, list]]:
     """Parse the exchange's journal: frames of length, CRC-32 and MessagePack rows. Raises ValueError."""
     if not record.startswith(_MAGIC):
         raise ValueError("the exchange's journal does not start with its first event")
-    orders: dict[int, Order] = {}
     offset = len(_MAGIC)
     while offset < len(record):
         size, checksum = _FRAME.unpack_from(record, offset)
@@ -71,14 +93,70 @@ def read_orders(record: bytes) -> list[Order]:
         if zlib.crc32(body) != checksum:
             raise ValueError(f"the exchange's journal is damaged at byte {offset}")
         offset += _FRAME.size + size
-        for kind, _, time_ms, *values in msgpack.unpackb(body):
-            if kind == _ACCEPTED:
-                number, name, _, instrument, side, price_ticks, lots, *_ = values
-                orders[number] = Order(name, time_ms / 1e3, instrument, side, price_ticks, lots)
-            elif kind == _TRADED:
-                number, _, _, lots, *_ = values
-                orders[number].fills.append(lots)
-    return list(orders.values())
+        yield from ((kind, time_ms / 1e3, values) for kind, _, time_ms, *values in msgpack.unpackb(body))
+
+
+def read_orders(record: bytes) -> list[Order]:
+    """Return the swarm's orders in the exchange's journal. Raises ValueError."""
+    orders: dict[int, Order] = {}
+    for kind, time_s, values in _events(record):
+        if kind == _ACCEPTED:
+            number, name, _, instrument, side, price_ticks, lots, *_ = values
+            orders[number] = Order(name, time_s, instrument, side, price_ticks, lots)
+        elif kind == _TRADED:
+            number, _, _, lots, *_ = values
+            orders[number].fills.append(lots)
+    return [order for order in orders.values() if not order.name.startswith(BY_HAND)]
+
+
+def read_accounts(record: bytes, instruments: int) -> list[Account]:
+    """Return every state that the account has had, oldest first. A lot must be one unit. Raises ValueError."""
+    accounts, orders = [], {}
+    cash = bnb_fees = 0
+    held_e8 = [0] * (instruments + 1)  # BNB comes last
+    for kind, time_s, values in _events(record):
+        if kind == _ACCEPTED:
+            orders[values[0]] = values[3], values[4]
+        elif kind in (_OPENED, _CASH_MOVED):
+            cash += values[1]
+        elif kind == _CREDITED:
+            held_e8[values[1]] += values[2]
+        elif kind == _TRADED:
+            number, _, price_ticks, lots, fee, _, fee_e8, fee_asset = values
+            instrument, side = orders[number]
+            cash -= side * lots * price_ticks + fee
+            held_e8[instrument] += side * lots * _E8
+            held_e8[fee_asset] -= fee_e8
+            if fee_asset == instruments:
+                bnb_fees += math.ceil(fee_e8 * BNB_TICKS / _E8)
+        accounts.append(Account(time_s, cash, tuple(held_e8[:-1]), bnb_fees))
+    return accounts
+
+
+def differences(account: Account, books: Books, unpaid: int = 0) -> list[str]:
+    """Describe how the books differ from the account, beyond the rounding of positions to whole lots.
+
+    The books may have up to `unpaid` less cash: they pay a fee in BNB with cash, which a reconciliation returns.
+    """
+    found = [
+        f"instrument {instrument}: the account holds {held_e8 / _E8:g} lots, the books say {booked}"
+        for instrument, (held_e8, booked) in enumerate(zip(account.positions_e8, books.positions, strict=True))
+        if abs(held_e8 - booked * _E8) >= _E8
+    ]
+    if not 0 <= account.cash - books.cash <= unpaid:
+        found.append(f"cash: the account has {account.cash}, the books say {books.cash}")
+    return found
+
+
+def agreements(accounts: Sequence[Account], shown: Sequence[tuple[float, Books]]) -> list[float]:
+    """Return the times in `shown` at which the books equalled a state that the account had just had."""
+    times_s = [account.time_s for account in accounts]
+
+    def agree(time_s: float, books: Books) -> bool:
+        recent = accounts[max(bisect(times_s, time_s - BOOKS_LAG_S) - 1, 0) : bisect(times_s, time_s)]
+        return any(not differences(each, books, each.bnb_fees) for each in recent)
+
+    return [time_s for time_s, books in shown if agree(time_s, books)]
 
 
 def doubled(orders: Sequence[Order], books: Books) -> list[str]:
@@ -94,22 +172,14 @@ def doubled(orders: Sequence[Order], books: Books) -> list[str]:
     ]
 
 
-def lost(orders: Sequence[Order], books: Books) -> list[str]:
-    """Describe each order or fill that the books lack, and each position that differs from the exchange's."""
-    positions = [0] * len(books.positions)
-    for order in orders:
-        positions[order.instrument] += order.side * sum(order.fills)
+def lost(orders: Sequence[Order], books: Books, accounts: Sequence[Account] = ()) -> list[str]:
+    """Describe each order or fill that the books lack. A fee in the base asset may cost a purchase's fill a lot."""
+    has_fractions = {at for each in accounts for at, held_e8 in enumerate(each.positions_e8) if held_e8 % _E8}
+    spared = {each.name: len(each.fills) for each in orders if each.side > 0 and each.instrument in has_fractions}
     return [
-        *(
-            f"{name} filled {lots} lots, but the books have {books.filled_lots.get(name, 'no such order')}"
-            for name, lots in _filled_lots(orders).items()
-            if books.filled_lots.get(name, -1) < lots
-        ),
-        *(
-            f"instrument {instrument}: the account holds {held} lots, the books say {booked}"
-            for instrument, (held, booked) in enumerate(zip(positions, books.positions, strict=True))
-            if held != booked
-        ),
+        f"{name} filled {lots} lots, but the books have {books.filled_lots.get(name, 'no such order')}"
+        for name, lots in _filled_lots(orders).items()
+        if name not in books.filled_lots or books.filled_lots[name] < lots - spared.get(name, 0)
     ]
 
 
@@ -120,8 +190,12 @@ def _filled_lots(orders: Sequence[Order]) -> Counter[str]:
     return filled
 
 
-def beyond_limits(orders: Sequence[Order], limits: Limits) -> list[str]:
-    """Describe each order that breaks a limit if it fills completely. An order that only reduces breaks none."""
+def beyond_limits(orders: Sequence[Order], limits: Limits, unseen: Mapping[int, int] | None = None) -> list[str]:
+    """Describe each order that breaks a limit if it fills completely. An order that only reduces breaks none.
+
+    `unseen` holds, by instrument, the lots that moved without an order of the swarm. Positions may be off by these.
+    """
+    unseen = unseen or {}
     found, positions = [], Counter[int]()
     for order in orders:
         before = positions[order.instrument]
@@ -130,8 +204,11 @@ def beyond_limits(orders: Sequence[Order], limits: Limits) -> list[str]:
         if before * order.side >= 0 or order.lots > abs(before):
             values = {
                 "order": (order.lots * order.price_ticks, limits.order_max),
-                "position": (abs(after) * limits.price_ticks_min, limits.position_max),
-                "gross exposure": (gross * limits.price_ticks_min, limits.gross_max),
+                "position": (
+                    (abs(after) - unseen.get(order.instrument, 0)) * limits.price_ticks_min,
+                    limits.position_max,
+                ),
+                "gross exposure": ((gross - sum(unseen.values())) * limits.price_ticks_min, limits.gross_max),
             }
             found += [f"{order.name}: {what} {n} above {most}" for what, (n, most) in values.items() if n > most]
         positions[order.instrument] += order.side * sum(order.fills)

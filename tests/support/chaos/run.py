@@ -4,31 +4,43 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
+import random
 import shutil
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import psutil
 
+from core.client.alerts import alerts
 from core.client.client import SwarmClient
 from core.report.orders.sources import FINAL_STATES, complete_reports, order_sources
-from tests.support.chaos import judge
+from tests.support.chaos import account, judge
 from tests.support.chaos.faults import POLL_S, Faults, until
-from tests.support.chaos.schedule import Fault, schedule
+from tests.support.chaos.schedule import Action, Deed, Fault, Kind, action, actions, schedule
 from tests.support.hosts import market
 from tests.support.hosts.host import CommandError
 from tests.support.hosts.swarm import HostedSwarm, session_of
 
+RECONCILE_S = 6
+DIFFERENCE_MAX_S = 2 * RECONCILE_S + judge.PAUSE_MAX_S
+"""How long the books may differ from the account without an alert, while the swarm could trade."""
+BOOKS_ALERTS = ("books differ", "orders in doubt", "orders await their deadline")
+"""The kinds of alert that tell the user not to trust the books."""
 SETTINGS = {
+    "reconcile_interval_s": RECONCILE_S,
+    "price_band_bps": 500,
     "checkpoint_interval_entries": 64,  # so that members that lag or join need a checkpoint
     "election_timeout_ms": 900,  # heartbeats take most of the CPU time; this makes pauses longer, not shorter
 }
 FILLS_MIN_S = 200 / 180
-LIMITS = judge.Limits(100 * market.ORDER_MAX, 100 * market.POSITION_MAX, 100 * market.GROSS_MAX, market.PRICE_CENTS_MIN)
+LIMITS = judge.Limits(
+    100 * market.ORDER_MAX, 100 * market.POSITION_MAX, 100 * market.GROSS_MAX, account.PRICE_CENTS_MIN
+)
 
 
 @dataclass(frozen=True)
@@ -51,6 +63,7 @@ class Outcome:
     halts: Counter[str] = field(default_factory=Counter)
     pause_s: float = 0.0
     instrument_pause_s: float = 0.0
+    difference_s: float = 0.0
     processor_s: float = 0.0
     problems: list[str] = field(default_factory=list)
     """Why the run failed; empty if it passed."""
@@ -82,7 +95,14 @@ class Run:
         self._spans: list[judge.Span] = []
         """When the swarm could have traded."""
         self._start_s = time.time()
-        self._swarm = HostedSwarm(folder, lambda host, code: self._faults.on_exit(host, code))
+        self._swarm = HostedSwarm(folder, lambda host, code: self._faults.on_exit(host, code), account.MovingExchange)
+        self._shown: list[tuple[float, judge.Books]] = []
+        """The books that the monitor showed, with the time."""
+        self._seen: set[object] = set()
+        """The events that are in the timeline."""
+        self._alerted_s: list[float] = []
+        self._unseen = Counter[int]()
+        """By instrument, the lots that the owner has moved, in either direction."""
 
     async def run(self) -> Outcome:
         swarm, outcome = self._swarm, self._outcome
@@ -130,6 +150,9 @@ class Run:
             helpers += map(tasks.create_task, (self._keep_spans(), faults.replace_hosts(), faults.resume_after_halts()))
             planned = schedule(plan.seed, plan.mode, plan.length_s, plan.gap_s)
             applying = [tasks.create_task(self._apply(fault)) for fault in planned]
+            applying += [
+                tasks.create_task(self._act(each)) for each in actions(plan.seed, planned, len(market.SYMBOLS))
+            ]
             await asyncio.sleep(plan.length_s)
             faults.is_over = True
             async with _within(90, "the operator's repairs"):
@@ -144,6 +167,23 @@ class Run:
         await asyncio.sleep(fault.start_s)
         await self._faults.apply(fault)
 
+    async def _act(self, chosen: Action) -> None:
+        await asyncio.sleep(chosen.start_s)
+        if chosen.instrument is not None:
+            self._unseen[chosen.instrument] += abs(chosen.amount)
+        problem = await self._swarm.exchange.act(chosen)
+        self._outcome.counts["actions by hand"] += not problem
+        self._note(f"OWNER {chosen}{problem and f' may have failed: {problem}'}")
+
+    def _books(self) -> judge.Books:
+        """Return the positions and cash that the monitor shows."""
+        snapshot = self._monitor.snapshot()
+        held = {row.instrument: round(row.quantity) for row in snapshot.positions}
+        return judge.Books({}, [held.get(each, 0) for each in market.SYMBOLS], round(100 * snapshot.cash))
+
+    def _accounts(self) -> list[judge.Account]:
+        return judge.read_accounts(self._swarm.exchange.record(), len(market.SYMBOLS))
+
     async def _keep_spans(self) -> None:
         while True:
             await until(self._faults.could_trade)
@@ -157,9 +197,12 @@ class Run:
 
     async def _keep_timeline(self) -> None:
         """Copy what the monitor shows: events, and changes of state."""
-        seen, before = set(), ""
+        seen, before = self._seen, ""
         while True:
             snapshot = self._monitor.snapshot()
+            self._shown.append((time.time(), self._books()))
+            if any(each.kind in BOOKS_ALERTS for each in alerts(snapshot, time.time_ns())):
+                self._alerted_s.append(time.time())
             for event in snapshot.events:
                 if event not in seen:
                     seen.add(event)
@@ -172,7 +215,7 @@ class Run:
             await asyncio.sleep(0.5)
 
     async def _close_books(self) -> judge.Books:
-        """Halt trading, and read what the swarm has booked."""
+        """Halt trading, act by hand around a takeover, and read what the swarm has booked."""
         await self._swarm.operator.tradetui("kill")
         await asyncio.sleep(2)  # until the monitor's next news
 
@@ -182,14 +225,30 @@ class Run:
 
         async with _within(45, "the results of all orders"):
             await until(is_settled)
-        held = {row.instrument: round(row.quantity) for row in self._monitor.snapshot().positions}
+        timeline = asyncio.create_task(self._keep_timeline())
+        await self._act_during_halt()
+        with suppress(TimeoutError):  # the judge then names the differences
+            async with asyncio.timeout(DIFFERENCE_MAX_S):
+                while judge.differences(self._accounts()[-1], self._books()):
+                    await asyncio.sleep(0.5)
+        timeline.cancel()
+        books = self._books()
         await self._verify()
         filled, closed = Counter[str](), set()
         with order_sources(self._swarm.gather(Path("/run/gathered"))) as sources:
             for report in complete_reports(sources):
                 filled[report.name] += report.lots
                 closed.update([report.name] if report.state in FINAL_STATES else [])
-        return judge.Books({name: filled[name] for name in closed}, [held.get(each, 0) for each in market.SYMBOLS])
+        return replace(books, filled_lots={name: filled[name] for name in closed})
+
+    async def _act_during_halt(self) -> None:
+        """Sell by hand, and freeze the active gateway before or after it can have noticed, so that the standby acts."""
+        source, count = random.Random(f"{self._plan.seed} halt"), len(market.SYMBOLS)
+        await self._act(Action(0.0, Deed.TRADE, source.randrange(count), -10))
+        await asyncio.sleep(source.uniform(0.0, 2.5 * RECONCILE_S))
+        self._faults.is_over = False
+        freeze = self._faults.apply(Fault(0.0, 8.0, Kind.FREEZE, "active gateway"))
+        await asyncio.gather(freeze, self._act(action(source, source.uniform(0.0, 8.0), count)))
 
     async def _verify(self) -> None:
         """Run `tradetui verify`, which may find the bits that were flipped and nothing else."""
@@ -209,10 +268,15 @@ class Run:
         for order in orders:
             text = f"      order {order.name[:8]} {market.SYMBOLS[order.instrument]} {order.side * order.lots:+}"
             self._timeline.append((order.time_s, text))
+        accounts = self._accounts()
+        for order in orders:  # a purchase may pay 0.1 % of its lots as the fee
+            self._unseen[order.instrument] += sum(order.fills) / 1_000 * (order.side > 0)
+        unseen = {instrument: math.ceil(lots) for instrument, lots in self._unseen.items()}
         found = {
             "doubled": judge.doubled(orders, books or judge.Books({}, [])),
-            "lost": judge.lost(orders, books) if books else [],
-            "beyond limits": judge.beyond_limits(orders, LIMITS),
+            "lost": judge.lost(orders, books, accounts) if books else [],
+            "differences": judge.differences(accounts[-1], books) if books else [],
+            "beyond limits": judge.beyond_limits(orders, LIMITS, unseen),
         }
         outcome.counts.update(orders=len(orders), fills=sum(len(order.fills) for order in orders))
         for what, cases in found.items():
@@ -221,6 +285,13 @@ class Run:
         if outcome.counts["fills"] < FILLS_MIN_S * self._plan.length_s:
             outcome.problems.append(f"only {outcome.counts['fills']} fills")
 
+        trusted_s = judge.agreements(accounts, self._shown) + self._alerted_s
+        at_s, outcome.difference_s = judge.longest_pause(trusted_s, self._spans)
+        if outcome.difference_s > DIFFERENCE_MAX_S:
+            since_s = at_s - self._start_s
+            outcome.problems.append(
+                f"the books differed without an alert for {outcome.difference_s:.1f} s from {since_s:.1f} s on"
+            )
         at_s, outcome.pause_s = judge.longest_pause([order.time_s for order in orders], self._spans)
         if outcome.pause_s > judge.PAUSE_MAX_S:
             outcome.problems.append(f"no order for {outcome.pause_s:.1f} s from {at_s - self._start_s:.1f} s on")

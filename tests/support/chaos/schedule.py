@@ -6,6 +6,7 @@ A schedule names roles, not hosts: who leads, and which hosts are members, is kn
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import combinations, product
@@ -67,6 +68,45 @@ class Fault:
         single = [f"{a} -> {b}" for a, b in self.links if (b, a) not in self.links]
         parts = filter(None, (self.target, str(self.detail), *both, *single))
         return f"{self.kind} ({', '.join(parts)}) for {self.length_s:.1f} s".replace(" ()", "")
+
+
+class Deed(StrEnum):
+    TRADE = "trade by hand"
+    TRANSFER = "deposit or withdrawal"
+
+
+@dataclass(frozen=True)
+class Action:
+    """Something that the account's owner does at the exchange."""
+
+    start_s: float
+    deed: Deed
+    instrument: int | None
+    """None for a transfer of cash."""
+    amount: int
+    """Lots, or dollars; negative for a sale or a withdrawal."""
+
+    def __str__(self) -> str:
+        what = "dollars" if self.instrument is None else f"lots of instrument {self.instrument}"
+        return f"{self.deed}: {self.amount:+} {what}"
+
+
+def actions(seed: int, faults: Sequence[Fault], instruments: int) -> list[Action]:
+    """Return the owner's actions: one in every halt and every fault of the active gateway, and in some other faults."""
+    source = random.Random(f"{seed} owner")
+    return [
+        action(source, fault.start_s + source.uniform(0.0, fault.length_s), instruments)
+        for fault in faults
+        if source.random() < 0.2 or fault.kind is Kind.HALT or fault.target == "active gateway"
+    ]
+
+
+def action(source: random.Random, start_s: float, instruments: int) -> Action:
+    """Choose an action that is small beside a position, so that a repeated order still breaks a limit."""
+    amount, draw = source.choice((-1, 1)) * source.randint(2, 15), source.random()
+    if draw < 0.25:
+        return Action(start_s, Deed.TRANSFER, None, 100 * amount)
+    return Action(start_s, Deed.TRANSFER if draw < 0.5 else Deed.TRADE, source.randrange(instruments), amount)
 
 
 def schedule(seed: int, mode: str, length_s: float, gap_s: float) -> list[Fault]:

@@ -30,21 +30,14 @@ class InTurn(Strategy):
 """
 """Reverses three positions per step, each at 95 % of its limit, so a trade repeated under a new id breaks it."""
 # The latency keeps orders in flight for a part of each step, where faults can catch them.
-FLAGS = "--account margin --fees-in quote --speed 0.001 --latency 100ms --orders 50000/10s --weights 6000000/1m"
-
-
-def _prices() -> str:
-    """Return prices that hardly move, so that orders fill although the exchange does not follow the swarm's step."""
-    source = random.Random(1)
-    rows = [",".join(["date", *SYMBOLS])]
-    for day in range(3_000):
-        closes = (f"{(PRICE_CENTS_MIN + source.randrange(3)) / 100:.2f}" for _ in SYMBOLS)
-        rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *closes]))
-    return "\n".join(rows) + "\n"
+ACCOUNT_FLAGS = "--account margin --latency 100ms --orders 50000/10s --weights 6000000/1m"
 
 
 class Exchange:
     """`tradetui exchange`, which accepts a client order id again once its order is closed, as Binance does."""
+
+    flags = f"{ACCOUNT_FLAGS} --fees-in quote --speed 0.001"
+    strategy = STRATEGY
 
     def __init__(self, network: Network, logs: Path) -> None:
         self._network = network
@@ -52,10 +45,23 @@ class Exchange:
         self.host.environment["TMPDIR"] = str(self.host.home)
         self._keys = self.host.home / "tradetui" / "exchange-key.json"
 
+    @staticmethod
+    def next_cents(source: random.Random, cents: int) -> int:
+        """Return a price that hardly moves, so that orders fill although the exchange ignores the swarm's step."""
+        return PRICE_CENTS_MIN + source.randrange(3)
+
+    def _prices(self) -> str:
+        source, closes = random.Random(1), [10_000] * len(SYMBOLS)
+        rows = [",".join(["date", *SYMBOLS])]
+        for day in range(3_000):
+            closes = [self.next_cents(source, cents) for cents in closes]
+            rows.append(",".join([str(date(2000, 1, 1) + timedelta(day)), *(f"{each / 100:.2f}" for each in closes)]))
+        return "\n".join(rows) + "\n"
+
     async def start(self) -> None:
-        (self.host.home / "flat.csv").write_text(_prices(), encoding="utf-8")
+        (self.host.home / "flat.csv").write_text(self._prices(), encoding="utf-8")
         self._network.expose(self.host.name, PORT)
-        self.host.start("exchange", "--data", "flat.csv", "--port", PORT, *FLAGS.split())
+        self.host.start("exchange", "--data", "flat.csv", "--port", PORT, *self.flags.split())
         async with asyncio.timeout(120):
             while not self._keys.exists():
                 await asyncio.sleep(0.05)
@@ -70,8 +76,8 @@ class Exchange:
 
     def settings(self, folder: Path) -> dict[str, object]:
         """Write the prices and the strategy to `folder`, and return a swarm's settings."""
-        (folder / "flat.csv").write_text(_prices(), encoding="utf-8")
-        (folder / "in_turn.py").write_text(STRATEGY, encoding="utf-8")
+        (folder / "flat.csv").write_text(self._prices(), encoding="utf-8")
+        (folder / "in_turn.py").write_text(self.strategy, encoding="utf-8")
         return {
             "data": str(folder / "flat.csv"),
             "strategy": str(folder / "in_turn.py"),

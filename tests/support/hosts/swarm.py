@@ -41,10 +41,10 @@ def session_of(host: Host) -> Session:
 class HostedSwarm:
     """Four nodes, two gateways, the operator's machine and an exchange."""
 
-    def __init__(self, logs: Path, on_exit: Callable[[Host, int], None]) -> None:
+    def __init__(self, logs: Path, on_exit: Callable[[Host, int], None], exchange: type[Exchange] = Exchange) -> None:
         self._logs, self._on_exit = logs, on_exit
         self.network = Network()
-        self.exchange = Exchange(self.network, logs)
+        self.exchange = exchange(self.network, logs)
         self.operator = Host(self.network, "operator", logs)
         self.roles: dict[Host, str] = {}
         """The hosts that run a member, in the order in which they joined."""

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from core.venue.events import AccountOpened, OrderAccepted, Traded
+from core.venue.events import AccountOpened, CashMoved, Credited, OrderAccepted, Traded
 from core.venue.journal import VenueJournal
 from tests.support.chaos import judge
-from tests.support.chaos.judge import Books, Limits, Order
+from tests.support.chaos.judge import Account, Books, Limits, Order
 
 LIMITS = Limits(order_max=2_000, position_max=1_000, gross_max=1_500, price_ticks_min=100)
 NODES, GATEWAYS = ("n0", "n1", "n2", "n3"), ("g0", "g1")
@@ -38,6 +38,49 @@ def test_the_exchanges_journal_is_read_and_damage_is_refused(tmp_path: Path) -> 
         judge.read_orders(record[:-1] + b"\x7f")
 
 
+def test_the_account_follows_fees_in_every_asset_and_all_that_its_owner_does(tmp_path: Path) -> None:
+    journal = VenueJournal(tmp_path / "journal")
+    list(journal.recover())
+    journal.append([AccountOpened(1, 0, 1, 10_000), CashMoved(2, 0, 1, -500), Credited(3, 0, 1, 1, 3 * 10**8)])
+    journal.append([OrderAccepted(4, 0, 7, "tt-a", 1, 0, 1, 101, 10, "IOC", 0)])
+    journal.append([Traded(5, 0, 7, 1, 100, 4, 0, False, 10**7, 0), Traded(6, 0, 7, 2, 101, 6, 0, False, 10**4, 2)])
+    journal.append([OrderAccepted(7, 0, 8, "hand-1", 1, 1, -1, 0, 2, "IOC", 0), Traded(8, 0, 8, 3, 50, 2, 1, False)])
+    journal.close()
+    record = (tmp_path / "journal").read_bytes()
+    assert judge.read_accounts(record, 2)[-1] == Account(0.0, 9_500 - 1_006 + 99, (990_000_000, 10**8), 6)
+    assert [each.name for each in judge.read_orders(record)] == ["tt-a"]
+
+
+@pytest.mark.parametrize(
+    ("books", "found"),
+    [
+        (Books({}, [4], 700), []),
+        (Books({}, [3], 700), ["instrument 0: the account holds 4.5 lots, the books say 3"]),
+        (Books({}, [4], 699), ["cash: the account has 700, the books say 699"]),
+        (Books({}, [4], 701), ["cash: the account has 700, the books say 701"]),
+    ],
+)
+def test_cash_and_whole_lots_must_equal_the_account(books: Books, found: list[str]) -> None:
+    assert judge.differences(Account(0.0, 700, (450_000_000,), bnb_fees=5), books) == found
+
+
+def test_books_may_lag_only_briefly_and_lack_only_the_fees_in_bnb() -> None:
+    accounts = [Account(0.0, 700, (0,)), Account(10.0, 600, (10**8,), bnb_fees=5)]
+    before, after, short = Books({}, [0], 700), Books({}, [1], 595), Books({}, [1], 594)
+    shown = [(9.0, before), (9.5, after), (12.0, before), (14.0, before), (15.0, after), (16.0, short)]
+    assert judge.agreements(accounts, shown) == [9.0, 12.0, 15.0]
+
+
+def test_a_fee_in_the_base_asset_costs_a_purchase_at_most_a_lot() -> None:
+    accounts = [Account(0.0, 0, (450_000_000,))]
+    cases = [(5, 4), (5, 3), (-5, 4)]
+    assert [len(judge.lost([order("a", lots)], Books({"a": n}, []), accounts)) for lots, n in cases] == [0, 1, 1]
+
+
+def test_a_limit_allows_for_the_lots_that_moved_by_hand() -> None:
+    assert [len(judge.beyond_limits([order("a", lots)], LIMITS, {0: 2})) for lots in (12, 13)] == [0, 1]
+
+
 def test_books_that_agree_with_the_exchange_pass() -> None:
     orders, books = [order("a", 10), order("b", -20)], Books({"a": 10, "b": 20, "expired unsent": 0}, [-10])
     assert (judge.doubled(orders, books), judge.lost(orders, books), judge.beyond_limits(orders, LIMITS)) == (
@@ -60,7 +103,7 @@ def test_a_fill_that_is_booked_twice_is_doubled() -> None:
     [
         (Books({}, [5]), "a filled 5 lots, but the books have no such order"),
         (Books({"a": 0}, [5]), "a filled 5 lots, but the books have 0"),
-        (Books({"a": 5}, [0]), "instrument 0: the account holds 5 lots, the books say 0"),
+        (Books({"a": 4}, [5]), "a filled 5 lots, but the books have 4"),
     ],
 )
 def test_what_the_books_lack_is_lost(books: Books, found: str) -> None:
