@@ -15,6 +15,7 @@ GATEWAY_KINDS: Final = {
     "gateways, upgrade": GatewayKind(1, upgrades=True),
     "gateways, single round": GatewayKind(2, has_vetoes=True),
     "gateways, judged again": GatewayKind(2, has_vetoes=True, judges_again=True),
+    "gateways, shared account": GatewayKind(2, has_owner=True),
 }
 
 

@@ -27,7 +27,8 @@ FAULTS = {
     *("lost journals", "restored journals", "damaged journals", "frozen gateways", "duplicate gateways"),
     *("delayed requests", "wrong clocks", "kill switches", "upgrades"),
     *("lying leaders", "leaders lost between commit and opinions", "forgotten opinions"),
-    "batches judged again",
+    *("batches judged again", "fees in the base asset", "fees in a third asset", "deposits", "withdrawals"),
+    *("trades by hand", "actions by hand during a halt", "actions by hand without a gateway"),
 }
 
 
@@ -43,7 +44,7 @@ def fails_only_with(mutation: Mutation, run: int) -> bool:
 
 def test_a_few_seeds_inject_every_fault_and_keep_every_promise(tmp_path: Path) -> None:
     output = io.StringIO()
-    assert simulate("gateways", 90, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
+    assert simulate("gateways", 108, 0, 0, 1, tmp_path / "sim.json", Console(file=output)), output.getvalue()
     counts = json.loads((tmp_path / "sim.json").read_text())["total"]["counts"]
     assert {
         *FAULTS,

@@ -86,12 +86,25 @@ TWICE, UNCOUNTED, MISCOUNTED = ("order sent twice",), ("fill uncounted",), ("fil
 STUCK, HALT_IGNORED = ("no recovery",), ("kill switch ignored",)
 HALT_NOT_IN_LOG = ("no recovery: a halt",)
 VETO_IGNORED, SINGLE_ROUND = ("vetoed order sent",), "gateways, single round"
+BOOKS_DIFFER, SHARED = ("books differ",), "gateways, shared account"
 
 ANY_GENERATION: Edit = (OrderDesk._send_new, "refuse_other_generation(", "(")
 FULL_WINDOW: Edit = (BinanceConnector.encode, "window_until_ms(request.deadline_ms,", "window_until_ms(0,")
 EARLY_BASELINE: Edit = (Reconciler._take_baseline, "(before or under_way", "(under_way")
 
 MUTATIONS = {
+    "a halted leader commits no reports": Mutation(
+        ((Leader._poll_reports, "if self.venue is not", "if True or self.venue is not"),), BOOKS_DIFFER, 1, kind=SHARED
+    ),
+    "a successor adopts the balances without correcting the log": Mutation(
+        ((Reconciler._follow_account, "if self.books is None", "if True"),), BOOKS_DIFFER, 0, kind=SHARED
+    ),
+    "a node that is silent when a batch is judged again counts as consenting": Mutation(
+        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),),
+        VETO_IGNORED,
+        17,
+        kind="gateways, judged again",
+    ),
     "the gateway sends an entry that comes without opinions": Mutation(
         ((OrderDesk._send_new, "if not batch.opinions:", "if asked.opinions:"),),
         VETO_IGNORED,
