@@ -26,6 +26,10 @@ class Judge:
 
     def __init__(self, limit_lots: int) -> None:
         self.violation = ""
+        self.expects_transfers = False
+        """Whether anything but the swarm's fills and their fees in cash changes the account."""
+        self.has_transfers = False
+        """Whether the log has booked a transfer. One that a later transfer undoes made the books wrong meanwhile."""
         self._limits = [limit_lots]
         """Every position limit that the log has had, oldest first."""
         self._decided: dict[str, tuple[str, int, int, int]] = {}
@@ -127,6 +131,8 @@ class Judge:
         ours, theirs = (list(positions), cash_change), ([math.floor(changes[each[:3]]) for each in SYMBOLS], int(cash))
         if ours[0] != theirs[0] or (ours[1] != theirs[1] and not is_deferred):
             self.fail(f"books differ: the log has positions and cash {ours}, the exchange {theirs}")
+        if self.has_transfers and not self.expects_transfers:
+            self.fail("books differ: the log booked a transfer, although only the swarm's fills changed the account")
         for client_id in self._overdue:
             self.fail(f"deadline ignored: the request for {client_id} was valid beyond its deadline")
 

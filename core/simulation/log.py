@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from core.model.orders import TRANSFER
 from core.model.records import OrderState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.runtime.session import OPERATOR_ID
@@ -132,9 +133,10 @@ class OrderedLog:
             world.counts["opinions gathered again"] += 1
         vetoed = {order.client_order_id for order, _ in applied.vetoed}
         world.counts["orders vetoed after the commit"] += len(vetoed)
-        for *_, denied, state in applied.reports:
-            if REPORT_STATES[state] is OrderState.DENIED and denied.decode() not in vetoed:
-                world.judge.denied(denied.decode())
+        for *_, reported, state in applied.reports:
+            world.judge.has_transfers |= reported.decode() == TRANSFER
+            if REPORT_STATES[state] is OrderState.DENIED and reported.decode() not in vetoed:
+                world.judge.denied(reported.decode())
         for fill in applied.fills:
             world.note(f"entry {index} books trade {fill.trade_id} of {fill.client_order_id}")
             world.judge.booked(fill.client_order_id, fill.trade_id, fill.quantity)

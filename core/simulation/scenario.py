@@ -62,6 +62,7 @@ class Scenario:
         self._peers.judge_again, self._has_owner = kind.judges_again, kind.has_owner
         self._starting_cash = self.log.state.portfolio.cash
         if kind.has_owner:
+            world.judge.expects_transfers = True
             world.exchange.fees = world.market_chance.choice(list(Fees))
         self._awaited: tuple[str, asyncio.Future[None]] | None = None
         world.on_moment = self._on_moment
