@@ -1,6 +1,6 @@
-"""A swarm that release 0.2 spread by hand is upgraded under load, one process at a time.
+"""Swarms of releases 0.2 (spread by hand) and 0.3 (joined hosts) are upgraded under load, one process at a time.
 
-The old release comes from this repository's history, or from the checkout that `OLD_RELEASE` names. To see the pauses:
+An old release comes from this repository's history, or from the checkout that its variable names. To see the pauses:
 `pytest -s tests/integration/hosts/test_upgrade.py`
 """
 
@@ -17,10 +17,12 @@ from pathlib import Path
 
 import pytest
 
+from core.client.client import running_epoch
 from core.commands.hosts.admitting import admit
 from core.commands.swarm.members import begin_rules
+from core.model.rules import NEWEST_RULES
 from core.runtime.consoles import PlainConsole
-from core.runtime.session import Session
+from core.runtime.session import Session, gateway_name
 from tests.support.paths import REPOSITORY
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
@@ -37,26 +39,44 @@ from tests.support.processes.swarm import until
 
 pytestmark = pytest.mark.swarm
 
-OLD_COMMIT = "3c4e57e"
 CREATE = """
 import json, pathlib
 from core.runtime.session import create_session
 from core.runtime.settings import load_settings
 create_session(load_settings(**json.loads(sys.argv[1])), pathlib.Path(sys.argv[2]))
 """
+FOUND = """
+import asyncio, json, pathlib
+from core.commands.hosts.founding import init_swarm
+from core.runtime.settings import load_settings
+from tests.support.processes.joined_hosts import FOUNDERS, found_swarm
+settings = json.loads(sys.argv[1])
+operator = init_swarm(load_settings(**settings), pathlib.Path(sys.argv[2]))
+asyncio.run(found_swarm(operator, [*FOUNDERS, "gateway"], venue_keys=settings["venue_keys"]))
+"""
+FOUNDER_NAMES = ("node-0", "node-1", "node-2", "node-3", "gateway", "gateway-1")
 COMMANDS = {"gateway": ("gateway",)} | {f"node-{node}": ("node", "--id", str(node)) for node in range(4)}
+
+
+def checkout(commit: str, variable: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    if named := os.environ.get(variable):
+        return Path(named).resolve()
+    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", commit], capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"commit {commit} is not in this checkout; set {variable} to a checkout of it")
+    folder = tmp_path_factory.mktemp("old-release")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
 
 
 @pytest.fixture(scope="module")
 def old_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if named := os.environ.get("OLD_RELEASE"):
-        return Path(named).resolve()
-    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", OLD_COMMIT], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"commit {OLD_COMMIT} is not in this checkout; set OLD_RELEASE to a checkout of it")
-    folder = tmp_path_factory.mktemp("old-release")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder
+    return checkout("3c4e57e", "OLD_RELEASE", tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return checkout("55b7980c", "RELEASE_0_3", tmp_path_factory)
 
 
 def python_of(release: Path, code: str) -> tuple[str, ...]:
@@ -130,3 +150,64 @@ async def upgrade(folder: Path, release: Path, toggles: str) -> None:
 @pytest.mark.parametrize("toggles", ["optimised,m=bft", "optimised,m=raft"])
 def test_a_hand_spread_swarm_is_upgraded_under_load(tmp_path: Path, old_release: Path, toggles: str) -> None:
     asyncio.run(upgrade(tmp_path, old_release, toggles))
+
+
+async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str) -> None:
+    async with trading_site(folder) as (processes, exchange, settings):
+        chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles, "pace": "5/s"})
+        await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
+        hosts = {name: Session(folder / f"founder-{number}") for number, name in enumerate(FOUNDER_NAMES)}
+        operator, old = Session(folder / "operator"), python_of(release, "from tui.entry import main; main()")
+        for name, host in hosts.items():
+            processes.start(name, host, name.partition("-")[0], program=old)
+        await orders_arrive(exchange, "from the old release")
+        began_s = time.time()
+
+        async with watching(operator) as client:
+
+            def is_back(node: int) -> bool:
+                rows = [each for each in client.snapshot().nodes if each.node == node and each.reachable]
+                return any(each.rules_known == NEWEST_RULES and (each.lag_entries or 0) < 16 for each in rows)
+
+            async def active_gateway() -> str:
+                """Wait until one gateway is active and the other stands by, and return the active one's name."""
+                wanted = ["active", "standby"]
+                await until(lambda: sorted(states().values()) == wanted, PATIENCE_S, "an active gateway and a standby")
+                return next(name for name, state in states().items() if state == "active")
+
+            def states() -> dict[str, str]:
+                return {gateway_name(each.id): each.state for each in client.snapshot().gateways}
+
+            # The active gateway is first, so that an old standby takes over, and is then replaced by a new one.
+            first = await active_gateway()
+            for name in sorted(hosts, key=lambda name: (name != first, name)):
+                role, _, number = name.partition("-")
+                await processes.stop(name)
+                if role == "gateway":
+                    await until(lambda name=name: states().get(name) != "active", PATIENCE_S, f"the end of {name}")
+                processes.start(name, hosts[name], role)
+                if role == "node":
+                    await until(lambda number=number: is_back(int(number)), PATIENCE_S, f"the new {name}")
+                else:
+                    await active_gateway()
+                await orders_arrive(exchange, f"after {name} was upgraded")
+
+            assert (await running_epoch(client)).rules == 3
+            await begin_rules(operator, PlainConsole(quiet=True))
+            await orders_arrive(exchange, "under the new rules")
+            assert (await running_epoch(client)).rules == NEWEST_RULES
+
+            processes.kill(await active_gateway())
+            await orders_arrive(exchange, "from the standby")
+            ended_s = time.time()
+            await settle(client)
+            assert [each.disagreements for each in client.snapshot().nodes] == [()] * 4
+        await processes.stop("node-0")
+        events = exchange.events()
+        pause_s = longest_pause_s(events, began_s, ended_s)
+        print(f"{check_against_exchange(hosts['node-0'], 0, events)}; longest pause {pause_s:.1f} s")
+
+
+@pytest.mark.timeout(900)
+def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, release_0_3: Path) -> None:
+    asyncio.run(upgrade_joined_hosts(tmp_path, release_0_3, "optimised"))
