@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from core.model.loop import UNTIMED
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.traced_cycles import PROGRAM, CycleCause, StageCall, TracedCycle
+from core.model.traced_cycles import PROGRAM, CycleCause, StageCall, TracedCycle, Verdict
 
 CAUSE_NAMES: Final = {
     CycleCause.COMPUTING: "computing",
@@ -76,14 +76,20 @@ def sentence(traced: TracedCycle) -> str:
     took, verdict = f"Cycle {traced.cycle:,} took {_ms(traced.ms)} ms", traced.verdict
     if verdict is None:
         return f"{took}, which is usual."
-    opening = f"{took}, {_ms(traced.ms - traced.usual_ms)} more than usual"
+    more = f"{_ms(traced.ms - traced.usual_ms)} more than usual"
+    usual = f"instead of {traced.usual_ms:.2g}" if traced.usual_ms < 1 else more
+    also = f"; in addition, {_clause(traced, verdict.also)}" if verdict.also else ""
+    return f"{took}, {usual}: {_clause(traced, verdict)}{also}."
+
+
+def _clause(traced: TracedCycle, verdict: Verdict) -> str:
     who, cause, excess = process_name(verdict.process), verdict.cause, _ms(verdict.excess_ms.get(verdict.cause, 0.0))
     of_cause = [each for each in traced.path if each.cause is cause]
     own_ns = sum(each.end_ns - each.start_ns for each in of_cause if each.process == verdict.process)
     is_shared = own_ns < MOSTLY * sum(each.end_ns - each.start_ns for each in of_cause)
     if cause is CycleCause.NETWORK and verdict.process != PROGRAM and not verdict.where:
         which = f"messages, most of all those of {who}," if is_shared else f"messages to or from {who}"
-        return f"{opening}: {which} took {excess} ms longer on the network."
+        return f"{which} took {excess} ms longer on the network"
     template = _CLAUSES[cause].replace(" its ", " their ").replace(" was ", " were ") if is_shared else _CLAUSES[cause]
     clause = template.format(
         who=f"several processes, above all {who}," if is_shared else who,
@@ -93,7 +99,7 @@ def sentence(traced: TracedCycle) -> str:
     )
     place = f" in {place_name(verdict.where)}" if verdict.where else ""
     is_follower = verdict.process.startswith("node-") and verdict.process != traced.process and not is_shared
-    return f"{opening}: {clause}{place}{', and the quorum needed its vote' if is_follower else ''}."
+    return f"{clause}{place}{', and the quorum needed its vote' if is_follower else ''}"
 
 
 def untraced_sentence(record: CycleRecord, snapshot: SwarmSnapshot) -> str:

@@ -68,6 +68,8 @@ class Verdict(msgspec.Struct, frozen=True):
     """How much longer than usual each cause took. Causes that took no longer are omitted."""
     thread: str = ""
     where: str = ""
+    also: Verdict | None = None
+    """If the cause is the wait for a CPU: the next largest part, provided that it alone would have been slow."""
 
 
 class TracedCycle(msgspec.Struct, frozen=True):

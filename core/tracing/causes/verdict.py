@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from core.model.traced_cycles import CycleCause, Segment, StageCall, TracedCycle, Verdict
-from core.tracing.causes.selection import SETTINGS_KEPT, Choice
+from core.tracing.causes.selection import LARGE_EXCESS_MS, SETTINGS_KEPT, Choice
 from core.tracing.causes.timeline import Piece
 
 USUAL_AVERAGED: Final = 4
@@ -84,6 +84,17 @@ def _verdict(excess: dict[_Key, float]) -> Verdict:
     return Verdict(cause, process, by_cause)
 
 
+def _with_second_cause(excess: dict[_Key, float], usual_ms: float) -> Verdict:
+    """Return the verdict. On a busy machine extra work also queues for a CPU, which must not hide that work."""
+    verdict = _verdict(excess)
+    rest = {key: ms for key, ms in excess.items() if key[0] is not CycleCause.CPU_QUEUE}
+    if verdict.cause is not CycleCause.CPU_QUEUE or not rest:
+        return verdict
+    second = _verdict(rest)
+    is_slow = second.excess_ms.get(second.cause, 0.0) >= max(usual_ms, LARGE_EXCESS_MS)
+    return replace(verdict, also=second) if is_slow and second.where else verdict
+
+
 class Explainer:
     """Builds traced cycles, and remembers the latest usual ones of each setting to compare slow ones with."""
 
@@ -113,4 +124,5 @@ class Explainer:
         for times in references:
             for key, ms in times.items():
                 times_ms[key] -= scale * ms
-        return replace(cycle, verdict=_verdict(times_ms), usual_cycle=usual[-1][0] if usual else 0)
+        verdict = _with_second_cause(times_ms, choice.usual_ms)
+        return replace(cycle, verdict=verdict, usual_cycle=usual[-1][0] if usual else 0)

@@ -50,3 +50,18 @@ def test_a_long_path_is_merged_but_keeps_its_parts_and_its_long_segments():
     assert len(slow.path) <= SEGMENTS_MAX
     assert (slow.path[0].start_ns, slow.path[-1].end_ns) == (0, 140_000_000)
     assert slow.parts_ms == pytest.approx({COMPUTING: 120, DISK: 20})
+
+
+@pytest.mark.parametrize(
+    ("refit_ms", "ending"), [(120, "; in addition, node 0 computed 120 ms longer in refit (bot, line 9)."), (60, ".")]
+)
+def test_the_wait_for_a_cpu_does_not_hide_work_that_alone_would_have_been_slow(refit_ms, ending):
+    slow = after_a_usual_cycle(
+        (200, CycleCause.CPU_QUEUE, "node-0", ""), (refit_ms, COMPUTING, "node-0", "bot:refit:9")
+    )
+    assert sentence(slow).endswith(f"node 0 waited 200 ms for a free CPU{ending}")
+
+
+def test_a_very_short_usual_time_is_given_instead_of_the_difference():
+    slow = explained(Explainer(), 1, [(299, DISK, "node-0", "")], 0.26)
+    assert sentence(slow).startswith("Cycle 1 took 299 ms, instead of 0.26: ")
