@@ -179,3 +179,14 @@ def test_an_overloaded_machine_is_blamed_and_no_stage():
             assert not re.search("start here|worth it|stalls|Slowest: ", text)
 
     on_screen(body)
+
+
+def test_a_snapshot_keeps_the_screen_and_names_the_file_of_its_cycles():
+    async def body(app, session, press):
+        await press("e")
+        while not app._notifications:
+            await press.pilot.pause(0.02)
+        assert "slow_cycles.json" in next(iter(app._notifications)).message
+        assert app.current_mode == "cycle"
+
+    on_screen(body)

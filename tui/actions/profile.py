@@ -12,12 +12,13 @@ from textual import work
 from textual.widgets import Input
 
 from core.client.profile_snapshot import INDEX_FILE, PairDiff
+from core.client.slow_cycle_trace import SLOW_CYCLES_FILE
 from core.model.toggles import OwnSwitch, Toggles, in_words
 from core.tracing.stacks import flame
 from tui.flame_graph import flame_graph
 from tui.messages import ProfileFailed, ProfileWritten
 from tui.monitor_base import MonitorBase, said_of
-from tui.screens import CompareScreen, ProfileScreen
+from tui.screens import CompareScreen, CycleScreen, ProfileScreen
 from tui.view import ProfileShown
 
 PROFILE_S = 2.0
@@ -80,8 +81,10 @@ class ProfileActions(MonitorBase):
         if message.shown is not None:
             self._profile = message.shown
             self._frozen = self._frozen and replace(self._frozen, profile=message.shown)
-        if message.shown is None or self.screen is not self.front or isinstance(self.focused, Input):
+        is_for_cycles = self.current_mode == CycleScreen.MODE and bool(self._live.snapshot.traced)
+        if message.shown is None or is_for_cycles or self.screen is not self.front or isinstance(self.focused, Input):
             said = f"{message.folder}\n{INDEX_FILE} explains how to open each file."
+            said += f" {SLOW_CYCLES_FILE} has these cycles for Perfetto." * is_for_cycles
             self.notify(said, title="profile snapshot written to", timeout=15, markup=False)
         else:
             await self.switch_mode(ProfileScreen.MODE)
