@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 CYCLES_MAX = 16
 WORKERS_MAX = 32
+ON_TIME_MAX_NS = 15_000_000
+"""A cycle that only computes pays for every sample, so it is left alone while it is on time, for at most this long."""
 _RANKS = {"stdlib": 0, "library": 1, "framework": 1, "own": 2}
 
 
@@ -29,6 +31,8 @@ class OverdueSampler:
         self._installer = installer
         self._watch = recorder.watch
         self._watch.places = Places(self._describe)
+        self.is_calm = False
+        """Whether the cycles only compute and the last one was on time, so that the watchdog can wake less often."""
 
     def _describe(self, frame: FrameType) -> tuple[int, str]:
         code = frame.f_code
@@ -47,8 +51,10 @@ class OverdueSampler:
         threads = {*cycles, *list(recorder.workers)[:WORKERS_MAX], recorder.resting_thread}
         if is_late:
             threads.add(recorder.watched.last_thread)
-        old_ns = now_ns() - (0 if is_late else OVERDUE_NS)
+        on_time_ns = min(recorder.watched.computed_ns * 3 // 2, ON_TIME_MAX_NS)
+        old_ns = now_ns() - (0 if is_late else max(on_time_ns, OVERDUE_NS))
         logs = [log for log in map(watch.threads.get, threads) if log is not None and log.read_ns < old_ns]
+        self.is_calm = on_time_ns > 0 and not logs
         for log in logs:
             top, cycle = top_frames().get(log.id), cycles.get(log.id)
             if cycle is not None and cycle.task is not None:

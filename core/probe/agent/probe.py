@@ -181,8 +181,9 @@ class Probe:
         end_ns, is_last = now_ns() + seconds * 1e9, False
         while not is_last:
             left_s = max(end_ns - now_ns(), 0) / 1e9
-            is_last = left_s < 1.4 * TICK_S
-            is_late = self.recorder.watch.tick(left_s if is_last else TICK_S, self.overdue.sample)
+            tick_s = 2 * TICK_S if self.overdue.is_calm else TICK_S
+            is_last = left_s < 1.4 * tick_s
+            is_late = self.recorder.watch.tick(left_s if is_last else tick_s, self.overdue.sample)
             is_last = is_last or is_late or end_ns - now_ns() < 0.3e9 * TICK_S
 
     def send(self) -> None:

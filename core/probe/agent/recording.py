@@ -43,6 +43,8 @@ class WatchedCycles:
         """The fields of `core.profiling.messages.WatchedCycle`."""
         self.last_thread = 0
         self.detail_due_ns = 0
+        self.computed_ns = 0
+        """The duration of the last cycle if it hardly waited, and otherwise 0."""
 
 
 class Recorder:
@@ -270,6 +272,7 @@ class Recorder:
         # Across an `await`, the thread's CPU time includes other tasks.
         cycle.cpu_ns = -1 if cycle.is_async else max(cycle.cpu_ns + own_cpu_ns, 0)
         off_core_ns = wall_ns - own_cpu_ns
+        self.watched.computed_ns = wall_ns if 10 * off_core_ns < wall_ns else 0
         if off_core_ns >= OFF_CORE_MIN_NS or wall_ns > READING_AGE_NS:
             waited_ns = self.watch.thread().read() - cycle.run_queue_ns
         else:

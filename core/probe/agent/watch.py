@@ -210,7 +210,7 @@ class Watch:
         self._unfinished.clear()
         self._used_by_thread = None
         read_at, queued_before_ns = self._watchdog_queue
-        if self._freezes or now_ns() - read_at > 10e9 * TICK_S:
+        if self._freezes or now_ns() - read_at > 25e9 * TICK_S:
             self._watchdog_queue = now_ns(), watchdog.scheduler_counters()[0]
             for start, end, frozen_ns in self._freezes if watchdog.has_queue else ():
                 if frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:

@@ -1,4 +1,4 @@
-"""A program with planted stalls: `bot.py plain|threaded|asyncio FOLDER`, where FOLDER has the `plan.json` to follow."""
+"""A program with planted stalls: `bot.py plain|busy|threaded|asyncio FOLDER`, where FOLDER has its `plan.json`."""
 
 import asyncio
 import json
@@ -71,4 +71,4 @@ else:
             else:
                 work(stall)
             with span("wait"):
-                time.sleep(0.002)
+                work(None) if style == "busy" else time.sleep(0.002)

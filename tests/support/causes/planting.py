@@ -31,7 +31,7 @@ UNSAMPLED = ("compute_in_c", "hog_in_c")
 """These keep the interpreter lock throughout, so their place is not promised; `main` counts how often it is found."""
 STARTS_MAX = 10
 """The plans assume that node 0 leads, but another node sometimes wins the first election."""
-STYLES = ("plain", "threaded", "asyncio")
+STYLES = ("plain", "busy", "threaded", "asyncio")
 PLACES = ("node-0", "node-2", "gateway", "venue", "strategy")
 
 
@@ -148,7 +148,7 @@ def main(seed: str = "1", *places: str) -> None:
     found: list[Outcome] = []
     for place in places or (*STYLES, *PLACES):
         chance = random.Random(seed + place)
-        kinds = [*KINDS, *["task"] * 2 * (place not in ("plain", "threaded", "strategy"))] * 2
+        kinds = [*KINDS, *["task"] * 2 * (place not in ("plain", "busy", "threaded", "strategy"))] * 2
         stalls = [(kind, chance.uniform(0.03, 0.3)) for kind in chance.sample(kinds, len(kinds))]
         with tempfile.TemporaryDirectory() as folder:
             fresh = plant_in_place(Path(folder), place, stalls)
