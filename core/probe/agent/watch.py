@@ -20,7 +20,7 @@ from time import perf_counter_ns as now_ns
 from time import process_time_ns, sleep, thread_time_ns
 
 from .stacks import top_frames
-from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
+from .waits import Places, Wait, awaits_worker, callers, module_of, read_task_file, thread_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -290,7 +290,10 @@ class Watch:
             self._used_by_thread = {key: now[each] - before.get(each, 0) for key, each in native_ids.items() if each}
         used = ((ns, key) for key, ns in self._used_by_thread.items() if key != except_id and key in tops)
         used_ns, key = max(used, default=(0, 0))
-        return (_thread_name(key), self.places.name(callers(tops[key]))) if used_ns > NOTABLE_NS else ("", "")
+        if used_ns <= NOTABLE_NS:
+            return "", ""
+        has_finished = module_of(tops[key]) == "threading"  # Its place would not be that of the work.
+        return _thread_name(key), "" if has_finished else self.places.name(callers(tops[key]))
 
 
 def _thread_name(thread_id: int) -> str:

@@ -14,6 +14,8 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from core.model.traced_cycles import CycleCause
 from core.probe.agent.waits import Wait
 from core.probe.agent.watch import NOTABLE_NS, TICK_S, Pause
@@ -80,14 +82,7 @@ def thread_timeline(
     """Return what `thread` did between its first and last reading, in order and without gaps."""
     own = sorted((each for each in readings if each.thread == thread and each.cycle in (0, cycle)), key=_TIME)
     samples = [each for each in own if each.wait]
-    pauses = sorted(
-        (
-            each
-            for each in intervals
-            if each.kind is not Pause.JOB and (each.kind != Pause.DISK or each.thread == thread)
-        ),
-        key=attrgetter("start_ns"),
-    )
+    pauses = sorted(_pauses_of(thread, list(intervals)), key=attrgetter("start_ns"))
     # If a cycle still awaits the same future after another task has run, that task did not delay it.
     last_idle = {each.awaiting: each for each in samples if each.awaiting and not each.task}
     disk_functions = {each.where.rpartition(":")[0] for each in samples if each.wait is Wait.DISK}
@@ -102,6 +97,21 @@ def thread_timeline(
 
 
 _TIME: Final = attrgetter("time_ns")
+
+
+def _pauses_of(thread: int, intervals: Sequence[Interval]) -> Iterator[Interval]:
+    """Yield the pauses that can affect `thread`. A sync is cut around freezes, which it would otherwise hide."""
+    freezes = sorted((each for each in intervals if each.kind is Pause.STOPPED), key=attrgetter("start_ns"))
+    for each in intervals:
+        if each.kind is Pause.DISK and each.thread == thread:
+            start_ns = each.start_ns
+            for freeze in freezes:
+                if freeze.start_ns < each.end_ns and freeze.end_ns > start_ns:
+                    yield replace(each, start_ns=min(start_ns, freeze.start_ns), end_ns=freeze.start_ns)
+                    start_ns = freeze.end_ns
+            yield replace(each, start_ns=min(start_ns, each.end_ns))
+        elif each.kind not in (Pause.DISK, Pause.JOB):
+            yield each
 
 
 def _slices(readings: Sequence[Reading]) -> list[_Slice]:

@@ -59,6 +59,11 @@ def test_a_frozen_process_is_not_said_to_wait_for_what_its_thread_was_blocked_in
     assert times_ms(thread) == {"stopped": 100, "network": 5}
 
 
+def test_a_freeze_during_a_sync_is_not_blamed_on_the_disk():
+    thread = Thread().step(blocked=182).pause(Pause.STOPPED, 180).step(blocked=1).pause(Pause.DISK, 183, "log:sync:1")
+    assert times_ms(thread) == {"stopped": 180, "disk log:sync:1": 3}
+
+
 def test_another_task_is_blamed_only_if_the_cycle_was_not_still_waiting_afterwards():
     def timeline(awaiting_afterwards):
         thread = Thread().step(cpu=30, wait=Wait.RUNNING, where="bot:other:5", task="other", awaiting=1)
