@@ -38,7 +38,9 @@ class ChosenCycles:
         calls = [(NAMES[span], DEPTH[span], start, end) for span, start, end in trace.intervals]
         calls += [(name, own_depth + name.count("/"), start, end) for name, start, end in trace.own]
         stages = longest_stages(StageCall(name, depth, a - origin_ns, b - origin_ns) for name, depth, a, b in calls)
-        chosen = ChosenCycle(record.cycle, record.started_ns, trace.start_ns, trace.end_ns, choice, stages)
+        # The record's own timestamp is later if the cycle began by waiting for the previous cycle's orders.
+        started_ns = time.time_ns() - (time.perf_counter_ns() - origin_ns)
+        chosen = ChosenCycle(record.cycle, started_ns, trace.start_ns, trace.end_ns, choice, stages)
         self._chosen.append((record.cycle, msgspec.msgpack.encode(chosen)))
 
     def response(self, request: Application) -> Application:
