@@ -65,7 +65,6 @@ async def rehearse(logs: Path) -> list[judge.Order]:
     return orders()
 
 
-@pytest.mark.prove
 @pytest.mark.swarm
 @pytest.mark.timeout(900)
 def test_hosts_trade_at_one_local_exchange_through_a_takeover(tmp_path: Path) -> None:
