@@ -267,8 +267,8 @@ def test_a_key_of_ones_own_acts_at_once_and_in_the_next_monitor_until_it_is_take
             await pilot.press(key)
             assert "FROZEN" in await settle(app, pilot)
 
-    asyncio.run(bind("here.toml", "freeze=F", "F"))
-    assert own_keys() == {"freeze": "F"}
+    asyncio.run(bind("here.toml", "freeze=J", "J"))
+    assert own_keys() == {"freeze": "J"}
     asyncio.run(bind("elsewhere.toml", "", "space"))
     assert own_keys() == {}
 
