@@ -20,7 +20,7 @@ from time import perf_counter_ns as now_ns
 from time import process_time_ns, sleep, thread_time_ns
 
 from .stacks import top_frames
-from .waits import Places, Wait, awaits_worker, callers, module_of, read_task_file, thread_wait
+from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -292,8 +292,8 @@ class Watch:
         used_ns, key = max(used, default=(0, 0))
         if used_ns <= NOTABLE_NS:
             return "", ""
-        has_finished = module_of(tops[key]) == "threading"  # Its place would not be that of the work.
-        return _thread_name(key), "" if has_finished else self.places.name(callers(tops[key]))
+        place = self.places.name(callers(tops[key]))
+        return _thread_name(key), "" if place.startswith("threading:") else place  # There, its work has ended.
 
 
 def _thread_name(thread_id: int) -> str:
