@@ -75,6 +75,7 @@ from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 from net.transport.traced_endpoint import TracedEndpoint
 
 LEARN_INTERVAL_S = 1.0
+"""How often a node checks its links and requests missing proofs. Despite the name, it does not pace learning."""
 LESSONS_INTERVAL_S = 0.1
 """How often closed trades are stored. A whole second's trades block the event loop for 10 ms."""
 ALONE_INTERVALS = 30

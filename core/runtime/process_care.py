@@ -87,7 +87,7 @@ async def collect_in_small_steps() -> None:
     """Collect young objects every `COLLECT_INTERVAL_S`, and all objects once memory has grown by `GROWTH_BLOCKS_MAX`.
 
     Python starts a collection by the net growth, but examines every object that was created since the last one. Buffers
-    that replace their contents hardly grow, so a node's collections came seldom and took 50 to 110 ms each.
+    that replace their contents hardly grow, so its own collections are rare, and stall a node for 50 to 110 ms.
     """
     blocks = sys.getallocatedblocks()
     while True:

@@ -39,6 +39,7 @@ SEGMENT_REPORTS: Final = 8_192
 """Reports per segment. The journal itself keeps between one and two times as many."""
 ROWS_PER_DELETE: Final = 64
 DELETE_PAUSE_S: Final = 0.001
+"""How long the archiver's thread leaves the journal's lock to the event loop between two deletions."""
 
 _DELETE: Final = "DELETE FROM orders WHERE entry = ? AND client_order_id = ? AND checksum = ?"
 _FINAL_STATES: Final = frozenset(str(state) for state in FINAL)
