@@ -29,6 +29,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from core.gateway.books import SwarmBooks
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
     AccountHistory,
@@ -42,7 +43,6 @@ from core.gateway.connector import (
     VenueUpdate,
 )
 from core.gateway.doubts import DoubtWatch
-from core.gateway.generations.books import SwarmBooks
 from core.gateway.holdings import EarlierBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger

@@ -8,10 +8,10 @@ from typing import Final
 
 import numpy as np
 
+from core.gateway.books import SwarmBooks
 from core.gateway.connector import Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
-from core.gateway.generations.books import SwarmBooks
 from core.gateway.generations.parts import GatewayParts
 from core.gateway.journal import JOURNAL_NAME, OrderJournal
 from core.gateway.monitors import ROWS_KEPT, Ladders

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from core.gateway.books import SwarmBooks
 from core.gateway.connector import AccountTrade, Balances, VenueUpdate
-from core.gateway.generations.books import SwarmBooks
 from core.gateway.journal import OrderJournal
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Difference, Reconciler
