@@ -192,14 +192,21 @@ class Watch:
             log.read()
             self.intervals.append((end_ns, start_ns, Pause.JOB, log.id, _thread_name(log.id), cycle))
 
-    def tick(self, seconds: float, take_samples: Callable[[bool], None]) -> bool:
+    def tick(
+        self,
+        seconds: float,
+        take_samples: Callable[[bool], None],
+        wait: Callable[[float], tuple[int, int] | None] = sleep,
+    ) -> bool:
         """Sleep, call `take_samples(is_late)`, and record the whole process's pauses. Return whether this woke late.
 
         `take_samples` calls `sample`. Files are read only afterwards, because that lets the other threads run on.
+        If `wait` sleeps longer on purpose, it returns the time and processor time from which `seconds` count.
         """
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
         self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
-        sleep(seconds)
+        if start := wait(seconds):
+            self._looked = *start, self._looked[2]
         is_late = self._look_for_freeze(seconds)
         try:
             take_samples(is_late)

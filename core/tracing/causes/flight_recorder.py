@@ -22,6 +22,7 @@ import msgspec
 from core.probe.agent.stacks import top_frames
 from core.probe.agent.waits import Places, Wait, callers, module_of
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch
+from core.tracing.causes.alarm import Alarm
 from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, around
 from net.storage.files import SYNC_OBSERVERS
 
@@ -31,6 +32,8 @@ KEPT_BYTES_MAX: Final = 2 << 20
 """Memory for requested excerpts, which a monitor that attaches later gets too."""
 WINDOWS_MAX: Final = 16
 """Maximum number of excerpts in one request."""
+STEP_CPU_MAX_NS: Final = 5_000_000
+"""An event loop that computes this long between two readings is worth sampling, although it makes progress."""
 
 STRATEGY_PREFIX: Final = "tradetui_strategy_"
 _OUR_PACKAGES: Final = ("core.", "net.", "kernels.")
@@ -79,6 +82,7 @@ class FlightRecorder:
     def start(self) -> None:
         """Watch the calling thread for as long as the process runs."""
         if self._loop is None:
+            self._alarm = Alarm()
             self._loop = self._watch.thread()
             self._loop.read()
             self._watch.time_collections(True)
@@ -88,7 +92,7 @@ class FlightRecorder:
     def _watch_forever(self) -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the event loop.
         while True:
-            self._watch.tick(TICK_S, self._sample)
+            self._watch.tick(TICK_S, self._sample, self._alarm.wait)
 
     def _sample(self, is_late: bool) -> None:
         for log in (self._loop, *tuple(self._jobs)):
@@ -107,7 +111,13 @@ class FlightRecorder:
         end_ns = perf_counter_ns()
         self._events += EVENT.pack(end_ns, start_ns, key, peer, kind)
         if end_ns - loop.read_ns > NOTABLE_NS:
+            before = loop.last
             loop.read()
+            now_ns, _, cpu_ns, _, _, process_ns, *_ = loop.last
+            own_ns = cpu_ns - before[2]
+            # Only samples can name another thread that competes for the interpreter lock.
+            if own_ns < STEP_CPU_MAX_NS and process_ns - before[5] - own_ns < NOTABLE_NS and not self._jobs:
+                self._alarm.postpone(now_ns, process_ns)
             if len(self._events) > EVENT_BYTES_MAX:
                 del self._events[: len(self._events) // (4 * EVENT.size) * EVENT.size]
                 self._events_since_ns = EVENT.unpack_from(self._events)[0]
@@ -136,8 +146,10 @@ class FlightRecorder:
             end_ns = perf_counter_ns()
             place = ""
             if end_ns - start_ns > NOTABLE_NS:
-                frames = callers(sys._getframe(1))
-                place = self._watch.places.name(each for each in frames if module_of(each) != "net.storage.files")
+                frame = sys._getframe(1)
+                while module_of(frame) == "net.storage.files" and frame.f_back:
+                    frame = frame.f_back
+                place = self._watch.places.name((frame,))
             self._watch.intervals.append((end_ns, start_ns, Pause.DISK, loop.id, place))
 
     @contextlib.contextmanager

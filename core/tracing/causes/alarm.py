@@ -1,0 +1,62 @@
+"""The watchdog's timer, which an event loop postpones for as long as it makes progress.
+
+Waking a thread and handing it the interpreter lock takes about 0.15 ms of processor time. A fixed tick in every member
+therefore cost 5 % of a cycle. A Linux timer descriptor can be postponed without waking the thread that waits for it.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import time
+from typing import Final
+
+SILENCE_NS: Final = 15_000_000
+"""The watchdog wakes this long after the event loop's last progress."""
+STEP_NS: Final = 2_000_000
+"""The timer is moved only by at least this much, to save system calls."""
+SLEEP_MAX_NS: Final = 100_000_000
+"""The watchdog also records garbage collections, so it is never postponed for longer."""
+
+
+class Alarm:
+    """One thread calls `wait`, and another one `postpone`. Without timer descriptors, `wait` simply sleeps."""
+
+    def __init__(self) -> None:
+        library = ctypes.PyDLL(None)  # Unlike CDLL, it keeps the interpreter lock, so `postpone` is not interrupted.
+        has_timers = hasattr(library, "timerfd_create")
+        self._descriptor: int = library.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC) if has_timers else -1
+        self._library = library
+        self._times = (ctypes.c_long * 4)()
+        """A `struct itimerspec`: the period, which stays zero, and the delay, each in seconds and nanoseconds."""
+        self._due_ns = self._latest_ns = 0
+        self._process_ns: int | None = None
+
+    def wait(self, seconds: float) -> tuple[int, int] | None:
+        """Sleep for `seconds`, which must be less than one, or longer if the alarm is postponed.
+
+        In that case, return when an ordinary sleep with the same end would have begun, and the last `process_ns`.
+        """
+        if self._descriptor < 0:
+            time.sleep(seconds)
+            return None
+        now_ns, delay_ns = time.perf_counter_ns(), int(seconds * 1e9)
+        self._process_ns = None
+        self._set(now_ns, delay_ns)
+        self._latest_ns = now_ns + SLEEP_MAX_NS
+        os.read(self._descriptor, 8)
+        self._latest_ns = 0
+        return None if self._process_ns is None else (self._due_ns - delay_ns, self._process_ns)
+
+    def postpone(self, now_ns: int, process_ns: int) -> None:
+        """Report progress at `now_ns`, when the process had used `process_ns` of processor time.
+
+        An alarm that is already due stays due: after a freeze, the watchdog must see how late it is.
+        """
+        if now_ns < self._due_ns and self._due_ns + STEP_NS < now_ns + SILENCE_NS < self._latest_ns:
+            self._process_ns = process_ns
+            self._set(now_ns, SILENCE_NS)
+
+    def _set(self, now_ns: int, delay_ns: int) -> None:
+        self._due_ns, self._times[3] = now_ns + delay_ns, delay_ns
+        self._library.timerfd_settime(self._descriptor, 0, self._times, None)
