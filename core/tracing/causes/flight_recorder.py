@@ -74,6 +74,7 @@ class FlightRecorder:
         self._watch = Watch(Places(_describe), keeps_files=True)
         self._loop: ThreadLog | None = None
         self._jobs: set[ThreadLog] = set()
+        self._is_idle = False
         self._events = bytearray()
         self._events_since_ns = 0
         self._kept: OrderedDict[int, bytes] = OrderedDict()
@@ -92,13 +93,16 @@ class FlightRecorder:
     def _watch_forever(self) -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the event loop.
         while True:
-            self._watch.tick(TICK_S, self._sample, self._alarm.wait)
+            # A paced swarm is mostly idle, and then the ticks only serve to notice a freeze.
+            self._watch.tick(2 * TICK_S if self._is_idle else TICK_S, self._sample, self._alarm.wait)
 
     def _sample(self, is_late: bool) -> None:
+        self._is_idle = False
         for log in (self._loop, *tuple(self._jobs)):
             if log is not None and (is_late or perf_counter_ns() - log.read_ns > OVERDUE_NS):
                 frames = callers(top_frames().get(log.id))
                 if log is self._loop:
+                    self._is_idle = not frames and not self._jobs
                     self._watch.sample(log, frames, None if frames else Wait.IDLE, _other_task(frames))
                 else:
                     self._watch.sample(log, frames)
