@@ -4,9 +4,10 @@
 (`probe.json`) and a `sitecustomize.py` that calls `probe.enter_program`. So the probe connects before the program's
 first line runs. While nobody listens, all code is restored and the probe retries the socket.
 
-`spans`, `hooks`, `recording`, `wrappers` and `marks` run in the program's threads, for every timed call. `lookup` and
-`installer` find the functions to time. `sampler`, `overdue` and `link` run in the probe's own thread, which `probe`
-starts. `watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
+`spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
+`lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `overdue` and
+`link` run in the probe's own thread, which `probe` starts.
+`watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`
 and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.

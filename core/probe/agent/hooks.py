@@ -1,12 +1,16 @@
-"""Intercepts a function by exchanging its `__code__`, which reaches every existing reference to the function."""
+"""Intercepts a function by exchanging its code, which reaches every existing reference to the function.
+
+Reading `__code__` still gives the original, so code that compiles, pickles or hashes the function is unaffected.
+"""
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
-from functools import partial
-from types import CodeType, FunctionType, SimpleNamespace
+from types import CodeType, FunctionType
 
+from .rewriting import BLOCK
 from .spans import Span
 
 TYPE_CHECKING = False
@@ -32,8 +36,48 @@ def outer({free}):
 """
 
 
+_CODE: Any = vars(FunctionType)["__code__"]
+running_code: Callable[[FunctionType], CodeType] = _CODE.__get__
+"""Returns the code that a call of the function runs."""
+
+
+class _Original(tuple):  # type: ignore[type-arg]
+    """The last constant of exchanged code. It holds the code that was replaced."""
+
+
+def original_of(code: CodeType, kind: type = _Original, type_of: type = type) -> CodeType:
+    # The defaults keep this working while the interpreter shuts down and clears the globals.
+    constants = code.co_consts
+    original: CodeType = constants[-1][0] if constants and type_of(constants[-1]) is kind else code
+    return original
+
+
+def hide_exchanges() -> None:
+    """Make every function's `__code__` give the original code from now on. Raise RuntimeError if that fails."""
+    read, original = running_code, original_of
+    # The attributes of a built-in type can be changed only in the dictionary behind its read-only view.
+    members = gc.get_referents(vars(FunctionType))[0]
+    members["__code__"] = property(lambda function: original(read(function)), _CODE.__set__, _CODE.__delete__)
+    (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
+    code = hide_frames.__code__
+    if FunctionType(with_object(code, BLOCK, None, code), {}).__code__ is not code:
+        raise RuntimeError("this Python does not let the probe hide its code")
+
+
+def with_object(template: CodeType, placeholder: str, value: object, original: CodeType) -> CodeType:
+    """Return `template` with `value` for the constant `placeholder`, as a replacement for `original`."""
+    constants = (value if type(each) is str and each == placeholder else each for each in template.co_consts)
+    return template.replace(co_consts=(*constants, _Original((original,))))
+
+
+def exchange_code(function: FunctionType, original: CodeType, code: CodeType) -> None:
+    """Make `function` run `code`, unless the program itself has replaced the `original`."""
+    if original_of(running_code(function)) is original:
+        _CODE.__set__(function, code)
+
+
 def is_probe_code(code: CodeType) -> bool:
-    return code.co_filename.startswith(_OWN_FILES)
+    return code.co_filename.startswith(_OWN_FILES) or any(type(each) is Hook for each in code.co_consts)
 
 
 def hide_frames() -> None:
@@ -41,7 +85,7 @@ def hide_frames() -> None:
     _, error, first = sys.exc_info()
     if error is not None and first is not None:
         rest = first.tb_next
-        while rest is not None and is_probe_code(rest.tb_frame.f_code):
+        while rest is not None and rest.tb_frame.f_code.co_filename.startswith(_OWN_FILES):
             rest = rest.tb_next
         first.tb_next = rest
         BaseException.with_traceback(error, rest)
@@ -75,39 +119,41 @@ def _stub_code(code: CodeType, hook: Hook) -> CodeType:
             parts += part
         elif isinstance(part, _ast.AST):
             parts += [getattr(part, field, None) for field in part._fields]
-            vars(part).update(lineno=1, end_lineno=1, col_offset=0, end_col_offset=0)
+            if part._attributes:  # Nodes without a position, such as `Load`, are shared by all trees.
+                vars(part).update(lineno=1, end_lineno=1, col_offset=0, end_col_offset=0)
     stub: Any = compile(tree, code.co_filename, "exec", dont_inherit=True)
     for _ in ("outer", "stub"):
         stub = next(constant for constant in stub.co_consts if isinstance(constant, CodeType))
     changes: dict[str, Any] = {
         name: getattr(code, name) for name in ("co_name", "co_qualname", "co_firstlineno") if hasattr(code, name)
     }
-    result: CodeType = stub.replace(co_consts=tuple(hook if c == "<hook>" else c for c in stub.co_consts), **changes)
-    return result
+    return with_object(stub.replace(**changes), "<hook>", hook, code)
 
 
 class Hook:
-    """Intercepts one function: while `stub` replaces the function's code, every call goes to the attribute `call`."""
+    """Intercepts one function, with a block around its body or with a stub that passes every call to `call`."""
 
     hide_frames = staticmethod(hide_frames)
 
     def __init__(self, function: FunctionType, span: Span) -> None:
         self.function = function
         self.span = span
-        self.code = function.__code__
+        self.code = self._replacement = function.__code__
         self.clone = FunctionType(
             self.code, function.__globals__, function.__name__, function.__defaults__, function.__closure__
         )
         """A copy of the function that always has the original code."""
         self.clone.__kwdefaults__, self.clone.__qualname__ = function.__kwdefaults__, function.__qualname__
-        self.stub = _stub_code(self.code, self)
         self.call: Callable[..., Any] = self.clone
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        # cloudpickle sends a function's constants to other processes, which then run the original code.
-        return partial(SimpleNamespace, call=self.clone, hide_frames=int), ()
+    def use_block(self, template: CodeType, block: object) -> None:
+        """`template` is the result of `with_block` for the function's code."""
+        self._replacement = with_object(template, BLOCK, block, self.code)
+
+    def use_stub(self, call: Callable[..., Any]) -> None:
+        """A stub needs no source and can call another function instead, but it adds frames to the stack."""
+        self.call, self._replacement = call, _stub_code(self.code, self)
 
     def exchange(self, wanted: bool) -> None:
-        now, then = (self.code, self.stub) if wanted else (self.stub, self.code)
-        if self.function.__code__ is now:
-            self.function.__code__ = then
+        if wanted or running_code(self.function) is self._replacement:
+            exchange_code(self.function, self.code, self._replacement if wanted else self.code)

@@ -10,11 +10,12 @@ from time import perf_counter_ns as now_ns
 from types import CodeType, FrameType, FunctionType
 
 from . import lookup
-from .hooks import COROUTINE, Hook, hide_frames, is_probe_code
-from .lookup import ABSENT, STDLIB, layers_of, module_names, name_of, refusal_of, vars_of
+from .hooks import COROUTINE, FOLDER, Hook, hide_frames
+from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder
+from .rewriting import with_block
 from .spans import Role, Span, State
-from .wrappers import CARRIERS, wrapper_for
+from .wrappers import CARRIERS, StageBlock, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -173,7 +174,14 @@ class Installer:
         if hook is None:
             inner = layers[-1].__code__
             hook = Hook(function, span)
-            hook.call = wrapper_for(hook, recorder)
+            is_stage = span.role not in (Role.CYCLE, Role.INTERNAL) and not span.trials
+            if template := is_stage and self.may_rewrite and with_block(hook.code):
+                hook.use_block(template, StageBlock(hook, recorder))
+            elif span.role in (Role.FOUND, Role.CANDIDATE):  # Nobody has asked for the frames of a stub.
+                span.reason, span.state = "it cannot be compiled again from its source", State.REMOVED
+                return
+            else:
+                hook.use_stub(wrapper_for(hook, recorder))
             recorder.hooks[function] = hook
             self.names_by_code[id(inner)] = span.name
             span.file, span.line = inner.co_filename, inner.co_firstlineno
@@ -183,7 +191,8 @@ class Installer:
         elif hook.span is not span:
             if not set(span.trials) <= set(hook.span.trials):
                 hook.span.trials += span.trials
-                hook.call = wrapper_for(hook, recorder)
+                hook.use_stub(wrapper_for(hook, recorder))
+                hook.exchange(recorder.wants(hook.span))
             span.reason, span.state = f"it is timed as {hook.span.name}", State.REMOVED
             return
         if span.state is not State.TIMED:
@@ -196,8 +205,8 @@ class Installer:
         """Mark the cycle function's package as a framework if it is an installed package, or has configured stages."""
         package = cycle.name.partition(":")[0].partition(".")[0]
         named = self._config["spans"] + self._config["overrides"]
-        is_installed = cycle.file.startswith(STDLIB) or "-packages" + os.sep in cycle.file
-        if is_installed or any(name.startswith(package + ".") for name in named):
+        is_foreign = cycle.file.startswith(STDLIB) or is_installed(cycle.file, cycle.name.partition(":")[0])
+        if is_foreign or any(name.startswith(package + ".") for name in named):
             self._frameworks.add(package)
 
     def _forget_old_hooks(self, span: Span) -> None:
@@ -207,6 +216,11 @@ class Installer:
             self._recorder.hooks.pop(hook.function, None)
 
     # Functions that nobody has named
+
+    @property
+    def may_rewrite(self) -> bool:
+        """False once PyTorch's compiler is loaded, which reads the code of running frames instead of `__code__`."""
+        return "torch._dynamo" not in sys.modules
 
     def time(self, target: Any, role: Role) -> None:
         """Start timing the function `target`, unless it is already timed or was dropped as a stage earlier."""
@@ -220,17 +234,15 @@ class Installer:
 
     def _time_callees(self, function: FunctionType, args: tuple[Any, ...]) -> None:
         """Guess from its code which functions the cycle calls, and time them, so that the first cycle has stages."""
-        hooks = self._recorder.hooks
 
         def own_callees(caller: Any, arguments: tuple[Any, ...]) -> dict[str, tuple[Any, Any]]:
             inner, found = layers_of(caller)[-1], {}
-            hook = hooks.get(inner)
-            for target, owner in lookup.callees_of(hook.clone if hook else inner, arguments):
+            for target, owner in lookup.callees_of(inner, arguments):
                 layers = layers_of(target)
                 last = layers[-1]
-                is_own = self.origin(last.__code__, last.__globals__) == "own" and last is not inner
+                is_own = self.origin(last.__code__.co_filename, last.__globals__) == "own" and last is not inner
                 is_plain = "<" not in last.__qualname__ and not last.__name__.endswith("__")
-                if is_own and is_plain and not refusal_of(target, layers) and not lookup.reads_frames(layers, hooks):
+                if is_own and is_plain and not refusal_of(target, layers):
                     found[name_of(last)] = (target, owner)
             return found
 
@@ -256,14 +268,14 @@ class Installer:
         for name in [each for each in order[: max(near, SEEDS_MAX // 2)] if each not in self.shared][:SEEDS_MAX]:
             self.time(stages[name][0], Role.FOUND)
 
-    def origin(self, code: CodeType, namespace: Namespace) -> str:
+    def origin(self, file: str, namespace: Namespace) -> str:
         """Return whose code this is: "own", "framework" (the package that runs the cycle), "library" or "stdlib"."""
-        file, module = code.co_filename, str(namespace.get("__name__"))
+        module = str(namespace.get("__name__"))
         if module == "__main__":
             return "own"
         if module.partition(".")[0] in self._frameworks:
             return "framework"
-        if "-packages" + os.sep in file or module == "tradetui.probe" or is_probe_code(code):
+        if module == "tradetui.probe" or file.startswith(FOLDER) or is_installed(file, module):
             return "library"
         return "stdlib" if file.startswith((STDLIB, "<")) else "own"
 

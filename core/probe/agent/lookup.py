@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import sys
+from functools import lru_cache
 from types import CodeType, FunctionType, MethodType, ModuleType
 
-from .hooks import GENERATORS, Hook
+from .hooks import GENERATORS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,13 +18,6 @@ if TYPE_CHECKING:
 
 STDLIB = os.path.dirname(os.__file__) + os.sep
 ABSENT = object()
-_FRAME_READERS = (
-    *("pandas.core.computation", "pandas.core.frame:DataFrame.query", "pandas.core.frame:DataFrame.eval", "numexpr"),
-    *("formulaic", "patsy", "statsmodels.base.model:Model.from_formula"),
-    *("icecream", "logbook", "loguru", "rich.console:Console.log", "structlog"),
-)
-"""Libraries that count frames to reach their caller's variables or name. The probe's frames would mislead them."""
-_FRAME_WORDS = ("_getframe", "currentframe", "extract_stack", "format_stack", "print_stack", "stack_info", "stacklevel")
 _main_names = ["__main__"]
 
 
@@ -113,6 +108,21 @@ def module_names(namespace: Namespace) -> list[str]:
     return names
 
 
+@lru_cache(maxsize=256)
+def _has_distributions(folder: str) -> bool:
+    try:
+        return any(name.endswith(".dist-info") for name in os.listdir(folder))
+    except OSError:
+        return folder.endswith((".egg", ".whl", ".zip"))
+
+
+def is_installed(file: str, module: str) -> bool:
+    """Return whether a module was imported from a folder that an installer fills, as `pip install --target` does."""
+    folder = file.rsplit(os.sep, module.count(".") + 1 + file.endswith("__init__.py"))[0]
+    script = str(vars_of(sys.modules.get("__main__")).get("__file__"))
+    return "-packages" + os.sep in file or (_has_distributions(folder) and os.path.dirname(script) != folder)
+
+
 def name_of(function: FunctionType) -> str:
     return f"{module_names(function.__globals__)[-1]}:{function.__qualname__}"
 
@@ -146,25 +156,12 @@ def _names_used(code: CodeType) -> list[str]:
     return list(dict.fromkeys([*code.co_names, *inner]))
 
 
-def reads_frames(layers: list[FunctionType], hooks: dict[FunctionType, Hook]) -> bool:
-    """Return whether a function seems to look at its callers' frames, so that timing it could change what it does."""
-    for layer in layers:
-        code = hooks[layer].code if layer in hooks else layer.__code__
-        keywords = [word for each in code.co_consts if type(each) is tuple for word in each if type(word) is str]
-        words = {*_names_used(code), *keywords}
-        if words.intersection(_FRAME_WORDS) or words >= {"inspect", "stack"} or words >= {"opt", "depth"}:
-            return True
-    return name_of(layers[-1]).startswith(_FRAME_READERS)
-
-
 def callees_of(function: FunctionType, arguments: tuple[Any, ...]) -> Iterator[tuple[Any, Any]]:
     """Yield each callable that `function` may call, with the object that the callable is a member of, or None.
 
     The guess is based on the names in the function's code and on `arguments`.
     """
     names = _names_used(function.__code__)
-    if "numba" in function.__code__.co_consts or {"numba", "njit", "jit", "guvectorize"}.intersection(names):
-        return  # It may pass a function to numba, as in `apply(score, engine="numba")`, which cannot compile a stub.
     roots = [function.__globals__.get(name) for name in names] + [*arguments, *_cells(function).values()]
     found: list[tuple[Any, Any, int]] = [(value, None, 0) for value in roots]
     seen: set[int] = set()

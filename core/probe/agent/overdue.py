@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from time import perf_counter_ns as now_ns
 
-from .hooks import Hook, is_probe_code
+from .hooks import is_probe_code
 from .installer import Installer
 from .lookup import module_names
 from .recording import Recorder
@@ -36,9 +36,9 @@ class OverdueSampler:
 
     def _describe(self, frame: FrameType) -> tuple[int, str]:
         code = frame.f_code
-        if is_probe_code(code) or any(type(each) is Hook for each in code.co_consts):
+        if is_probe_code(code):
             return -1, ""
-        return _RANKS[self._installer.origin(code, frame.f_globals)], module_names(frame.f_globals)[-1]
+        return _RANKS[self._installer.origin(code.co_filename, frame.f_globals)], module_names(frame.f_globals)[-1]
 
     def sample(self, is_late: bool) -> None:
         """Sample each thread that works for a cycle and has taken no recent reading.

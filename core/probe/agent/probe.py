@@ -13,12 +13,14 @@ from time import sleep, thread_time_ns
 from types import ModuleType
 
 from . import marks
-from .hooks import FOLDER, Hook
+from .hooks import FOLDER, Hook, hide_exchanges
 from .installer import Installer
 from .link import Link, Reporter
 from .overdue import OverdueSampler
+from .points import NEVER_NS
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
+from .scouts import Scouts
 from .spans import Role
 from .watch import TICK_S
 
@@ -29,6 +31,12 @@ if TYPE_CHECKING:
 SEND_NS = 50_000_000
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
+COMPUTING_WAKES = 4
+"""The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes."""
+FREE_THREADED = (
+    "the program was not started: its stacks cannot be sampled safely without the interpreter lock; "
+    "use a regular build of Python, or set PYTHON_GIL=1"
+)
 
 
 class Probe:
@@ -39,12 +47,21 @@ class Probe:
         self.installer = Installer(recorder, config)
         self.sampler = Sampler(recorder, self.installer)
         self.overdue = OverdueSampler(recorder, self.installer)
+        self.scouts = Scouts(recorder, self.installer)
+        self.forced_wakes = 0
         self.reporter: Reporter | None = None
         self.lock = _thread.allocate_lock()
         """Held while sending. The program's threads take it only at exit."""
         self.trial_module: Any = None
 
     def start(self) -> None:
+        if not getattr(sys, "_is_gil_enabled", lambda: True)():
+            link = Link(self.config["socket"])
+            link.put("notice", text=FREE_THREADED)
+            link.put("exit")
+            link.exchange()
+            os._exit(2)
+        hide_exchanges()
         self.recorder.pid, self.recorder.on_first_cycle = os.getpid(), self.before_first_cycle
         paths = [path for path in os.environ.pop("PYTHONPATH", "").split(os.pathsep) if path != FOLDER]
         if paths:
@@ -60,6 +77,7 @@ class Probe:
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
         if hook is not None and self.config["find"]:
             self.sampler.begin_seeding()
+        self.scouts.search_soon()
         self.installer.before_first_cycle(hook, args)
 
     def watch_exits(self) -> None:
@@ -103,7 +121,7 @@ class Probe:
         options = [self.config[name] for name in ("tolerance", "try_calls", "limits_delay")]
         self.recorder.trials = [self.trial_module.Trial(*names, *options) for names in self.config["tries"]]
         self.reporter = Reporter(link, self.recorder, self.sampler)
-        self.recorder.active, self.recorder.rest, self.sampler.last = True, 0, now_ns()
+        self.recorder.active, self.recorder.rest = True, 0
         self.recorder.set_timing(True)
         self.recorder.watch.time_collections(True)
 
@@ -112,7 +130,8 @@ class Probe:
         reporter, self.reporter, self.recorder.active, self.recorder.switches = self.reporter, None, False, 0
         self.recorder.set_timing(False)
         self.recorder.watch.time_collections(False)
-        self.sampler.restore_switch_interval()
+        self.recorder.points.next_ns = self.recorder.points.due_ns = NEVER_NS
+        self.scouts.remove()
         if reporter is not None:
             reporter.link.close()
 
@@ -174,7 +193,21 @@ class Probe:
                     sent_at = now
                     recorder.guarded(self.send)
                 recorder.end_overdue_rest(now)
-                pause_s = self.sampler.pause_s(cost_ns)
+                if recorder.active:
+                    recorder.guarded(self.rewrite)
+                    pause_s = self.sampler.plan(cost_ns, self.forced_wakes >= COMPUTING_WAKES)
+
+    def rewrite(self) -> None:
+        """Let further functions take samples, or restore all that nobody has named if they must not be rewritten."""
+        if not self.config["find"]:
+            return
+        if self.installer.may_rewrite:
+            self.scouts.advance()
+            return
+        self.recorder.notice("PyTorch's compiler is loaded, so only the functions named with --span are timed")
+        self.scouts.remove()
+        for span in list(self.recorder.spans.values()):
+            self.recorder.untime(span, "PyTorch's compiler is loaded")
 
     def watch_for(self, seconds: float) -> None:
         """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress."""
@@ -183,7 +216,10 @@ class Probe:
             left_s = max(end_ns - now_ns(), 0) / 1e9
             tick_s = 2 * TICK_S if self.overdue.is_calm else TICK_S
             is_last = left_s < 1.4 * tick_s
-            is_late = self.recorder.watch.tick(left_s if is_last else tick_s, self.overdue.sample)
+            sleep_s, start = left_s if is_last else tick_s, now_ns()
+            is_late = self.recorder.watch.tick(sleep_s, self.overdue.sample)
+            is_forced = (now_ns() - start) / 1e9 - sleep_s >= sys.getswitchinterval()
+            self.forced_wakes = (self.forced_wakes + 1) * is_forced
             is_last = is_last or is_late or end_ns - now_ns() < 0.3e9 * TICK_S
 
     def send(self) -> None:
@@ -249,7 +285,9 @@ def enter_program() -> None:
     """Start the probe, then import the user's `sitecustomize`, if any, which the probe's file of that name shadows."""
     sys.path[:] = [path for path in sys.path if path != FOLDER]
     sys.meta_path.append(_Importer())
-    marks.recorder.guarded(_start)
+    # A subinterpreter comes here too, but the first start has removed the folder from the variable.
+    if FOLDER in os.environ.get("PYTHONPATH", "").split(os.pathsep):
+        marks.recorder.guarded(_start)
     ours = sys.modules.pop("sitecustomize")
     try:
         __import__("sitecustomize")

@@ -9,6 +9,7 @@ from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
 from .hooks import Hook
+from .points import Chain, Points
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, set_call
 from .waits import Places
 from .watch import NOTABLE_NS, OFF_CORE_MIN_NS, ROWS_KEPT, Watch
@@ -65,6 +66,7 @@ class Recorder:
         self.on_first_cycle: Callable[[Hook | None, tuple[Any, ...]], None] = lambda hook, args: None
         self.nodes = [ROOT]
         self.open: set[Cycle] = set()
+        self.points = Points(self.open)
         self.finished: deque[Cycle] = deque()
         self.workers: dict[int, Call] = {}
         """By thread, the call for which a pool's or a new thread is working."""
@@ -227,6 +229,8 @@ class Recorder:
             span.has_cycled = True
             self._period_began = self._period_began or now_ns()
             self.guarded(self.on_first_cycle, hook, args)
+        if now_ns() >= self.points.due_ns:
+            self.points.take(2 if hook else 1)
         cycle = Cycle(span)
         self.begun += 1
         cycle.number, cycle.switches, cycle.thread, cycle.is_open = self.begun, self.switches, thread_id(), True
@@ -260,6 +264,8 @@ class Recorder:
         call.previous = None
         cycle.running.discard(call)
         self.open.discard(cycle)
+        if end >= self.points.due_ns:
+            self.points.add(Chain([], (cycle.span,), True))
         wall_ns = end - cycle.start
         if not cycle.is_timed:
             self.skipped += 1

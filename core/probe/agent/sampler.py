@@ -5,13 +5,14 @@ from __future__ import annotations
 import sys
 from _thread import get_ident as thread_id
 from time import perf_counter_ns as now_ns
-from types import CodeType, FrameType
+from types import CodeType
 
-from .hooks import Hook, is_probe_code
+from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
-from .lookup import STDLIB, layers_of, members_of, module_names, name_of, reads_frames, refusal_of
+from .lookup import STDLIB, layers_of, members_of, module_names, name_of, refusal_of
+from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
-from .spans import CURRENT_CALL, Call, Role
+from .spans import CURRENT_CALL, Cycle, Role
 from .stacks import attribute, stack_from, top_frames
 
 TYPE_CHECKING = False
@@ -24,11 +25,6 @@ if TYPE_CHECKING:
 COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
 FIRST_FINE_NS = 2_000_000_000
-FINE_SWITCH_INTERVAL_S = 0.0002
-"""The GIL switch interval during fine sampling.
-
-With Python's default of 5 ms, the sampler would never see a shorter computation that is followed by a wait.
-"""
 FRAMES_MAX = 20_000
 STACK_DEPTH_MAX = 150
 TASKS_MAX = 200
@@ -58,36 +54,43 @@ class Sampler:
         self.ns = 0
         self.fine_until = 0
         self.seeding_until = 0
-        self.last = now_ns()
-        self.switch_interval_s = 0.0
 
     def begin_seeding(self) -> None:
         """Sample at the high rate for `FIRST_FINE_NS`, and time each function that the cycle is seen to call."""
         self.seeding_until = now_ns() + FIRST_FINE_NS
         self.fine_until = max(self.fine_until, self.seeding_until)
 
-    def pause_s(self, cost_ns: int) -> float:
-        """Return how long to sleep until the next sample, with jitter so that sampling does not lock onto the loop."""
-        fine = self._recorder.active and now_ns() < self.fine_until
-        if fine and not self.switch_interval_s:
-            self.switch_interval_s = sys.getswitchinterval()
-            sys.setswitchinterval(FINE_SWITCH_INTERVAL_S)
-        elif not fine:
-            self.restore_switch_interval()
-        pause_s = max(FINE_SAMPLE_S, 15e-9 * cost_ns) if fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
-        return min(pause_s, 0.05) * self._recorder.jitter()
+    def plan(self, cost_ns: int, is_computing: bool) -> float:
+        """Schedule the next samples, with jitter so that they do not lock onto the loop. Return the pause in seconds.
 
-    def restore_switch_interval(self) -> None:
-        if self.switch_interval_s and abs(sys.getswitchinterval() - FINE_SWITCH_INTERVAL_S) < 2e-6:
-            sys.setswitchinterval(self.switch_interval_s + 1e-7)  # Python rounds down to microseconds.
-        self.switch_interval_s = 0.0
+        While the program `is_computing` without a wait, this thread's samples are unbiased, and only they can show
+        generators and libraries. The program's threads then take none.
+        """
+        points, now = self._recorder.points, now_ns()
+        is_fine = now < self.fine_until
+        pause_s = max(FINE_SAMPLE_S, 40e-9 * cost_ns) if is_fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
+        points.period_ns = int(1e9 * min(pause_s, 0.05) * self._recorder.jitter())
+        points.next_ns = now if points.next_ns == NEVER_NS else points.next_ns
+        points.due_ns = NEVER_NS if is_computing else points.next_ns
+        return max(points.next_ns - now, 0) / 1e9
 
     def sample(self) -> None:
-        now = now_ns()
-        elapsed_ns, self.last = now - self.last, now
-        if self._recorder.begun and not self._recorder.open and not self._recorder.resting_thread:
+        """Count the samples that the program's threads have taken, and take one here if it is due."""
+        points = self._recorder.points
+        elapsed_ns = points.claim_ns(now_ns())
+        if not elapsed_ns and not points.taken:
             return
-        stacks = [(inside, stack, busy) for inside, stack, busy in self._stacks() if stack]
+        chains, tasks = self._chains(bool(elapsed_ns))
+        stacks = {thread: self._stack(chain) for thread, chain in chains.items()}
+        for _ in range(len(points.taken)):
+            taken_ns, thread, chain = points.taken.popleft()
+            self._count([*{**stacks, thread: self._stack(chain, True)}.values()], taken_ns)
+        if elapsed_ns:
+            self._count([*stacks.values(), *(self._stack(chain, False) for chain in tasks)], elapsed_ns)
+
+    def _count(self, stacks: list[tuple[bool, tuple[int, ...], bool]], elapsed_ns: int) -> None:
+        """Add one sample, which has (works for a cycle, stack, is busy) for each thread and waiting asyncio task."""
+        stacks = [each for each in stacks if each[1] and (each[0] or each[2] or not self._recorder.begun)]
         has_cycle = any(inside for inside, _, _ in stacks)
         if self._recorder.begun and not has_cycle:
             return
@@ -97,7 +100,7 @@ class Sampler:
         counted = [each for each in stacks if each[0] == has_cycle]
         weighted = [each for each in counted if each[2]] or counted
         for each in stacks:
-            if each[0] and now < self.seeding_until:
+            if each[0] and now_ns() < self.seeding_until:
                 self._time_first_callee(each[1])
             totals = self.stacks.setdefault(each[:2], [0, 0, 0])
             totals[0] += 1
@@ -116,35 +119,31 @@ class Sampler:
             if Role.MARKED not in roles and roles.count(Role.FOUND) < SEEDS_MAX:
                 self._installer.time(self.targets[name], Role.FOUND)
 
-    def _stacks(self) -> Iterator[tuple[bool, tuple[int, ...], bool]]:
-        """Yield (works for a cycle, stack, is busy) for each thread and waiting asyncio task."""
-        cycles, threads = list(self._recorder.open), top_frames()
-        del threads[thread_id()]
-        marked = {cycle.frame for cycle in cycles}
+    def _chains(self, with_tasks: bool) -> tuple[dict[int, Chain], list[Chain]]:
+        """Return the stacks of the program's threads by thread id, and those of its waiting asyncio tasks."""
+        recorder, tops, chains = self._recorder, top_frames(), {}
+        del tops[thread_id()]
+        cycles = list(recorder.open)
         loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
-        chains = []
-        for thread, top in threads.items():
+        for thread, top in tops.items():
             frames = stack_from(top)[::-1]
-            chains.append((frames, self._recorder.workers.get(thread), not top.f_code.co_filename.startswith(STDLIB)))
-            for each in () if self._recorder.begun else frames[:12]:
+            chains[thread] = chain_of(frames, cycles, recorder.workers.get(thread))
+            for each in () if recorder.begun else frames[:12]:
                 if each.f_globals.get("__package__") == "asyncio" and each.f_code.co_name == "run":
                     names = attribute(each, "f_locals")
                     loops.add(names.get("loop") or getattr(names.get("self"), "_loop", None))
-        for loop in loops - {None}:
-            chains += self._waiting_tasks(loop)
-        for frames, call, busy in chains:
-            roots = [i for i, each in enumerate(frames) if each in marked or each.f_code.co_name == "whole_cycle"]
-            if roots:
-                yield True, self._indices(frames[roots[0] :]), busy
-            elif call is not None and call.cycle.is_open:
-                spans = (call.cycle.span, *call.node.path)
-                above = tuple(self._index(span.name, span.file, span.line, "own", True) for span in spans)
-                stack = self._indices(frames, below_stdlib=True)
-                yield True, stack and tuple(dict.fromkeys(above + stack)), busy
-            elif busy or not self._recorder.begun:
-                yield False, self._indices(frames, below_stdlib=True), busy
+        return chains, [each for loop in loops - {None} if with_tasks for each in self._waiting_tasks(loop, cycles)]
 
-    def _waiting_tasks(self, loop: Any) -> Iterator[tuple[list[FrameType], Call | None, bool]]:
+    def _stack(self, chain: Chain, is_busy: bool | None = None) -> tuple[bool, tuple[int, ...], bool]:
+        if is_busy is None:
+            is_busy = not chain.places[-1][0].co_filename.startswith(STDLIB)
+        stack = self._indices(chain.places, below_stdlib=bool(chain.spans) or not chain.is_inside)
+        if chain.spans and (stack or not chain.places):
+            above = tuple(self._index(span.name, span.file, span.line, "own", True) for span in chain.spans)
+            stack = tuple(dict.fromkeys(above + stack))
+        return chain.is_inside, stack, is_busy
+
+    def _waiting_tasks(self, loop: Any, cycles: list[Cycle]) -> Iterator[Chain]:
         for task in list(sys.modules["asyncio"].all_tasks(loop))[:TASKS_MAX]:
             frames, awaited = [], task.get_coro()
             if getattr(awaited, "cr_running", True):
@@ -156,34 +155,34 @@ class Sampler:
             callbacks = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
             contexts = [context for callback, context in callbacks if getattr(callback, "__self__", None) is task]
             context = task.get_context() if hasattr(task, "get_context") else contexts[0] if contexts else {}
-            yield frames, context.get(CURRENT_CALL), False
+            yield chain_of(frames, cycles, context.get(CURRENT_CALL))
 
-    def _indices(self, frames: list[FrameType], below_stdlib: bool = False) -> tuple[int, ...]:
+    def _indices(self, places: list[tuple[CodeType, Namespace]], below_stdlib: bool) -> tuple[int, ...]:
         indices: list[int] = []
-        for frame in frames:
-            code = frame.f_code
-            index = (self.by_code.get(id(code)) or self._describe(code, frame.f_globals))[1]
+        for code, namespace in places:
+            index = (self.by_code.get(id(code)) or self._describe(code, namespace))[1]
             if index == -2:
                 return ()
             if index >= 0 and (indices or not below_stdlib or self.rows[index][3] != "stdlib"):
                 indices.append(index)
         return tuple(indices[:STACK_DEPTH_MAX])
 
-    def _describe(self, code: CodeType, namespace: Namespace) -> tuple[CodeType, int]:
+    def _describe(self, running: CodeType, namespace: Namespace) -> tuple[CodeType, int]:
         """Return the code with its index in `rows`: -1 for the probe's own code, -2 for the code of `--try`."""
-        if is_probe_code(code) or any(type(each) is Hook for each in code.co_consts):
+        code = original_of(running)
+        if is_probe_code(running):
             index = -1
         elif str(namespace.get("__name__")).startswith("_tradetui_trial"):
             index = -2
         else:
-            origin = self._installer.origin(code, namespace)
+            origin = self._installer.origin(code.co_filename, namespace)
             plain = f"{module_names(namespace)[-1]}:{getattr(code, 'co_qualname', code.co_name)}"
             may_be_stage = origin != "stdlib" or plain.startswith(_STDLIB_STAGES)
             name = self._installer.names_by_code.get(id(code)) or (may_be_stage and self._timeable(code, namespace))
             index = self._index(name or plain, code.co_filename, code.co_firstlineno, origin, bool(name))
         if len(self.by_code) < 2 * FRAMES_MAX:
-            self.by_code[id(code)] = code, index
-        return code, index
+            self.by_code[id(running)] = running, index
+        return running, index
 
     def _timeable(self, code: CodeType, namespace: Namespace) -> str:
         """Return the name of the function whose code object is `code`; "" if it is a closure or cannot be timed."""
@@ -191,7 +190,7 @@ class Sampler:
             layers = layers_of(target) if name.endswith(code.co_name) else []
             if layers and layers[-1].__code__ is code and not refusal_of(target, layers):
                 name = name_of(layers[-1])
-                if "<locals>" not in name and not reads_frames(layers, self._recorder.hooks):
+                if "<locals>" not in name:
                     self.targets[name] = target
                     return name
         return ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from _thread import get_ident as thread_id
 from contextvars import ContextVar
+from functools import partial
 from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
@@ -32,72 +33,98 @@ def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
     return _compared(timed(_switched(hook, recorder), hook, recorder), hook, recorder)
 
 
+class StageBlock:
+    """The block that times the body of a stage. Unlike a wrapper, it adds no frame to the stack."""
+
+    def __init__(self, hook: Hook, recorder: Recorder) -> None:
+        self._hook = hook
+        self._span = hook.span
+        self._recorder = recorder
+        self._is_plain = not hook.code.co_flags & COROUTINE
+
+    def enter(self) -> _Exit:
+        recorder, inside = self._recorder, get_call()
+        if now_ns() >= recorder.points.due_ns:
+            recorder.points.take(2)
+        node = inside.top.children.get(self._span)
+        if node is not None and self._is_plain and inside.thread == thread_id():
+            inside.top = node
+            inside.starts.append(now_ns())
+            return _PlainExit((recorder, inside, node))
+        call = recorder.enter(self._span)
+        if call is not None:
+            return _Exit((recorder, recorder.leave, call))
+        if not self._is_plain:
+            return _Exit((recorder, bool, None))
+        _begin_recursion(self._hook, recorder)
+        return _Exit((recorder, partial(_end_recursion, self._hook), recorder))
+
+
+class _Exit(tuple):  # type: ignore[type-arg]
+    """Ends one call of a `StageBlock`: the recorder, a function to call, and its argument."""
+
+    __slots__ = ()
+    __enter__ = int
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        recorder, leave, argument = self
+        leave(argument)
+        if now_ns() >= recorder.points.due_ns:
+            recorder.points.take(1)
+
+
+class _PlainExit(_Exit):
+    """Ends a call that has no `Call` of its own: the recorder, the enclosing call, and the node."""
+
+    __slots__ = ()
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        end = now_ns()
+        recorder, inside, node = self
+        inside.top, cycle = node.parent, inside.cycle
+        if len(cycle.intervals) < cycle.room:
+            cycle.intervals += (node.index, inside.starts.pop(), end)
+        else:
+            recorder.add_up(cycle, node, inside.starts.pop(), end)
+        if end >= recorder.points.due_ns:
+            recorder.points.take(1)
+
+
 def _stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
-    span = hook.span
+    block = StageBlock(hook, recorder)
 
     def stage(*args: Any, **kwargs: Any) -> Any:
-        inside = get_call()
-        above = inside.top
-        node = above.children.get(span)
-        if node is None or inside.thread != thread_id():
-            return in_new_context(args, kwargs)
-        inside.top = node
-        inside.starts.append(now_ns())
-        try:
+        with block.enter():
             return function(*args, **kwargs)
-        finally:
-            end = now_ns()
-            inside.top = above
-            cycle = inside.cycle
-            if len(cycle.intervals) < cycle.room:
-                cycle.intervals += (node.index, inside.starts.pop(), end)
-            else:
-                recorder.add_up(cycle, node, inside.starts.pop(), end)
-
-    def in_new_context(args: Any, kwargs: Any) -> Any:
-        call = recorder.enter(span)
-        if call is None:
-            return _recurse(hook, recorder, args, kwargs)
-        try:
-            return function(*args, **kwargs)
-        finally:
-            recorder.leave(call)
 
     return stage
 
 
 def _async_stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
-    span = hook.span
+    block = StageBlock(hook, recorder)
 
     async def stage(*args: Any, **kwargs: Any) -> Any:
-        call = recorder.enter(span)
-        if call is None:
-            return await hook.clone(*args, **kwargs)
-        try:
+        with block.enter():
             return await function(*args, **kwargs)
-        finally:
-            recorder.leave(call)
 
     return stage
 
 
-def _recurse(hook: Hook, recorder: Recorder, args: Any, kwargs: Any) -> Any:
+def _begin_recursion(hook: Hook, recorder: Recorder) -> None:
     # Deeper calls run the original code, or the probe would slow them and bring the recursion limit closer. Calls
     # in other threads go untimed meanwhile, so this is a last resort while other threads work for a cycle.
     span = hook.span
     span.recursion += 1
-    restore = len(recorder.open) + len(recorder.workers) <= 1
-    if not restore and span.recursion > 5:
-        restore = True
-        recorder.notice(f"{span.name} is recursive and runs in threads, so some of its calls may not be counted")
-    if restore:
+    if len(recorder.open) + len(recorder.workers) <= 1:
         hook.exchange(False)
-    try:
-        return hook.clone(*args, **kwargs)
-    finally:
-        span.recursion -= 1
-        if restore:
-            hook.exchange(recorder.wants(span))
+    elif span.recursion > 5:
+        hook.exchange(False)
+        recorder.notice(f"{span.name} is recursive and runs in threads, so some of its calls may not be counted")
+
+
+def _end_recursion(hook: Hook, recorder: Recorder) -> None:
+    hook.span.recursion -= 1
+    hook.exchange(recorder.wants(hook.span))
 
 
 def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from core.profiling.finder import Finder
-from core.profiling.messages import Message, Progress, Samples
+from core.profiling.messages import Message, Progress
 from core.profiling.wire import Config, Program
 from tests.support.profiling import known_split
 from tests.support.profiling.probed import PYTHON, Probed, started, write
@@ -97,6 +97,18 @@ def test_a_program_of_one_cycle_has_its_stages(tmp_path: Path) -> None:
     assert probed.calls(cycle).keys() == {">Feed.read", ">Bot.decide", "Bot.decide>enter", "Bot.decide>leave"}
 
 
+def test_a_short_computation_between_long_waits_is_found(tmp_path: Path) -> None:
+    """The probe's own thread gets the interpreter lock only after such a computation."""
+    source = """
+        import time
+        def hidden(): sum(range(50_000))
+        def step(): globals()["hidden"](); time.sleep(0.005)
+        while True: step()
+    """
+    with finding(tmp_path, source, Config(cycles=("bot:step",))) as (probed, _):
+        probed.until(lambda: probed.cycles and probed.calls(probed.cycles[-1]) == {">hidden": 1})
+
+
 def test_the_probe_times_the_callees_that_it_sees_without_waiting_for_the_finder(tmp_path: Path) -> None:
     source = """
         import time
@@ -124,17 +136,15 @@ def test_the_nested_stages_of_a_small_program_are_timed_from_their_first_call(tm
     assert probed.calls(cycle) == {">poll": 1, ">analyse": 1, "analyse>indicator": 1, "indicator>average": 1}
 
 
-def test_a_function_that_is_handed_to_numba_keeps_its_code(tmp_path: Path) -> None:
-    source = """
-        def score(window): return window[-1]
-        original = score.__code__
-        def apply(function, engine): print(function.__code__ is original)
-        def signals(): apply(score, engine="numba")
-        def step(): signals()
-        step()
-    """
+def test_a_library_outside_site_packages_is_not_the_users_code(tmp_path: Path) -> None:
+    (tmp_path / "libraries" / "exchange-1.0.dist-info").mkdir(parents=True)
+    write(tmp_path / "libraries", exchange="def fetch(): input()")
+    write(tmp_path, signals="import exchange\ndef score(): exchange.fetch()")
+    source = "import sys\nsys.path.insert(0, 'libraries')\nimport signals\ndef step(): signals.score()\nstep()"
     with started(tmp_path, source, Config(cycles=("bot:step",))) as probed:
-        assert probed.finish().stdout == "True\n"
+        probed.until(lambda: probed.programs and "exchange:fetch" in [frame.name for frame in probed.program.frames])
+        origins = {frame.name: frame.origin for frame in probed.program.frames}
+    assert (origins["signals:score"], origins["exchange:fetch"]) == ("own", "library")
 
 
 def test_a_call_of_the_standard_library_is_a_stage_and_the_probes_own_calls_are_not_counted(tmp_path: Path) -> None:
@@ -147,33 +157,6 @@ def test_a_call_of_the_standard_library_is_a_stage_and_the_probes_own_calls_are_
     with finding(tmp_path, source, Config(cycles=("bot:step",))) as (probed, _):
         probed.until(lambda: sum(probed.calls(cycle) == {">dumps": 1} for cycle in probed.cycles) > 30)
         assert not any(each.background for each in probed.of(Progress))
-
-
-@pytest.mark.parametrize("cycles", [("bot:step",), ()], ids=["stages", "candidates"])
-def test_a_function_that_reads_its_callers_frame_is_left_alone(tmp_path: Path, cycles: tuple[str, ...]) -> None:
-    """`DataFrame.query("price > @limit")` raises if the probe's frames stand between it and its caller."""
-    (tmp_path / "pandas" / "core").mkdir(parents=True)
-    write(tmp_path / "pandas" / "core", frame="import time\nclass DataFrame:\n    def query(self): time.sleep(0.002)")
-    source = """
-        import inspect, logging, sys, time
-        from pandas.core.frame import DataFrame
-        def caller(): time.sleep(0.002); return sys._getframe(1)
-        def callers(): time.sleep(0.002); return inspect.stack(0)
-        def note(): time.sleep(0.002); logging.info("filled", stacklevel=2)
-        def score(): time.sleep(0.002)
-        def step(): caller(); callers(); note(); DataFrame().query(); score()
-        while True: step()
-    """
-    with finding(tmp_path, source, Config(cycles=cycles)) as (probed, _):
-
-        def timeable() -> dict[str, bool]:
-            frames = (frame for each in probed.of(Samples) for stack in each.stacks for frame in stack.frames)
-            return {frame.name.partition(":")[2].rpartition(".")[2]: frame.timeable for frame in frames}
-
-        readers = {"caller", "callers", "note", "query"}
-        probed.until(lambda: timeable().keys() >= readers and timed(probed) >= {"step", "score"})
-        assert not any(timeable()[name] for name in readers)
-        assert timed(probed) == {"step", "score"}
 
 
 def test_a_worker_that_the_cycle_waits_for_is_timed_as_background(tmp_path: Path) -> None:

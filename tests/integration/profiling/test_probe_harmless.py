@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Cycles, Hello
+from core.profiling.messages import Cycles, Hello, Notice
 from core.profiling.wire import Config, Listener
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, environment, run, run_plain, started, write
 
@@ -80,12 +80,12 @@ def test_the_probe_follows_a_launcher_that_replaces_itself(tmp_path: Path) -> No
 
 def test_forked_children_run_the_original_code_and_report_nothing(tmp_path: Path) -> None:
     source = """
-        import os, sys
+        import gc, os, sys
         def stage(): return "the original"
         def step():
             child = os.fork()
             if not child:
-                print("the original" in stage.__code__.co_consts, stage())
+                print(stage.__code__ in gc.get_referents(stage), stage())
                 sys.exit()
             os.waitpid(child, 0)
             stage()
@@ -106,6 +106,99 @@ def test_timed_functions_can_be_sent_to_other_processes(tmp_path: Path) -> None:
         step()
     """
     assert run(tmp_path, source, "bot:stage", argv=[sys.executable, "bot.py"]).stdout == "42\n"
+
+
+INSPECTING = """
+    import ast, dis, gc, hashlib, inspect, io, marshal, os, sys, time, traceback, warnings
+    def stage(price, *, limit=3):
+        "Return what the function can see of itself and its caller."
+        warnings.warn("stale price", stacklevel=2)
+        return sorted(locals()), sys._getframe(1).f_lineno, [each.name for each in traceback.extract_stack()][-2:]
+    def found(): return stage(1), "\\d" is "", (lambda: 0).__code__ in found.__code__.co_consts
+    def unrelated(): pass
+    def step():
+        print(found(), sys.getswitchinterval(), sys.gettrace(), sys.getprofile(), len(warnings.filters))
+        for function in (step, stage, found, unrelated):
+            listing = io.StringIO()
+            dis.dis(function, file=listing, depth=0)
+            code = function.__code__
+            print(code is originals[function], len(listing.getvalue()), inspect.getsourcelines(function))
+            print(marshal.loads(marshal.dumps(code)) == code, inspect.signature(function), function.__doc__)
+        print({node.lineno for node in ast.walk(ast.parse("\\n\\nprice + 1")) if hasattr(node, "lineno")})
+    originals = {each: each.__code__ for each in (step, stage, found, unrelated)}
+    while "_tradetui_probe" in sys.modules and unrelated.__code__ in gc.get_referents(unrelated):
+        time.sleep(0.01)
+    step()
+"""
+
+
+def test_timed_functions_look_the_same_from_outside_and_from_inside(tmp_path: Path) -> None:
+    with started(tmp_path, INSPECTING, Config(cycles=("bot:step",), spans=("bot:stage",))) as probed:
+        (cycle,) = probed.finish().cycles
+    assert probed.calls(cycle).keys() >= {">found", "found>stage"}
+    assert (probed.stdout, probed.stderr, 0) == run_plain(tmp_path)
+
+
+def test_numba_compiles_a_function_that_is_being_timed(tmp_path: Path) -> None:
+    source = """
+        import numba
+        def double(price): return 2 * price
+        compiled = numba.njit(double)
+        def step(): print(double(1), compiled(2), double(3))
+        step()
+    """
+    probed = run(tmp_path, source, "bot:double", argv=[sys.executable, "bot.py"])
+    assert (probed.stdout, probed.calls(probed.cycles[0])) == ("2 4 6\n", {">double": 2})
+
+
+@pytest.mark.parametrize(("spans", "calls"), [((), {}), (("bot:stage",), {">stage": 1})], ids=["found", "named"])
+def test_a_function_whose_source_has_changed_keeps_its_behaviour(tmp_path: Path, spans, calls) -> None:
+    source = """
+        text = open(__file__).read()
+        open(__file__, "w").write(text.replace("a + b", "a - b"))
+        def stage(a, b): return a + b
+        def step(): print(stage(3, 2))
+        step()
+    """
+    with started(tmp_path, source, Config(cycles=("bot:step",), spans=spans)) as probed:
+        (cycle,) = probed.finish().cycles
+    assert (probed.stdout, probed.calls(cycle)) == ("5\n", calls)
+
+
+def test_only_named_functions_stay_timed_once_pytorchs_compiler_is_loaded(tmp_path: Path) -> None:
+    source = """
+        import gc, sys, time
+        def stage(): pass
+        def step(): stage()
+        step()
+        sys.modules["torch._dynamo"] = sys
+        while stage.__code__ not in gc.get_referents(stage): time.sleep(0.01)
+        step()
+    """
+    with started(tmp_path, source, Config(cycles=("bot:step",))) as probed:
+        assert [probed.calls(cycle) for cycle in probed.finish().cycles] == [{">stage": 1}, {}]
+    assert ["PyTorch" in notice.text for notice in probed.of(Notice)] == [True]
+
+
+def test_a_python_without_the_interpreter_lock_is_refused_before_the_program_starts(tmp_path: Path) -> None:
+    start = "import sys; sys._is_gil_enabled = bool; import site; site.main(); print('trading')"
+    probed = run(tmp_path, "", argv=[PYTHON, "-S", "-c", start])
+    assert (probed.stdout, probed.process.returncode) == ("", 2)
+    assert ["PYTHON_GIL=1" in notice.text for notice in probed.of(Notice)] == [True]
+
+
+def test_a_subinterpreter_starts_no_second_probe(tmp_path: Path) -> None:
+    source = """
+        try: import _interpreters as interpreters
+        except ImportError: import _xxsubinterpreters as interpreters
+        def step():
+            other = interpreters.create()
+            interpreters.run_string(other, "print('inside', flush=True)")
+            interpreters.destroy(other)
+        step()
+    """
+    probed = run(tmp_path, source)
+    assert (probed.stdout, probed.stderr, len(probed.of(Hello)), len(probed.cycles)) == ("inside\n", "", 1, 1)
 
 
 def test_a_program_that_closes_all_descriptors_gets_no_bytes_in_its_files(tmp_path: Path) -> None:
@@ -161,7 +254,7 @@ time.sleep(120)
 
 def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(tmp_path: Path) -> None:
     source = """
-        import os, random, select, signal, sys
+        import gc, os, random, select, signal, sys
         from copied import switch
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         random.seed(1)
@@ -173,7 +266,8 @@ def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(
             for _ in range(100): step(True)
             while not select.select([0], [], [], 0.01)[0]:
                 step(False)
-                with open("next", "w") as file: file.write(f"{'price' in stage.__code__.co_consts} {bool(fast)}")
+                is_restored = stage.__code__ in gc.get_referents(stage)
+                with open("next", "w") as file: file.write(f"{is_restored} {bool(fast)}")
                 os.replace("next", "state")
             os.read(0, 1)
     """

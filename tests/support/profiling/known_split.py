@@ -1,6 +1,6 @@
 """Loops with a known split of time: `known_split.py KIND SECONDS`.
 
-Each stage measures itself, so that the truth holds on a busy machine too. At the end the program prints one JSON
+Each stage and cycle measures itself, so the truth holds on a busy machine too. At the end the program prints one JSON
 object per cycle, with the seconds of each stage and of the whole `cycle`. Stages are called through `getattr` with
 computed names, so only sampling can find them; `direct` calls its stages by name.
 """
@@ -66,44 +66,52 @@ async def async_send():
 
 
 def direct():
+    began = perf_counter()
     do_fetch()
     do_indicators()
     do_risk()
     if len(truth) % 12 == 0:
         do_rebalance()
+    truth[-1]["cycle"] = perf_counter() - began
 
 
 def plain():
+    began = perf_counter()
     for name in ("fetch", "indicators", "risk", "orders", "log"):
         getattr(module, f"do_{name}")()
+    truth[-1]["cycle"] = perf_counter() - began
 
 
 def rare():
+    began = perf_counter()
     for name in ("fetch", "risk", *["rebalance"] * (len(truth) % 25 == 0)):
         getattr(module, f"do_{name}")()
+    truth[-1]["cycle"] = perf_counter() - began
 
 
 async def tasks():
+    began = perf_counter()
     await asyncio.gather(getattr(module, "async_" + "fetch")())
     for name in ("indicators", "risk", "log"):
         getattr(module, f"do_{name}")()
     await asyncio.wait([asyncio.ensure_future(getattr(module, "async_" + "send")())])
+    truth[-1]["cycle"] = perf_counter() - began
 
 
 def threads():
+    began = perf_counter()
     for name in ("fetch", "indicators", "orders"):
         pool.submit(getattr(module, f"do_{name}")).result()
     getattr(module, "do_" + "risk")()
+    truth[-1]["cycle"] = perf_counter() - began
 
 
 async def main(step, seconds):
     end = perf_counter() + seconds
     while perf_counter() < end:
         truth.append({})
-        began = perf_counter()
         if (result := step()) is not None:
             await result
-        truth[-1]["cycle"] = perf_counter() - began
 
 
 if __name__ == "__main__":

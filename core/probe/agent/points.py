@@ -1,0 +1,72 @@
+"""Stack samples that the program's threads take themselves, when they enter or leave one of the user's functions.
+
+The probe's thread needs the interpreter lock to take a sample, and gets it only when the program waits or has computed
+for a whole switch interval. Alone, it would never see a shorter computation that is followed by a wait.
+"""
+
+from __future__ import annotations
+
+import sys
+from _thread import get_ident as thread_id
+from collections import deque, namedtuple
+from time import perf_counter_ns as now_ns
+
+from .spans import Call, Cycle, get_call
+from .stacks import stack_from
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection
+    from types import FrameType
+
+NEVER_NS = 1 << 62
+
+Chain = namedtuple("Chain", "places spans is_inside")
+"""The stack of a thread or task. It holds no frame, which would keep the program's variables alive.
+
+`places` are the code and the globals of each frame, outermost first. If the stack works for a cycle (`is_inside`), it
+begins at the cycle's frame, or continues `spans`: the cycle and the stages that handed the work over.
+"""
+
+
+def chain_of(frames: list[FrameType], cycles: Collection[Cycle], call: Call | None) -> Chain:
+    """Describe `frames`, outermost first. `call` is the call for which they work, if they are not the cycle's own."""
+    marked = [cycle.frame for cycle in cycles]
+    places = [(frame.f_code, frame.f_globals) for frame in frames]
+    for index, frame in enumerate(frames):
+        if frame in marked or places[index][0].co_name == "whole_cycle":
+            return Chain(places[index:], (), True)
+    if call is not None and call.cycle.is_open:
+        return Chain(places, (call.cycle.span, *call.node.path), True)
+    return Chain(places, (), False)
+
+
+class Points:
+    """The schedule of samples. Whichever thread first notices that a sample is due takes it."""
+
+    def __init__(self, cycles: Collection[Cycle]) -> None:
+        self._cycles = cycles
+        self.period_ns = 1
+        self.next_ns = NEVER_NS
+        self.due_ns = NEVER_NS
+        """Equals `next_ns` while the program's threads are to take samples, and is otherwise `NEVER_NS`."""
+        self.taken: deque[tuple[int, int, Chain]] = deque(maxlen=2_000)
+        """The time that each sample stands for, its thread and its stack."""
+
+    def claim_ns(self, now: int) -> int:
+        """Return the time that a sample taken at `now` stands for, 0 if none is due, and schedule the next."""
+        period_ns, next_ns = self.period_ns, self.next_ns
+        claimed_ns = max((now - next_ns) // period_ns + 1, 0) * period_ns
+        self.next_ns = next_ns + claimed_ns
+        if self.due_ns != NEVER_NS:
+            self.due_ns = self.next_ns
+        return claimed_ns
+
+    def take(self, depth: int) -> None:
+        """Sample the calling thread's stack without its innermost `depth` frames, not counting this method's."""
+        frames = stack_from(sys._getframe(1))[depth:]
+        self.add(chain_of(frames[::-1], list(self._cycles), get_call()))
+
+    def add(self, chain: Chain) -> None:
+        if claimed_ns := self.claim_ns(now_ns()):
+            self.taken.append((claimed_ns, thread_id(), chain))

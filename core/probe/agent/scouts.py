@@ -1,0 +1,116 @@
+"""Makes the user's functions take the samples that are due when they begin and end; `points` explains why."""
+
+from __future__ import annotations
+
+import sys
+from time import perf_counter_ns as now_ns
+from time import thread_time_ns
+from types import FunctionType
+
+from .hooks import GENERATORS, exchange_code, running_code, with_object
+from .installer import Installer
+from .lookup import layers_of, members_of, vars_of
+from .points import Points
+from .recording import Recorder
+from .rewriting import BLOCK, with_block
+from .spans import State
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from types import CodeType
+
+SCOUTS_MAX = 1_000
+SEARCH_NS = (50_000_000, 5_000_000_000)
+"""First and longest pause between two searches for new functions."""
+COST_SHARE = 0.02
+"""The share of the time that searching and compiling may take. The share of up to `SAVED_NS` can be saved up."""
+SAVED_NS = 1_000_000_000
+CALLS_COUNTED = 256
+CALLS_MIN_NS = 50_000_000
+"""A function stops taking samples if `CALLS_COUNTED` calls take less than this, because it would become slower."""
+_PLAIN_KINDS = (FunctionType, staticmethod, classmethod, property)
+"""Other objects are not searched, because looking into a lazy proxy could run the program's code."""
+
+
+class _Scout:
+    """The block in a function that is not timed."""
+
+    __enter__ = int
+
+    def __init__(self, function: FunctionType, points: Points) -> None:
+        self._points = points
+        self._calls = self._counted_from_ns = 0
+        self.function = function
+        self.code = function.__code__
+        template = with_block(self.code)
+        self.rewritten: CodeType | None = template and with_object(template, BLOCK, self, self.code)
+
+    def enter(self) -> _Scout:
+        now = now_ns()
+        if now >= self._points.due_ns:
+            self._points.take(2)
+        self._calls += 1
+        if self._calls % CALLS_COUNTED == 1:
+            if now - self._counted_from_ns < CALLS_MIN_NS:
+                self.exchange(False)
+                self.rewritten = None
+            self._counted_from_ns = now
+        return self
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        if now_ns() >= self._points.due_ns:
+            self._points.take(1)
+
+    def exchange(self, wanted: bool) -> None:
+        rewritten = self.rewritten
+        if rewritten and running_code(self.function) is (self.code if wanted else rewritten):
+            exchange_code(self.function, self.code, rewritten if wanted else self.code)
+
+
+class Scouts:
+    def __init__(self, recorder: Recorder, installer: Installer) -> None:
+        self._recorder = recorder
+        self._installer = installer
+        self._scouts: dict[FunctionType, _Scout] = {}
+        self._waiting: list[FunctionType] = []
+        self._search_at_ns = self._free_at_ns = 0
+        self._pause_ns = SEARCH_NS[0]
+
+    def search_soon(self) -> None:
+        self._search_at_ns = 0
+
+    def advance(self) -> None:
+        """Do as much of the search and the compiling as `COST_SHARE` allows at the moment."""
+        self._free_at_ns = max(self._free_at_ns, now_ns() - SAVED_NS)
+        while (start := now_ns()) > self._free_at_ns and len(self._scouts) < SCOUTS_MAX:
+            cpu_start_ns = thread_time_ns()
+            if self._waiting:
+                function = self._waiting.pop()
+                self._scouts[function] = scout = _Scout(function, self._recorder.points)
+                self._install(scout)
+            elif start > self._search_at_ns:
+                self._search_at_ns, self._pause_ns = start + self._pause_ns, min(2 * self._pause_ns, SEARCH_NS[1])
+                self._search()
+            else:
+                return
+            self._free_at_ns += int((thread_time_ns() - cpu_start_ns) / COST_SHARE)
+
+    def _search(self) -> None:
+        installer, found = self._installer, []
+        for namespace in (*installer.modules, *map(vars_of, list(sys.modules.values()))):
+            if type(namespace) is dict and installer.origin(str(namespace.get("__file__", "<")), namespace) == "own":
+                members = (member for _, member in members_of(namespace) if type(member) in _PLAIN_KINDS)
+                layers = (layer for member in members for layer in layers_of(member))
+                found += [each for each in layers if each.__globals__ is namespace and each not in self._scouts]
+        self._waiting = [each for each in dict.fromkeys(found) if not each.__code__.co_flags & GENERATORS][::-1]
+        for scout in self._scouts.values():  # A function loses its scout while it is timed.
+            self._install(scout)
+
+    def _install(self, scout: _Scout) -> None:
+        hook = self._recorder.hooks.get(scout.function)
+        if hook is None or hook.span.state is not State.TIMED:
+            scout.exchange(True)
+
+    def remove(self) -> None:
+        for scout in list(self._scouts.values()):
+            scout.exchange(False)

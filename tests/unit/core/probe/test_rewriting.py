@@ -1,0 +1,86 @@
+"""Functions that are compiled again with a block around their body."""
+
+from __future__ import annotations
+
+import asyncio
+import runpy
+from contextlib import nullcontext
+from types import FunctionType
+
+import pytest
+
+from core.probe.agent.hooks import with_object
+from core.probe.agent.rewriting import BLOCK, with_block
+
+SOURCE = '''\
+from __future__ import annotations
+import math as maths
+from os import (path,  # a comment
+    sep)
+
+def plain(a,
+    b=2,
+):
+    text = """
+not indented
+"""
+# a comment
+    return maths.floor(a + b), path.basename("a/b"), text
+
+def annotated(a):
+    def inner(b: Unknown): return [b for _ in range(a)]
+    return inner(1)
+
+def factory(step):
+    total = 0
+    def closure(a):
+        nonlocal total
+        total = a + step
+        return total
+    return closure
+closure = factory(2)
+
+class Base:
+    def method(self): return 1
+
+if True:
+\tclass Bot(Base):
+\t\t__secret = 2
+\t\t@staticmethod
+\t\tdef static(a): return a
+\t\tdef method(self): return super().method() + self.__secret
+
+async def waiting(a):
+    import json
+    return json.dumps(a)
+'''
+
+
+class Counter:
+    calls = 0
+
+    def enter(self):
+        self.calls += 1
+        return nullcontext()
+
+
+@pytest.mark.parametrize("name", ["plain", "annotated", "closure", "Bot.static", "Bot.method", "waiting"])
+def test_the_function_gives_the_same_result_and_enters_the_block(tmp_path, name):
+    (tmp_path / "bot.py").write_text(SOURCE, encoding="utf-8")
+    names, counter = runpy.run_path(str(tmp_path / "bot.py")), Counter()
+    old = eval(name, names)
+    code = with_object(with_block(old.__code__), BLOCK, counter, old.__code__)
+    new = FunctionType(code, names, None, old.__defaults__, old.__closure__)
+    argument = names["Bot"]() if name == "Bot.method" else 3
+    results = [asyncio.run(each(argument)) if name == "waiting" else each(argument) for each in (old, new)]
+    assert (results[1], counter.calls) == (results[0], 1)
+    assert (code.co_filename, code.co_varnames) == (old.__code__.co_filename, old.__code__.co_varnames)
+
+
+@pytest.mark.parametrize("text", ["def step(a): return a - 1\n", "def other(a): return a + 1\n", "def step(", "", None])
+def test_code_that_its_file_does_not_give_is_not_rewritten(tmp_path, text):
+    names, file = {}, tmp_path / "bot.py"
+    exec(compile("def step(a): return a + 1", str(file), "exec"), names)
+    if text is not None:
+        file.write_text(text, encoding="utf-8")
+    assert with_block(names["step"].__code__) is None
