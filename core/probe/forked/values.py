@@ -237,7 +237,8 @@ class _Describer:
         if array.dtype.names:
             return self._fields("structured array", {f"[{name!r}]": array[name] for name in array.dtype.names})
         if array.dtype.kind not in "biufcmM":
-            return self._fields("array of objects", {".shape": str(array.shape), "": array.tolist()})
+            fields = {".shape": str(array.shape), ".dtype.kind": array.dtype.kind, "": array.tolist()}
+            return self._fields("array of objects", fields)
         if array.nbytes > self._bytes_left:
             return CUT, "", None
         self._bytes_left -= array.nbytes
@@ -248,10 +249,18 @@ class _Describer:
         if isinstance(value, pandas.DataFrame):
             self._nodes_left -= 20 * value.shape[1]
             columns = self._labelled("[{}].values", ((name, _values(column)) for name, column in value.items()))
+            columns |= self._labelled("[{}].dtype", ((name, _dtype(dtype)) for name, dtype in value.dtypes.items()))
             return self._fields("DataFrame", {**columns, ".columns": list(value.columns), ".index": value.index})
+        dtype = {".dtype": _dtype(value.dtype)}
         if isinstance(value, pandas.Series):
-            return self._fields("Series", {".values": _values(value), ".index": value.index, ".name": value.name})
-        return self._fields("Index", {"": _values(value), ".names": list(value.names)})
+            fields = {".values": _values(value), ".index": value.index, ".name": value.name}
+            return self._fields("Series", fields | dtype)
+        return self._fields("Index", {"": _values(value), ".names": list(value.names), **dtype})
+
+
+def _dtype(dtype: Any) -> str:
+    """Return the name of one of pandas' own dtypes, such as `category`, which `_values` loses; otherwise "numpy"."""
+    return "numpy" if isinstance(dtype, library_class("numpy", "dtype")) or hasattr(dtype, "tz") else str(dtype)
 
 
 def _values(column: Any) -> Any:
@@ -373,19 +382,19 @@ def _array_findings(old: Any, new: Any, path: str, tolerance: float) -> Iterator
     import numpy as np  # One of the two functions has imported it.
 
     first, second = (np.frombuffer(data, dtype) for dtype, _, data in (old, new))
-    kinds = {first.dtype.kind, second.dtype.kind}
-    if len(kinds) > 1 and kinds & set("mM"):
+    if old[0] != new[0]:
         yield _difference(f"{path}.dtype", str(first.dtype), str(second.dtype))._replace(path=path)
         return
+    kind = first.dtype.kind
     with np.errstate(all="ignore"):
         same = (first == second) | ((first != first) & (second != second))
-        if tolerance and kinds & set("fc") and "b" not in kinds:
+        if tolerance and kind in "fc":
             limit = tolerance * np.maximum(1.0, np.maximum(abs(first), abs(second)))
             same |= np.isfinite(first) & np.isfinite(second) & (abs(first - second) <= limit)
     differing = np.flatnonzero(~same)
     if differing.size:
         at = differing[0]
         index = ", ".join(str(each) for each in np.unravel_index(at, old[1])) if old[1] else "()"
-        shown = [str(each[at]) if kinds & set("mM") else repr(each[at].item()) for each in (first, second)]
+        shown = [str(each[at]) if kind in "mM" else repr(each[at].item()) for each in (first, second)]
         text = _difference(f"{path}[{index}]", *shown).text
         yield Finding("difference", path, f"{text} ({differing.size:,} of {same.size:,} values differ)")

@@ -50,8 +50,8 @@ EQUAL = [
     (Order(1, "a"), Order(1.0, "b")),
     (Position(1), Position(1)),
     (np.array([1, np.nan]), np.array([1, -np.nan])),
-    (np.arange(6).reshape(2, 3), np.asfortranarray(np.arange(6.0).reshape(2, 3))),
-    (np.array(["NaT"], "datetime64[s]"), np.array(["NaT"], "datetime64[ns]")),
+    (np.arange(6.0).reshape(2, 3), np.asfortranarray(np.arange(6.0).reshape(2, 3))),
+    (np.array(["NaT"], "datetime64[s]"), np.array(["NaT"], "datetime64[s]")),
     (np.ma.array([1, 2], mask=[0, 1]), np.ma.array([1, 3], mask=[0, 1])),
     (nested(3000, 1), nested(3000, 1)),
 ]
@@ -79,6 +79,9 @@ DIFFERENT = [
         "result: old 2026-01-01 00:00:00+00:00, new 2026-01-01 00:00:00",
     ),
     (np.eye(2), np.ones((2, 2)), "result[0, 1]: old 0.0, new 1.0 (2 of 4 values differ)"),
+    (np.ones(2), np.ones(2, "f4"), "result.dtype: old float64, new float32"),
+    (np.ones(2, "i8"), np.ones(2), "result.dtype: old int64, new float64"),
+    (np.array(["a"]), np.array(["a"], object), "result.dtype.kind: old 'U', new 'O'"),
     (np.ones(2), np.ones((2, 1)), "result.shape: old (2,), new (2, 1)"),
     (np.array(["a", "b"]), np.array(["a", "c"]), "result[1]: old 'b', new 'c'"),
     (
@@ -144,6 +147,7 @@ def test_pandas():
         "result['rsi'].values[2]: old 2.0, new 3.0 (1 of 3 values differ)"
     ]
     assert found(frame, frame.assign(tag=["a", None, "d"])) == ["result['tag'].values[2]: old 'c', new 'd'"]
+    assert found(frame, frame.astype({"side": object})) == ["result['side'].dtype: old 'category', new 'numpy'"]
     assert found(frame, frame.drop(columns="rsi"))[0] == "result['rsi'].values: old ndarray, new missing"
     assert found(frame.rsi, frame.rsi.set_axis([0, 1, 5])) == ["result.index[2]: old 2, new 5 (1 of 3 values differ)"]
     assert found(frame.date, frame.date.dt.tz_convert("Asia/Tokyo")) == [
