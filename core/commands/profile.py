@@ -49,6 +49,8 @@ def add_profile_command(
     def run(arguments: argparse.Namespace, console: Console) -> int:
         environment = dict(os.environ)  # Importing the kernels sets variables that the program must not inherit.
         plan, settings = plan_of(arguments), load_settings(None)
+        if warning := delay_warning(plan):
+            remarks(console).print(f"tradetui: {warning}", style="yellow", highlight=False, soft_wrap=True)
         if arguments.json is not None:
             return _run_without_screen(plan, arguments, environment, settings, remarks(console))
         must_have_terminal("`tradetui profile --json FILE` profiles without one")
@@ -145,6 +147,17 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
     if problem := why_unfit(command):
         raise ConfigError(problem)
     return plan
+
+
+def delay_warning(plan: Plan) -> str:
+    """Return what to tell the user before the start if `--try` will make the program wait; else an empty string."""
+    if not plan.try_calls:
+        return ""
+    delay = "by up to 20 s, possibly within one cycle" if plan.limits_delay else "for as long as that takes"
+    return (
+        f"--try compares each of the first {plan.try_calls:,} calls, which delays the program {delay}; "
+        "if it trades live, give --try-calls 0"
+    )
 
 
 def _pair(text: str) -> tuple[str, str]:
