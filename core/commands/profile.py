@@ -217,10 +217,14 @@ async def _collect(
     relay, reported = SignalRelay(lambda: collector.child_pid), set[str]()
 
     def report_errors() -> None:
-        for error in collector.errors:
-            if error not in reported:
-                reported.add(error)
-                print_error(error, console)
+        for text in (*collector.errors, *collector.delays):
+            if text in reported:
+                continue
+            reported.add(text)
+            if text in collector.errors:
+                print_error(text, console)
+            else:
+                console.print(mask_text(f"tradetui: {text}"), style="yellow", highlight=False, soft_wrap=True)
 
     try:
         async with collector.running(environment, detached=False):

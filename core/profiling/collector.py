@@ -30,7 +30,7 @@ from core.model.toggles import Toggles
 from core.probe.agent.spans import Role, State
 from core.profiling import wire
 from core.profiling.cycles import load_kernel
-from core.profiling.explanations import NO_PROBE, one_sentence, untimed_sentence
+from core.profiling.explanations import NO_PROBE, name_delays, one_sentence, untimed_sentence
 from core.profiling.monitors.service import PUSH_INTERVAL_S, MonitorService
 from core.profiling.observation import Observation
 from core.profiling.plan import Plan
@@ -67,6 +67,8 @@ class Collector:
         self.errors: list[str] = []
         self.warnings: list[str] = []
         self.notes: list[str] = []
+        self.delays: list[str] = []
+        """The `warnings` about names that may be mistyped, or whose module is yet to be imported."""
         self._untimed_note = ""
         self._recording_mb_max = recording_mb_max
         self._file = ProgramFile(mask_command(plan.command))
@@ -208,6 +210,9 @@ class Collector:
             errors.append(NO_PROBE)
         elif seen.program is None and age_s > PROBE_WAIT_S:
             warnings.append(NO_PROBE)
+        spans = seen.program.spans.values() if seen.program and not seen.program.closed else ()
+        self.delays = name_delays(self.plan, spans)
+        warnings += self.delays
         if seen.dropped:
             warnings.append("some cycles are missing from the figures, because the collector did not keep up")
         is_named = bool(self.plan.cycle) and not errors

@@ -73,6 +73,18 @@ def name_errors(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
     return errors
 
 
+def name_delays(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
+    """Return a sentence for each function on the command line whose module a starting program is slow to import."""
+    return [
+        one_sentence(
+            f"still waiting for {span.name}: {span.reason}"
+            + (f"; did you mean {', '.join(span.near)}?" if span.near else "")
+        )
+        for span in spans
+        if span.name in plan.flags and span.state == State.WAITING and span.reason
+    ]
+
+
 def untimed_sentence(parts_ns: Counter[str], total_ns: int) -> str:
     """Return a sentence naming the functions that take the time outside all stages; "" if that time is small."""
     untimed_ns = parts_ns.total()

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 SEEDS_MAX = 24
 """Maximum number of stages that the probe chooses by itself, before the collector has seen any samples."""
 IMPORT_WAIT_NS = (30_000_000_000, 10_000_000_000)
-"""How long to wait for a module before reporting its functions missing: (from the start, from the first cycle)."""
+"""How long to wait for a module before reporting that it is not imported: (from the start, from the first cycle)."""
 WATCH_NS = 60_000_000_000
 
 
@@ -108,14 +108,18 @@ class Installer:
         if now_ns() > self._patient_until:
             self.give_up_waiting()
 
-    def resolve(self, span: Span) -> None:
-        """Look up the function that `span` names and instrument it. If it cannot appear later, mark it as missing."""
-        module, _, path = span.name.partition(":")
-        head, *rest = path.split(".")
+    def _namespaces_of(self, module: str) -> list[Namespace]:
         places = [*self.modules, vars_of(sys.modules.get("__main__"))]
         places = [each for each in places if module in module_names(each)]
         if module in sys.modules and module != "__main__":
             places.append(vars_of(sys.modules[module]))
+        return places
+
+    def resolve(self, span: Span) -> None:
+        """Look up the function that `span` names and instrument it. If it cannot appear later, mark it as missing."""
+        module, _, path = span.name.partition(":")
+        head, *rest = path.split(".")
+        places = self._namespaces_of(module)
         settled = bool(places)
         for namespace in places:
             target = namespace.get(head, ABSENT)
@@ -134,13 +138,19 @@ class Installer:
     def give_up_waiting(self, at_exit: bool = False) -> None:
         for span in self._requested:
             module = span.name.partition(":")[0]
-            is_awaited = span.state is State.WAITING and span.role is not Role.INTERNAL
-            if is_awaited and (at_exit or module not in sys.modules):
+            if span.state is not State.WAITING or span.role is Role.INTERNAL:
+                continue
+            if at_exit or not self._namespaces_of(module):
                 span.never_imported = at_exit and "<locals>" not in span.name
-                self._miss(span, [], f"the program {'never' if at_exit else 'has not yet'} imported {module}")
+                # Before the first cycle the program may still be starting, so the function is not yet missing.
+                state = State.MISSING if at_exit or self._recorder.begun else State.WAITING
+                if state is State.MISSING or not span.reason:
+                    self._miss(
+                        span, [], f"the program {'never' if at_exit else 'has not yet'} imported {module}", state
+                    )
 
-    def _miss(self, span: Span, places: list[Namespace], reason: str) -> None:
-        """Mark `span` as missing, with the names that the user may have meant."""
+    def _miss(self, span: Span, places: list[Namespace], reason: str, state: State = State.MISSING) -> None:
+        """Record why `span` is not timed, with the names that the user may have meant."""
         if "<locals>" in span.name:
             reason = "a function inside another function cannot be named; mark it with tradetui.probe instead"
         known: list[str] = []
@@ -157,7 +167,7 @@ class Installer:
             code = self.loading.get(id(namespace))
             known += [f"{prefix}:{name}" for name in (lookup.defined_in(code) if code else ())]
             known += [f"{prefix}:{name}" for name, value in lookup.members_of(namespace) if layers_of(value)]
-        span.known, span.reason, span.state = list(dict.fromkeys(known))[:3_000], reason, State.MISSING
+        span.known, span.reason, span.state = list(dict.fromkeys(known))[:3_000], reason, state
 
     # Hooks
 

@@ -174,7 +174,7 @@ class Reporter:
 
     def _put_spans(self, spans: list[Span]) -> None:
         for span in spans:
-            facts = (span.state, span.role, span.line)
+            facts = (span.state, span.role, span.line, span.reason)
             if self._spans.get(span.index) != facts:
                 self._spans[span.index] = facts
                 self.link.put("span", None, id=span.index, **{name: getattr(span, name) for name in _SPAN_FIELDS})

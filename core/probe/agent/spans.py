@@ -27,10 +27,10 @@ class Role(str, Enum):
 
 class State(str, Enum):
     WAITING = "waiting"
-    """The function's module has not been imported yet."""
+    """The function's module has not been imported yet. After some seconds, the span's `reason` says so."""
     TIMED = "timed"
     MISSING = "missing"
-    """The function was not found after some seconds, or at exit. It can still become `TIMED`."""
+    """The function is not in its module, or that was not imported soon after the first cycle. It may appear later."""
     REFUSED = "refused"
     REMOVED = "removed"
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from core.profiling.messages import Cycles, Notice, Progress, Samples, Switches
+from core.profiling.explanations import name_delays
+from core.profiling.messages import Cycles, Notice, Progress, Samples, Span, Switches
+from core.profiling.plan import Plan
 from core.profiling.wire import Config
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, run, run_plain, started, write
 
@@ -136,6 +138,27 @@ def test_a_module_that_is_not_imported_for_long_is_reported_until_it_is(tmp_path
         probed.release()
         assert probed.calls(probed.finish().cycles[0]) == {">score": 1}
     assert probed.spans["late:score"].state == "timed"
+
+
+def test_nothing_is_missing_while_the_program_is_still_starting(tmp_path: Path) -> None:
+    write(tmp_path, late="def score(): pass")
+    source = """
+        import gc, sys
+        installer = sys.modules["_tradetui_probe.installer"].Installer
+        next(each for each in gc.get_objects() if type(each) is installer)._patient_until = 0
+        input()
+        import late
+        def step(): late.score()
+        step()
+    """
+    with started(tmp_path, source, Config(cycles=("bot:step",), spans=("late:score",), find=False)) as probed:
+        probed.until(lambda: probed.programs and "late:score" in probed.spans and probed.spans["late:score"].reason)
+        assert name_delays(Plan(("bot",), "bot:step", ("late:score",)), probed.spans.values()) == [
+            "still waiting for late:score: the program has not yet imported late"
+        ]
+        probed.release()
+        assert probed.calls(probed.finish().cycles[0]) == {">score": 1}
+    assert "missing" not in {span.state for span in probed.of(Span)}
 
 
 def test_overlapping_cycles_in_tasks_and_threads_each_get_their_own_tree(tmp_path: Path) -> None:
