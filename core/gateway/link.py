@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.connector import Connector, ConnectorError, VenueUpdate
+from core.gateway.connector import HISTORY_LAG_MS_MAX, Connector, ConnectorError, VenueUpdate
 from core.gateway.placement import Placement
 from core.gateway.reconcile import Reconciler
 from core.gateway.settings import GatewaySettings
@@ -126,10 +126,16 @@ class VenueLink:
 
     async def _reconcile_until_lost(self) -> None:
         """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
+        interval_s, is_early = self._settings.reconcile_interval_s, False
         while not self._is_lost:
+            # Confirm a difference as soon as the venue's lag allows; at most every other time, to spare rate limits.
+            is_early = self._reconciler.awaits_confirmation and not is_early
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._settings.reconcile_interval_s or None):
+                pause_s = min(interval_s, HISTORY_LAG_MS_MAX / 1e3) if is_early else interval_s
+                async with asyncio.timeout(pause_s or None):
                     await self._wake.wait()
+            if self._wake.is_set():
+                is_early = False  # this run may come too soon to confirm anything
             self._wake.clear()
             if not self._is_lost:
                 await self._reconciler.run(self._placement.under_way)

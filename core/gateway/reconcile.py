@@ -129,6 +129,11 @@ class Reconciler:
         if self.books is not None:
             self.books.compared(self._left, time.monotonic())
 
+    @property
+    def awaits_confirmation(self) -> bool:
+        """Whether the last comparison found balances that it can adopt only after a second, equal reading."""
+        return self._suspected is not None
+
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
         venue = await self._connector.balances()
