@@ -60,6 +60,8 @@ class OrderLedger:
         self._sequence = journal.last_sequence()
         self.counted: dict[str, CountedFills] = {}
         """By order, the fills that the log booked under an earlier gateway. They are reported again with 0 lots."""
+        self.counted_until: dict[str, int] = {}
+        """For orders whose fills the log does not list, the highest trade id that it booked in their instrument."""
         self.on_late_fill: Callable[[Order, int], None] | None = None
         """Receives an order that had ended, and the lots of a fill that came later. The log ignores such fills, so if
         this is set, they are reported with 0 lots and followed by a transfer."""
@@ -186,7 +188,8 @@ class OrderLedger:
             if trade_id <= self._last_trade[instrument] and self._is_taken(order, trade):
                 skipped += trade.quantity_lots
                 continue
-            order = self._book(order, trade, update.venue_order_id, trade_id in counted)
+            is_counted = trade_id in counted or trade_id <= self.counted_until.get(update.client_order_id, -1)
+            order = self._book(order, trade, update.venue_order_id, is_counted)
         if update.cumulative_quantity - skipped > order.cumulative_quantity:
             return order
         if order.state is S.FILLED:

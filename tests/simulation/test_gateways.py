@@ -61,6 +61,15 @@ def test_a_gateway_recovers_from_a_journal_whose_schema_is_not_valid_text(kind: 
     assert run_gateway_seed(kind, seed)[1] == ""
 
 
+@pytest.mark.parametrize("seed", [10_151, 10_282, 10_381])
+def test_a_successor_books_a_change_by_hand_within_two_intervals(seed: int) -> None:
+    assert run_gateway_seed("gateways, shared account", seed)[1] == ""
+
+
+def test_a_new_journal_does_not_repeat_a_fill_from_before_the_upgrade() -> None:
+    assert run_gateway_seed("gateways, upgrade", 10_302)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

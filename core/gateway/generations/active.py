@@ -19,6 +19,7 @@ from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.resolution import Resolutions
 from core.gateway.rules.watch import RulesWatch
+from core.gateway.storage.rows import REPORTS_BEFORE
 from core.model.messages import OrderKind
 from core.model.orders import TRANSFER, initialise
 from core.model.orders.ends import LATE_VETOES
@@ -134,6 +135,11 @@ class ActiveGateway:
                 self.desk.reported(report)
             sequence = reports[-1].sequence
         self.gateway.ledger.counted = {each.request.client_order_id: each.counted for each in handover.orders}
+        if self.journal.read_value(REPORTS_BEFORE, 0):  # the journal lacks fills that the log has
+            # Only orders from log versions 1 and 2 have no deadline, and those versions list no fills.
+            earlier = (each.request for each in handover.orders if not each.request.deadline_ms)
+            last_ids = {each.client_order_id: handover.last_trade_ids[each.instrument] for each in earlier}
+            self.gateway.ledger.counted_until = last_ids
         self.gateway.inherit([initialise(each.request) for each in handover.orders])
 
     def _restore_feed(self, handover: Handover) -> None:
