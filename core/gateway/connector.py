@@ -60,6 +60,8 @@ class Settlement:
     aside_quanta: int
     """Value of a commission paid in a third asset; not included in `quanta`."""
     is_maker: bool
+    unpriced_asset: str = ""
+    """The asset of a commission whose value is only estimated, because that asset has no price; otherwise empty."""
 
 
 @dataclass(frozen=True, slots=True)

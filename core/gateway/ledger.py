@@ -65,6 +65,9 @@ class OrderLedger:
         self.on_late_fill: Callable[[Order, int], None] | None = None
         """Receives an order that had ended, and the lots of a fill that came later. The log ignores such fills, so if
         this is set, they are reported with 0 lots and followed by a transfer."""
+        self.on_unpriced_fee: Callable[[str], None] = lambda asset: None
+        """Receives the asset of a commission whose value is estimated, unless the previous estimate had that asset."""
+        self._unpriced_asset = ""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -223,6 +226,9 @@ class OrderLedger:
             after = replace(after, fee_quanta=after.fee_quanta + fee)
             self.paid_aside_quanta += trade.settlement.aside_quanta
             self._costs.append(Cost(request.instrument, trade_id, trade.fee_quanta, trade.settlement))
+            if (asset := trade.settlement.unpriced_asset) and asset != self._unpriced_asset:
+                self._unpriced_asset = asset
+                self.on_unpriced_fee(asset)
         self.stage(after)
         self._traded[request.instrument, trade_id] = request.client_order_id
         self._last_trade[request.instrument] = max(self._last_trade[request.instrument], trade_id)

@@ -70,6 +70,11 @@ class ActiveGateway:
             journal=journal,
             rules_source=parts.paper_rules,
         )
+        self.gateway.ledger.on_unpriced_fee = lambda asset: feed.event(
+            Severity.WARNING,
+            f"the venue gives no price for {asset}: commissions in {asset} are estimated from the commission rate, or "
+            "count as 0 if that is unknown too",
+        )
         self.rules = self._follow_rules()
         if handover is not None and journal.baseline() is None and isinstance(connector, NumbersMessages):
             connector.distrust_numbers()  # the journal is new: it has no starting balances yet

@@ -212,10 +212,11 @@ class BinanceMessages:
         price, fee = decimal_of(row["price"]), decimal_of(row["commission"])
         quanta = fee_quanta(scale, fee, asset, pair, price)
         quantity, (base, quote) = decimal_of(row["qty"]), pair
-        aside = 0
+        aside, unpriced = 0, ""
         if fee and asset not in (base, quote):
             worth = fee * self.prices.get(str(asset), Decimal())
-            if not worth and instrument in self.rates:
+            unpriced = "" if worth else str(asset)
+            if unpriced and instrument in self.rates:
                 worth = quantity * price * self.rates[instrument].rate(side, is_maker)
             aside = scale.quantum.count_nearest(worth)
         settlement = Settlement(
@@ -225,6 +226,7 @@ class BinanceMessages:
             fee,
             aside,
             bool(is_maker),
+            unpriced,
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
         return checked_trade(VenueTrade(trade_id, lots, ticks, quanta + aside, ts_ns, settlement))

@@ -152,10 +152,10 @@ class CcxtMessages:
         quantity, fees, side = decimal_of(row["amount"]), _fees(row, quote), 1 if row["side"] == "buy" else -1
         asset = next((each for each in fees if fees[each]), next(iter(fees)))
         in_base, in_quote = fees.get(base, _NOTHING), fees.get(quote, _NOTHING)
+        third = {each: fee for each, fee in fees.items() if fee and each not in (base, quote)}
         aside = sum(
             scale.quantum.count_nearest(self.third_asset_fees.value(fee, each, row["symbol"], quantity * price))
-            for each, fee in fees.items()
-            if fee and each not in (base, quote)
+            for each, fee in third.items()
         )
         settlement = Settlement(
             in_steps(side * quantity - in_base, lot),
@@ -164,6 +164,7 @@ class CcxtMessages:
             fees[asset],
             aside,
             row.get("takerOrMaker") == "maker",
+            next((each for each in third if not self.third_asset_fees.prices.get(each)), ""),
         )
         lots, ticks = whole_lots(before, quantity, lot), max(1, tick.count_nearest(price))
         quanta = scale.quantum.count_nearest(in_base * price + in_quote) + aside

@@ -42,6 +42,13 @@ def test_a_commission_in_bnb_costs_what_it_is_worth_and_no_cash() -> None:
     assert bought.settlement.quanta == -1_000 * 6_000_000
 
 
+@pytest.mark.parametrize(("asset", "unpriced"), [("BNB", ""), ("USDT", ""), ("KCS", "KCS")])
+def test_a_commission_without_a_price_is_marked_as_an_estimate(asset: str, unpriced: str) -> None:
+    settlement = trade(1, "0.01", "60000", "0.00075", asset, BNB="600").settlement
+    assert settlement is not None
+    assert settlement.unpriced_asset == unpriced
+
+
 def test_less_than_a_lot_waits_for_more() -> None:
     holdings = Holdings()
     assert holdings.book(0, 1, trade(1, "0.00001", "60000", "0.00000001", "BTC")) == (0, 0)

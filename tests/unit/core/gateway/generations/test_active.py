@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from dataclasses import replace
+from decimal import Decimal
 from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
-from core.gateway.connector import VenueTrade, VenueUpdate
+from core.gateway.connector import Settlement, VenueTrade, VenueUpdate
 from core.gateway.generations.active import ActiveGateway
 from core.gateway.generations.journals import JournalCheck, open_journal, open_only_journal
 from core.gateway.generations.parts import GatewayParts, SwarmLink
@@ -55,7 +57,7 @@ class Appointed:
         self.log, self.connector, self.wire = log, Numbered(), FakeWire()
         self.events: list[str] = []
         handover, settings = log.appoint(), GatewaySettings(folder, synchronous="NORMAL")
-        feed = MonitorFeed(self.wire, SPEC)
+        self.feed = feed = MonitorFeed(self.wire, SPEC)
         swarm = SwarmLink(GATEWAY_ID, signer(GATEWAY_ID), self.wire, log.state, SimpleNamespace(operators={}))
         parts = GatewayParts(settings, SPEC, swarm, make_guard(), feed, OrderTrace())
         journal = open_journal(settings, handover, lambda severity, text: self.events.append(text))
@@ -94,6 +96,27 @@ def test_a_fill_after_the_end_of_its_order_reaches_the_log(tmp_path: Path) -> No
         return log.state.portfolio.positions[0], cash - log.state.portfolio.cash
 
     assert asyncio.run(work()) == (4, 4 * PRICE_TICKS)
+
+
+@pytest.mark.parametrize("unpriced", ["", "BNB"])
+def test_estimated_commissions_cause_one_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, unpriced: str
+) -> None:
+    def paid_in_bnb(trade: VenueTrade) -> VenueTrade:
+        lots = Decimal(trade.quantity_lots)
+        return replace(trade, settlement=Settlement(lots, -lots * PRICE_TICKS, "BNB", Decimal(1), 3, False, unpriced))
+
+    async def work() -> list[str]:
+        log, events = Log(), list[str]()
+        appointed = Appointed(log, tmp_path)
+        monkeypatch.setattr(appointed.feed, "event", lambda severity, text: events.append(text))
+        await appointed.active.gateway.start()
+        appointed.execute(name := log.buy(0))
+        appointed.hear(name, OrderState.FILLED, tuple(map(paid_in_bnb, TRADES)))
+        await appointed.active.gateway.stop()
+        return events
+
+    assert sum("commissions in BNB are estimated" in text for text in asyncio.run(work())) == bool(unpriced)
 
 
 @pytest.mark.slow

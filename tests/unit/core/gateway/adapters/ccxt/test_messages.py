@@ -95,6 +95,15 @@ def test_fees_in_any_currency(cost: str, currency: str | None, quanta: int) -> N
     assert MESSAGES.trade(trade(cost, currency)).fee_quanta == quanta
 
 
+@pytest.mark.parametrize(("asset", "unpriced"), [("BNB", ""), ("USDT", ""), ("KCS", "KCS")])
+def test_a_commission_without_a_price_is_marked_as_an_estimate(asset: str, unpriced: str) -> None:
+    messages = CcxtMessages(SCALE, ["BTC/USDT"], [SymbolRules("BTCUSDT", TRADING, "BTC", "USDT")])
+    messages.third_asset_fees.prices["BNB"] = Decimal(600)
+    settlement = messages.trade(trade("0.01", asset) | {"side": "buy"}).settlement
+    assert settlement is not None
+    assert settlement.unpriced_asset == unpriced
+
+
 def test_what_an_exchange_takes_out_of_a_purchase_is_not_held() -> None:
     """Buy 0.005, own 0.004995: the last lot cannot be sold."""
     messages = CcxtMessages(SCALE, ["BTC/USDT"], [SymbolRules("BTCUSDT", TRADING, "BTC", "USDT")])
