@@ -9,6 +9,7 @@ import math
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -23,7 +24,7 @@ from core.runtime.output_file import output_file, write_json
 from core.runtime.settings import ConfigError, Settings, load_settings
 
 if TYPE_CHECKING:
-    from core.model.program import ProgramStatus
+    from core.model.program import ProgramStatus, RunPart
     from core.model.tries import TryResult
     from core.profiling.collector import Collector
     from core.profiling.plan import Plan
@@ -64,9 +65,10 @@ def add_profile_command(
     )
     profile.add_argument(
         "--cycle",
+        action="append",
         metavar="MODULE:FUNCTION",
-        help="the function that runs one pass of the loop, such as bot:Bot.step; default: the cycle of freqtrade or "
-        "backtrader, or the program's own marks; if there is none, candidates are suggested",
+        help="the function that runs one pass of the loop, such as bot:Bot.step; may be repeated; default: the "
+        "cycle of freqtrade or backtrader, or the program's own marks; if there is none, candidates are suggested",
     )
     profile.add_argument(
         "--span",
@@ -122,8 +124,9 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
     tries = tuple(dict.fromkeys(map(_pair, arguments.tries)))
     if len(tries) > len(SWITCH_OF_KEY):
         raise ConfigError(f"--try can be given at most {len(SWITCH_OF_KEY)} times, one for each key from t to w")
-    if len(arguments.span) > SPANS_MAX:
-        raise ConfigError(f"--span can be given at most {SPANS_MAX} times")
+    cycle, *more_cycles = dict.fromkeys(_function("--cycle", name) for name in arguments.cycle or ()) or [""]
+    if len(arguments.span) + len(more_cycles) > SPANS_MAX:
+        raise ConfigError(f"--span and further --cycle can be given at most {SPANS_MAX} times")
     for flag, value in (("--tolerance", arguments.tolerance), ("--try-calls", arguments.try_calls)):
         if value is not None and not tries:
             raise ConfigError(f"{flag} can only be used with --try")
@@ -136,13 +139,14 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
     default_calls = JSON_TRY_CALLS if tries and arguments.json is not None else 0
     plan = Plan(
         command,
-        "" if arguments.cycle is None else _function("--cycle", arguments.cycle),
+        cycle,
         tuple(dict.fromkeys(_function("--span", name) for name in arguments.span)),
         tries,
         arguments.tolerance or 0.0,
         arguments.cycles or 0,
         try_calls=default_calls if arguments.try_calls is None else arguments.try_calls,
         limits_delay=arguments.try_calls is None,
+        more_cycles=tuple(more_cycles),
     )
     if problem := why_unfit(command):
         raise ConfigError(problem)
@@ -236,19 +240,20 @@ async def _collect(
         relay.close()
     from core.model.traced_cycles import slow_cycles_json
 
-    seen = collector.observation
+    seen, status = collector.observation, collector.status()
     summary, tries = seen.summary(), seen.tries()
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
     figures = {"cycles": seen.cycles_total, "untimed_ms": summary.untimed_ms, "spans": summary.spans, "tries": results}
-    slow_cycles = slow_cycles_json(seen.tracer.traced)
-    write_json(file, figures | {"slow_cycles": slow_cycles, "notes": result_notes(summary, tries)})
+    figures |= {"slow_cycles": slow_cycles_json(seen.tracer.traced), "notes": result_notes(summary, tries)}
+    write_json(file, figures | {"run": [asdict(part) for part in status.run]})
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_total, console)
-            if note := collector.status().untimed_note:
-                console.print(note, highlight=False, markup=False)
+            if status.untimed_note:
+                console.print(status.untimed_note, highlight=False, markup=False)
+            _print_run(status.run, console)
             console.print(f"{file}: written; session {collector.session.directory.name}", style="dim", highlight=False)
-        print_findings(collector.status(), console)
+        print_findings(status, console)
         report_errors()
     assert collector.exit_code is not None
     return final_code(collector.exit_code, was_interrupted=collector.has_reached_limit, errors=collector.errors)
@@ -293,6 +298,15 @@ def _print_stages(summary: Summary, cycles: int, console: Console) -> None:
         console.print(f"and {len(ranked) - STAGES_SHOWN} smaller stages", style="dim", highlight=False)
     if summary.late_note:
         console.print(summary.late_note, style="yellow", highlight=False)
+
+
+def _print_run(parts: Sequence[RunPart], console: Console) -> None:
+    numbers = (Column(name, justify="right") for name in ("share", "total, ms"))
+    table = Table(Column("whole run (~ sampled)", overflow="fold"), *numbers, "", box=None, pad_edge=False)
+    for part in parts:
+        share = f"{100 * part.ms / sum(each.ms for each in parts):.1f} %"
+        table.add_row(part.name, share, f"{'~' * part.is_sampled}{part.ms:,.1f}", part.remark)
+    console.print(table)
 
 
 def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from core.model.loop import Loop
+from core.model.loop import Loop, function_of
 from core.model.tries import TryResult
 
 
@@ -24,6 +24,52 @@ class OpenSpan:
 
     name: str
     started_ns: int
+
+
+class RunKind(StrEnum):
+    START_UP = "start-up"
+    """From the start of Python to the first cycle."""
+    CYCLES = "cycles"
+    HANDLER = "handler"
+    """A function that runs outside cycles in their thread, as a callback, task or greenlet."""
+    THREAD = "thread"
+    IDLE = "idle"
+    OTHER = "other"
+    """Small functions, and time that no sample has seen."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunPart:
+    """A part of a program's whole run. The `ms` of all parts add up to the run."""
+
+    kind: RunKind
+    function: str
+    ms: float
+    overlapping_ms: float = 0.0
+    """Further time that the function ran during a cycle or another part."""
+    mostly_in: str = ""
+    """The user's function below `function` that has the most samples, if any has more than `function` itself."""
+    is_waiting: bool = False
+    """Whether the function mostly waits."""
+
+    @property
+    def name(self) -> str:
+        return self.function or self.kind.value
+
+    @property
+    def is_sampled(self) -> bool:
+        return self.kind not in (RunKind.START_UP, RunKind.CYCLES)
+
+    @property
+    def remark(self) -> str:
+        """Describe a function's part, as in `thread, 1.2 s more in parallel, in fit`."""
+        words = (
+            "thread" * (self.kind is RunKind.THREAD),
+            "waits" * self.is_waiting,
+            f"{self.overlapping_ms / 1e3:,.1f} s more in parallel" * (self.overlapping_ms >= 50),
+            self.mostly_in and f"in {function_of(self.mostly_in)}",
+        )
+        return ", ".join(filter(None, words))
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +98,8 @@ class ProgramStatus:
     """The `warnings` that make the command fail, such as a name that was not found."""
     untimed_note: str = ""
     """A sentence that says, from stack samples, where the time outside all spans went; empty if there is little."""
+    run: tuple[RunPart, ...] = ()
+    """The parts of the whole run, the largest first; empty before the first cycle."""
 
     @property
     def outcome(self) -> str:

@@ -24,7 +24,7 @@ import psutil
 
 from core.client.pushes import EVENTS_KEPT
 from core.client.source import program_snapshot
-from core.model.program import ProgramState, ProgramStatus
+from core.model.program import ProgramState, ProgramStatus, RunPart
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
 from core.model.toggles import Toggles
 from core.probe.agent.spans import Role, State
@@ -70,6 +70,7 @@ class Collector:
         self.delays: list[str] = []
         """The `warnings` about names that may be mistyped, or whose module is yet to be imported."""
         self._untimed_note = ""
+        self._run_parts: tuple[RunPart, ...] = ()
         self._recording_mb_max = recording_mb_max
         self._file = ProgramFile(mask_command(plan.command))
         self._is_detached = self._is_finished = False
@@ -215,14 +216,14 @@ class Collector:
         warnings += self.delays
         if seen.dropped:
             warnings.append("some cycles are missing from the figures, because the collector did not keep up")
-        is_named = bool(self.plan.cycle) and not errors
+        is_named, named = bool(self.plan.cycle) and not errors, " or ".join(self.plan.cycle_names)
         if is_named and has_ended and not seen.cycles:
             lost = "" if seen.program and seen.program.exited else ", unless in the last 50 ms before it was killed"
-            warnings.append(f"the program completed no call of {self.plan.cycle}{lost}")
+            warnings.append(f"the program completed no call of {named}{lost}")
         is_due = has_ended or age_s > SUGGEST_AFTER_S
-        waiting = [f"Waiting for the first call of {self.plan.cycle}."] * (is_named and not has_ended)
+        waiting = [f"Waiting for the first call of {named}."] * (is_named and not has_ended)
         self.notes = waiting or (seen.suggestions() if is_due and not errors and not is_named else [])
-        self._untimed_note = self._explain_untimed()
+        self._untimed_note, self._run_parts = self._explain_untimed(), seen.run_parts()
         errors, warnings = list(map(mask_text, errors)), list(map(mask_text, warnings))
         for severity, texts in ((Severity.ERROR, errors), (Severity.WARNING, warnings)):
             for text in texts:
@@ -291,6 +292,7 @@ class Collector:
             seen.tries(),
             tuple(self.errors),
             self._untimed_note,
+            self._run_parts,
         )
 
     def snapshot(self) -> SwarmSnapshot:

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.probe.agent.link import VERSION
+from core.probe.agent.outside import ROWS_SENT, Activity
 from core.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
 from core.probe.agent.sampler import FRAMES_MAX
 from core.probe.agent.spans import Role, State
@@ -146,6 +147,30 @@ class Samples:
     ns: int
 
 
+class OutsideRow(msgspec.Struct, frozen=True, array_like=True):
+    """The sampled time of the function `name` outside cycles, while `innermost` was the user's innermost function."""
+
+    activity: Activity
+    name: str
+    innermost: str
+    ns: Count
+    overlapping_ns: Count
+    """Further time, which passed during a cycle or another row's `ns`."""
+    computing_ns: Count
+
+
+class Run(msgspec.Struct, frozen=True):
+    """The totals of a process since its start."""
+
+    run_ns: Count
+    start_up_ns: Count
+    cycles_ns: Count
+    """The time in which at least one cycle was open."""
+    rows: Annotated[tuple[OutsideRow, ...], msgspec.Meta(max_length=ROWS_SENT)]
+    sampled_ns: Count
+    """The sum of `ns` over all rows, including the small ones that are not sent."""
+
+
 class WatchedCycle(msgspec.Struct, frozen=True, array_like=True):
     """A finished cycle on the probe's clock. One between two bursts is not timed, and is reported only if long."""
 
@@ -185,7 +210,7 @@ class Closed(msgspec.Struct, frozen=True):
     """False if the process was killed or replaced; then its last 50 ms of cycles may be lost."""
 
 
-Message = Hello | Span | Switches | Cycles | Progress | Samples | Evidence | Try | Notice | Closed
+Message = Hello | Span | Switches | Cycles | Progress | Samples | Run | Evidence | Try | Notice | Closed
 
 
 class _Totals(msgspec.Struct):
@@ -281,6 +306,8 @@ class Decoder:
                 return progress
             case "samples":
                 return self._samples(msgspec.convert(head, _Samples))
+            case "run":
+                return msgspec.convert(head, Run)
             case "evidence":
                 return msgspec.convert(head, Evidence)
             case "try":

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from core.analysis.tries import TryTally
 from core.client.pushes import CYCLES_KEPT
 from core.model.loop import Loop, Span, SpanTree, span_name
-from core.model.program import OpenSpan
+from core.model.program import OpenSpan, RunPart
 from core.model.records import CycleRecord
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.model.tries import TryResult
@@ -31,9 +31,11 @@ from core.profiling.plan import Plan, recipes
 from core.profiling.samples import SampleTotals
 from core.profiling.slow_cycles import ProgramTracer
 from core.profiling.totals import Summary, Totals
+from core.profiling.whole_run import run_parts
 from core.tracing import cycle_trace
 
 NOTICES_MAX: Final = 50
+RUNS_MAX: Final = 100
 LARGE_SHARE: Final = 0.025
 LATER_CALLS_MIN: Final = 100
 ANY_CYCLE: Final = "cycle"
@@ -114,7 +116,7 @@ class Observation:
         self._main: _Process | None = None
         """The measured process; before the first cycle, the best guess at it."""
         self._builder: CycleBuilder | None = None
-        self._placeholder = SpanTree((Span(span_name(plan.cycle or ANY_CYCLE)),))
+        self._placeholder = SpanTree((Span(span_name(ANY_CYCLE if plan.more_cycles else plan.cycle or ANY_CYCLE)),))
         self._totals = Totals()
         self._trials = [
             _Trial(TryTally(old, new, key, plan.tolerance), plan.try_calls)
@@ -126,6 +128,8 @@ class Observation:
         self._late: dict[str, _LateStage] = {}
         self._changes: set[int] = set()
         """The numbers of the cycles at which timing of a large, newly found stage began."""
+        self._runs: dict[wire.Program, messages.Run] = {}
+        """The latest totals of each measured process."""
         self.samples = SampleTotals()
         self.tracer = ProgramTracer()
         self.cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
@@ -156,6 +160,11 @@ class Observation:
                 self._take_progress(process, message)
             case messages.Samples():
                 self._take_samples(process, message)
+            case messages.Run() if process is self._main:
+                self._runs[program] = message
+                if len(self._runs) > RUNS_MAX:
+                    del self._runs[next(iter(self._runs))]
+                    self._notice(f"the whole run covers only the last {RUNS_MAX} processes")
             case messages.Evidence() if process is self._main:
                 self.tracer.take(message, self._earlier_cycles, self._plan.cycles or sys.maxsize)
             case messages.Try() if message.index < len(self._trials):
@@ -252,6 +261,8 @@ class Observation:
         self._name = recipe.name if recipe else self._name
         if recipe and len(recipe.cycles) > 1 and not self._plan.cycle:
             return CycleBuilder(Span(ANY_CYCLE, meaning=f"one pass of {recipe.name}'s loop"))
+        if self._plan.more_cycles:
+            return CycleBuilder(Span(ANY_CYCLE, meaning="one call of any function named with --cycle"))
         return CycleBuilder(described(entry))
 
     def _measure(self, process: _Process) -> None:
@@ -318,6 +329,9 @@ class Observation:
     @property
     def open_spans(self) -> tuple[OpenSpan, ...]:
         return self._main.progress if self._main else ()
+
+    def run_parts(self) -> tuple[RunPart, ...]:
+        return run_parts(self._runs.values())
 
     def tries(self) -> tuple[TryResult, ...]:
         return tuple(each.result() for each in self._trials)

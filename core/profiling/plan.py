@@ -53,12 +53,18 @@ class Plan:
     """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
     limits_delay: bool = True
     """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
+    more_cycles: tuple[str, ...] = ()
+    """Further functions whose call is a cycle too."""
+
+    @property
+    def cycle_names(self) -> tuple[str, ...]:
+        return (self.cycle, *self.more_cycles) if self.cycle else ()
 
     @property
     def flags(self) -> dict[str, str]:
         """Maps each function named on the command line to its option: `--cycle`, `--span` or `--try`."""
         named = {old: "--try" for old, _ in self.tries} | dict.fromkeys(self.spans, "--span")
-        return named | ({self.cycle: "--cycle"} if self.cycle else {})
+        return named | dict.fromkeys(self.cycle_names, "--cycle")
 
     @property
     def label(self) -> str:
@@ -70,8 +76,8 @@ class Plan:
 
     def probe_config(self) -> Config:
         """Return the probe's configuration. If `spans` names no stages, they come from recipes and stack sampling."""
-        used = [recipe for recipe in recipes() if not self.cycle or self.cycle in recipe.cycles]
-        cycles = (self.cycle,) if self.cycle else tuple(name for recipe in used for name in recipe.cycles)
+        used = [recipe for recipe in recipes() if not self.cycle or set(self.cycle_names) & set(recipe.cycles)]
+        cycles = self.cycle_names or tuple(name for recipe in used for name in recipe.cycles)
         return Config(
             cycles=cycles,
             spans=self.spans or tuple(name for recipe in used for name in recipe.spans),

@@ -12,7 +12,7 @@ import numpy as np
 from core.client.profile_snapshot import write_export
 from core.client.source import program_snapshot
 from core.model.loop import Loop, Span, SpanTree
-from core.model.program import ProgramState, ProgramStatus
+from core.model.program import ProgramState, ProgramStatus, RunKind, RunPart
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot, program_cycle
 from core.model.toggles import BASELINE, OwnSwitch, Toggles, pressed
 from core.model.tries import TryResult
@@ -73,6 +73,15 @@ def steady(cycle_ms: float) -> Work:
     return lambda cycle, toggles: {ORDERS: 0.25 * cycle_ms, ANALYZE: (0.25 if toggles.switch_t else 0.75) * cycle_ms}
 
 
+RUN = (
+    RunPart(RunKind.IDLE, "", 3_040_000.0),
+    RunPart(RunKind.CYCLES, "", 31_700.0),
+    RunPart(RunKind.THREAD, "slow_strategy:retrain", 14_000.0, 2_400.0, "slow_strategy:fit"),
+    RunPart(RunKind.START_UP, "", 8_200.0),
+    RunPart(RunKind.OTHER, "", 900.0),
+)
+
+
 class FakeProgram:
     """A `CycleSource` whose clock moves only in `advance`."""
 
@@ -88,7 +97,7 @@ class FakeProgram:
         self.status = ProgramStatus(
             loop, ProgramState.RUNNING, "freqtrade trade -c config.json", 4242, log_file="/sessions/bot/program.log"
         )
-        self.change(tries=(EQUAL_TRY,))
+        self.change(tries=(EQUAL_TRY,), run=RUN)
         self.now_ns = START_NS
         self.toggles = BASELINE
         self.cycles: deque[CycleRecord] = deque(maxlen=2_000)

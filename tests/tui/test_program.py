@@ -16,7 +16,7 @@ from textual.content import Content
 
 from core.client.alerts import alerts
 from core.model.loop import Span, SpanTree
-from core.model.program import OpenSpan, ProgramState
+from core.model.program import OpenSpan, ProgramState, RunKind, RunPart
 from core.model.toggles import BASELINE, OwnSwitch, pressed
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
@@ -31,6 +31,7 @@ from tui.dialogs.new_code import NewCodeDialog
 from tui.pages.program import cycle_rows, stage_rows, try_rows
 from tui.view import ViewBuilder
 from tui.widgets.program.cycles import PacePanel, SlowestPanel
+from tui.widgets.program.run import RunPanel, outside_line
 from tui.widgets.program.stages import StageRankingPanel, StagesPanel, ranked_tree
 from tui.widgets.program.words import label
 
@@ -219,6 +220,16 @@ def test_the_page_of_the_untimed_time_says_where_the_samples_put_it():
     program = FakeProgram().advance(12)
     program.change(untimed_note="Samples of the untimed time: 90 % in queue:Queue.get.")
     assert "90 % in queue:Queue.get" in text_of(stage_rows(view_of(program), 80, "untimed"))
+
+
+@pytest.mark.parametrize("is_waiting", [False, True])
+def test_a_handler_that_computes_for_longer_than_the_cycles_is_the_headline(is_waiting):
+    program = FakeProgram().advance(12)
+    handler = RunPart(RunKind.HANDLER, "bot:on_fill", 800.0, is_waiting=is_waiting)
+    program.change(run=(handler, RunPart(RunKind.CYCLES, "", 150.0), RunPart(RunKind.START_UP, "", 50.0)))
+    headline = text_of([outside_line(view_of(program), 80)])
+    assert ("Outside the cycles: bot:on_fill, 80% of the run." in headline) is not is_waiting
+    assert re.findall(r"\d+%", text_of(RunPanel().rows(view_of(program), 80, 2))) == ["80%", "20%"]
 
 
 def test_a_stage_that_has_run_for_minutes_is_shown_until_the_program_ends():

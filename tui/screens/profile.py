@@ -13,6 +13,7 @@ from tui.widgets.profile.flame import FlamePanel, HottestPanel
 from tui.widgets.profile.heat import HeatPanel
 from tui.widgets.profile.ranking import RankingPanel
 from tui.widgets.program.cycles import StageCurvePanel
+from tui.widgets.program.run import RunPanel
 from tui.widgets.program.stages import StageRankingPanel
 
 
@@ -39,5 +40,7 @@ class ProfileScreen(PanelScreen):
 
     def panels(self) -> Iterable[Widget]:
         yield RankingPanel() if self.is_swarm else StageRankingPanel()
+        if not self.is_swarm:
+            yield RunPanel()
         yield Container(HeatPanel() if self.is_swarm else StageCurvePanel(), id="under")
         yield Container(flame := FlamePanel(), HottestPanel(flame), id="flame")

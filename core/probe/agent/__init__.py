@@ -5,8 +5,8 @@
 first line runs. While nobody listens, all code is restored and the probe retries the socket.
 
 `spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
-`lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `overdue` and
-`link` run in the probe's own thread, which `probe` starts.
+`lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `outside`,
+`overdue` and `link` run in the probe's own thread, which `probe` starts.
 `watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`

@@ -14,6 +14,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     progress  open: [span, ns so far]; background: [span, count, ns]
     samples   frames: [name, file, line, origin, timeable, shared] for each new frame; ns; count;
               stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns]
+    run       run_ns, start_up_ns, cycles_ns, rows, sampled_ns: see `core.profiling.messages.Run`
     evidence  cycles, readings, intervals, clock_ns: see `core.profiling.messages.Evidence`
     try       index, report
     notice    text
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 
 VERSION = 1
 UNSENT_BYTES_MAX = 16 << 20
+RUN_INTERVAL_NS = 500_000_000
 _SPAN_FIELDS = ("name", "role", "state", "file", "line", "reason", "never_imported", "known", "first_cycle")
 
 
@@ -126,6 +128,7 @@ class Reporter:
         self._switches = 0
         self._totals: tuple[int, ...] = ()
         self._was_open = False
+        self._run_due_ns = 0
 
     def report(self, last: bool = False) -> None:
         """Queue everything that has not been sent yet.
@@ -165,12 +168,21 @@ class Reporter:
             stacks = [[inside, stack, *totals] for (inside, stack), totals in sampler.stacks.items()]
             link.put("samples", frames=sampler.rows[self._frames :], stacks=stacks, count=sampler.count, ns=sampler.ns)
             self._frames, sampler.stacks, sampler.count, sampler.ns = len(sampler.rows), {}, 0, 0
+        if recorder.clock.first_cycle_ns and (last or now > self._run_due_ns):
+            self._put_run()
         for index, trial in enumerate(recorder.trials):
             for report in trial.poll():
                 link.put("try", index=index, report=report)
         for text in [text for text, sent in list(recorder.notices.items()) if not sent]:
             recorder.notices[text] = True
             link.put("notice", text=text)
+
+    def _put_run(self) -> None:
+        recorder, clock, now = self._recorder, self._recorder.clock, now_ns()
+        cycles_ns = clock.covered_ns + recorder.skipped_ns + (now - clock.opened_ns if recorder.open else 0)
+        times = {"run_ns": now - clock.started_ns, "start_up_ns": clock.first_cycle_ns - clock.started_ns}
+        self.link.put("run", None, cycles_ns=max(cycles_ns, 0), **times, **self._sampler.outside.report())
+        self._run_due_ns = now + RUN_INTERVAL_NS
 
     def _put_spans(self, spans: list[Span]) -> None:
         for span in spans:

@@ -50,8 +50,8 @@ class Points:
         self.next_ns = NEVER_NS
         self.due_ns = NEVER_NS
         """Equals `next_ns` while the program's threads are to take samples, and is otherwise `NEVER_NS`."""
-        self.taken: deque[tuple[int, int, Chain]] = deque(maxlen=2_000)
-        """The time that each sample stands for, its thread and its stack."""
+        self.taken: deque[tuple[int, int, Chain, int, bool]] = deque(maxlen=2_000)
+        """The time that each sample stands for, its thread, its stack, its time, and whether a cycle was open."""
 
     def claim_ns(self, now: int) -> int:
         """Return the time that a sample taken at `now` stands for, 0 if none is due, and schedule the next."""
@@ -68,5 +68,5 @@ class Points:
         self.add(chain_of(frames[::-1], list(self._cycles), get_call()))
 
     def add(self, chain: Chain) -> None:
-        if claimed_ns := self.claim_ns(now_ns()):
-            self.taken.append((claimed_ns, thread_id(), chain))
+        if claimed_ns := self.claim_ns(now := now_ns()):
+            self.taken.append((claimed_ns, thread_id(), chain, now, chain.is_inside or bool(self._cycles)))

@@ -78,6 +78,7 @@ class Probe:
         if hook is not None and self.config["find"]:
             self.sampler.begin_seeding()
         self.scouts.search_soon()
+        self.sampler.note_loop()
         self.installer.before_first_cycle(hook, args)
 
     def watch_exits(self) -> None:
@@ -182,7 +183,7 @@ class Probe:
                     return
                 if recorder.active:
                     try:  # noqa: SIM105
-                        self.sampler.sample()
+                        self.sampler.sample(self.forced_wakes > 0)
                     except Exception:  # The program changed the data being read; skip this sample.
                         pass
                 cost_ns = thread_time_ns() - cpu_start_ns

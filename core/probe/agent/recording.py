@@ -48,6 +48,18 @@ class WatchedCycles:
         """The duration of the last cycle if it hardly waited, and otherwise 0."""
 
 
+class RunClock:
+    """Measures the parts of the whole run."""
+
+    def __init__(self) -> None:
+        self.started_ns = now_ns()
+        self.first_cycle_ns = 0
+        self.opened_ns = 0
+        """Since when at least one cycle has been open."""
+        self.covered_ns = 0
+        """The time until `opened_ns` in which at least one cycle was open, less `Recorder.skipped_ns`."""
+
+
 class Recorder:
     """Records the spans and cycles of the profiled process.
 
@@ -91,6 +103,7 @@ class Recorder:
         self._period_first = 0
         self.watch = Watch(Places(lambda frame: (-1, "")), keeps_files=False)
         self.watched = WatchedCycles()
+        self.clock = RunClock()
         self._seed = 1
 
     def jitter(self) -> float:
@@ -238,6 +251,10 @@ class Recorder:
         call = Call(get_call(), cycle, ROOT, span, cycle.thread)
         cycle.running.add(call)
         set_call(call)
+        clock, is_alone = self.clock, not self.open
+        if is_alone:
+            clock.opened_ns = now_ns()
+            clock.first_cycle_ns = clock.first_cycle_ns or clock.opened_ns
         self.open.add(cycle)
         if self.rest > 0 or not self.active:
             self.rest -= 1
@@ -253,6 +270,8 @@ class Recorder:
                 cycle.is_detailed, cycle.room, watched.detail_due_ns = True, 0, now + DETAIL_INTERVAL_NS
             cycle.is_async, cycle.cpu_start_ns = is_async, thread_time_ns()
         cycle.start = now_ns()
+        if is_alone:
+            clock.opened_ns = cycle.start
         return call
 
     def end(self, call: Call) -> None:
@@ -264,12 +283,15 @@ class Recorder:
         call.previous = None
         cycle.running.discard(call)
         self.open.discard(cycle)
+        if not self.open:
+            self.clock.covered_ns += end - self.clock.opened_ns
         if end >= self.points.due_ns:
             self.points.add(Chain([], (cycle.span,), True))
         wall_ns = end - cycle.start
         if not cycle.is_timed:
             self.skipped += 1
             self.skipped_ns += wall_ns
+            self.clock.covered_ns -= wall_ns
             self.skipped_max_ns = max(self.skipped_max_ns, wall_ns)
             if wall_ns > NOTABLE_NS:
                 self.watch_skipped(cycle.number, cycle.start, end, cycle.switches)

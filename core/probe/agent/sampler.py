@@ -10,6 +10,7 @@ from types import CodeType
 from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_names, name_of, refusal_of
+from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
 from .spans import CURRENT_CALL, Cycle, Role
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
     from typing import Any
 
     from .lookup import Namespace
+
+    Stack = tuple[bool, tuple[int, ...], bool]
+    """Whether the stack works for a cycle, its indices into `Sampler.rows`, and whether it is busy."""
 
 COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
@@ -54,6 +58,12 @@ class Sampler:
         self.ns = 0
         self.fine_until = 0
         self.seeding_until = 0
+        self.outside = Outside(self.rows)
+        self._loop_places: list[tuple[CodeType, Namespace]] = []
+
+    def note_loop(self) -> None:
+        """Remember the callers of a cycle that is about to begin in this thread."""
+        self._loop_places += [(frame.f_code, frame.f_globals) for frame in stack_from(sys._getframe())]
 
     def begin_seeding(self) -> None:
         """Sample at the high rate for `FIRST_FINE_NS`, and time each function that the cycle is seen to call."""
@@ -74,22 +84,38 @@ class Sampler:
         points.due_ns = NEVER_NS if is_computing else points.next_ns
         return max(points.next_ns - now, 0) / 1e9
 
-    def sample(self) -> None:
-        """Count the samples that the program's threads have taken, and take one here if it is due."""
-        points = self._recorder.points
-        elapsed_ns = points.claim_ns(now_ns())
+    def sample(self, is_forced: bool) -> None:
+        """Count the samples that the program's threads have taken, and take one here if it is due.
+
+        `is_forced` says that this thread had to interrupt a computation.
+        """
+        recorder, outside = self._recorder, self.outside
+        points, now = recorder.points, now_ns()
+        elapsed_ns = points.claim_ns(now)
         if not elapsed_ns and not points.taken:
             return
         chains, tasks = self._chains(bool(elapsed_ns))
-        stacks = {thread: self._stack(chain) for thread, chain in chains.items()}
-        for _ in range(len(points.taken)):
-            taken_ns, thread, chain = points.taken.popleft()
-            self._count([*{**stacks, thread: self._stack(chain, True)}.values()], taken_ns)
-        if elapsed_ns:
-            self._count([*stacks.values(), *(self._stack(chain, False) for chain in tasks)], elapsed_ns)
+        in_cycle, cycle_thread = bool(recorder.open or recorder.resting_thread), recorder.watched.last_thread
+        current = {thread: self._stack(chain) for thread, chain in chains.items()}
+        outside.read_clocks(chains, recorder.watch.threads)
+        while self._loop_places:
+            outside.loop.update(self._indices([self._loop_places.pop()], False))
 
-    def _count(self, stacks: list[tuple[bool, tuple[int, ...], bool]], elapsed_ns: int) -> None:
-        """Add one sample, which has (works for a cycle, stack, is busy) for each thread and waiting asyncio task."""
+        def count(stacks: dict[int, Stack], waiting: list[Stack], ns: int, at: int, is_open: bool, runs: bool) -> None:
+            self._count([*stacks.values(), *waiting], ns)
+            if 0 < recorder.clock.first_cycle_ns < at:
+                others = {thread: stack for thread, (is_inside, stack, _) in stacks.items() if not is_inside}
+                is_open |= cycle_thread in stacks and cycle_thread not in others
+                outside.add(others, cycle_thread, runs, is_open, ns)
+
+        for _ in range(len(points.taken)):
+            ns, thread, chain, at, is_open = points.taken.popleft()
+            count({**current, thread: self._stack(chain, True)}, [], ns, at, is_open, thread == cycle_thread)
+        if elapsed_ns:
+            count(current, [self._stack(chain, False) for chain in tasks], elapsed_ns, now, in_cycle, is_forced)
+
+    def _count(self, stacks: list[Stack], elapsed_ns: int) -> None:
+        """Add one sample, which has a stack for each thread and waiting asyncio task."""
         stacks = [each for each in stacks if each[1] and (each[0] or each[2] or not self._recorder.begun)]
         has_cycle = any(inside for inside, _, _ in stacks)
         if self._recorder.begun and not has_cycle:
@@ -134,7 +160,7 @@ class Sampler:
                     loops.add(names.get("loop") or getattr(names.get("self"), "_loop", None))
         return chains, [each for loop in loops - {None} if with_tasks for each in self._waiting_tasks(loop, cycles)]
 
-    def _stack(self, chain: Chain, is_busy: bool | None = None) -> tuple[bool, tuple[int, ...], bool]:
+    def _stack(self, chain: Chain, is_busy: bool | None = None) -> Stack:
         if is_busy is None:
             is_busy = not chain.places[-1][0].co_filename.startswith(STDLIB)
         stack = self._indices(chain.places, below_stdlib=bool(chain.spans) or not chain.is_inside)

@@ -23,7 +23,7 @@ PART_SHARE_MIN: Final = 0.02
 
 
 def document_of(report: ProgramReport) -> Document:
-    sections = (_in_short, _stages, _slowest, _tries, _experiments, _code, _measured_under)
+    sections = (_in_short, _whole_run, _stages, _slowest, _tries, _experiments, _code, _measured_under)
     return Document(
         title=f"Where the time of {report.run.program.loop.name} goes",
         subtitle=f"session {report.session}, report made {report.made}",
@@ -68,6 +68,17 @@ def _in_short(report: ProgramReport) -> Section:
         for each in report.run.program.tries
     ]
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
+
+
+def _whole_run(report: ProgramReport) -> Section:
+    parts = report.run.program.run
+    total_ms = sum(part.ms for part in parts)
+    rows = tuple(
+        (part.name, f"{part.ms / total_ms:.1%}", "about " * part.is_sampled + duration(part.ms), part.remark)
+        for part in parts
+    )
+    caption = f"All {duration(total_ms)}; samples divide the time between cycles. Other sections cover only the cycles."
+    return Section("The whole run", (ReportTable(("part", "share", "time", "remark"), rows, caption),) if rows else ())
 
 
 def _stages(report: ProgramReport) -> Section:

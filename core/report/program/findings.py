@@ -136,6 +136,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
             "cycle_ms_max": table.root.max_ms,
             "heavy_cycles": None if report.heavy is None else asdict(report.heavy),
         },
+        "run": [asdict(part) for part in program.run],
         "ranking": [_stage(report, stage) for stage in report.ranking],
         "slowest_cycles": [
             {

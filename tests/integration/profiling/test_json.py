@@ -30,7 +30,7 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
     spans = ("--span", "bot:fetch", "--span", "bot:score", "--span", "bot:unused")
     assert profile(*CYCLE, *spans, "--", *bot) == (3, "out\n", "err\n")
     result = result_in(tmp_path)
-    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes"]
+    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes", "run"]
     assert (result["cycles"], result["tries"]) == (5, [])
     counts = {name: span["count"] for name, span in result["spans"].items()}
     assert counts == {"bot:Bot.step": 5, "bot:fetch": 5, "bot:score": 10, "bot:unused": 0}
@@ -68,7 +68,7 @@ def test_a_program_without_python_is_explained(profile, tmp_path):
     code, output, errors = profile("--", "echo", "hello")
     assert (code, output) == (2, "hello\n")
     assert "the probe has not entered the program" in errors
-    empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": []}
+    empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": [], "run": []}
     assert result_in(tmp_path) == empty
 
 
@@ -78,6 +78,46 @@ def test_the_cycles_of_a_script_that_restarts_its_bot_are_added_up(profile, tmp_
     assert profile(*CYCLE, "--span", "bot:fetch", "--", "sh", "-c", script) == (0, "", "")
     result = result_in(tmp_path)
     assert (result["cycles"], result["spans"]["bot:fetch"]["count"]) == (8, 8)
+
+
+def test_several_functions_can_be_cycles(profile, tmp_path):
+    assert profile(*CYCLE, "--cycle", "bot:unused", "--", *write_bot(tmp_path, "run(2); unused()")) == (0, "", "")
+    counts = {name: span["count"] for name, span in result_in(tmp_path)["spans"].items()}
+    assert counts.items() >= {"cycle": 3, "bot:Bot.step": 2, "bot:unused": 1}.items()
+
+
+OUTSIDE = """
+import asyncio, threading
+def spin(seconds):
+    end = time.thread_time() + seconds
+    while time.thread_time() < end: pass
+def on_fill(): spin(0.03)
+def retrain(): spin(0.3)
+async def report(): spin(0.3)
+async def step(): await asyncio.sleep(0.001)
+async def main():
+    for _ in range(10):
+        await step()
+        on_fill()
+        await asyncio.sleep(0.03)
+    await asyncio.gather(step(), report())
+    await asyncio.to_thread(retrain)
+asyncio.run(main())
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports another thread's processor time")
+def test_the_time_outside_cycles_is_named(profile, tmp_path):
+    assert profile("--cycle", "bot:step", "--", *write_bot(tmp_path, OUTSIDE)) == (0, "", "")
+    result = result_in(tmp_path)
+    parts = {part["function"] or part["kind"]: part for part in result["run"]}
+    assert parts.keys() >= {"start-up", "cycles", "idle"}
+    assert parts["cycles"]["ms"] == pytest.approx(result["spans"]["bot:step"]["total_ms"])
+    kinds = {name: parts[f"bot:{name}"]["kind"] for name in ("on_fill", "report", "retrain")}
+    assert kinds == {"on_fill": "handler", "report": "handler", "retrain": "thread"}
+    assert parts["bot:report"]["overlapping_ms"] > parts["bot:report"]["ms"]
+    assert parts["bot:on_fill"]["overlapping_ms"] < parts["bot:on_fill"]["ms"]
+    assert parts["bot:report"]["mostly_in"] == "bot:spin"
 
 
 def test_marks_need_no_flag(profile, tmp_path):

@@ -15,6 +15,7 @@ from tui.figures import percent, plain
 from tui.view import View
 from tui.widgets.chrome import Mode, trading_word
 from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
+from tui.widgets.program.run import outside_line
 from tui.widgets.program.words import label
 from tui.widgets.waiting import overload_line
 
@@ -27,7 +28,7 @@ class HeadlinePanel(Panel):
     """The last summary of the slowest cycles, and the state of the snapshot for which it was computed."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        sentence = _tour_line(view, width) or headline(view, self.mode, width)
+        sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
         bars = _bars(view, width) if height > 2 else ()
         return [sentence, self._tail_line(view, width), *bars, legend(LABEL_CELLS)]
 

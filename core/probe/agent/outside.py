@@ -1,0 +1,85 @@
+"""Finds out from samples what the program does outside its cycles: in handlers, other tasks and other threads."""
+
+from __future__ import annotations
+
+import sys
+from enum import Enum
+from time import perf_counter_ns as now_ns
+
+from .watch import ThreadLog, _cpu_ns
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from typing import Any
+
+ROWS_MAX = 2_000
+ROWS_SENT = 100
+RUNNING_SHARE_MIN = 0.25
+"""A thread counts as computing from this share of a processor, which leaves room for a busy machine."""
+
+
+class Activity(str, Enum):
+    HANDLER = "handler"
+    """A function in the cycle's thread, which may be another task or greenlet."""
+    THREAD = "thread"
+    IDLE = "idle"
+
+
+class Outside:
+    def __init__(self, frames: list[list[Any]]) -> None:
+        """A stack is a tuple of indices into `frames`, which is `Sampler.rows`."""
+        self._frames = frames
+        self.loop: set[int] = set()
+        """The functions that call the cycle."""
+        self._totals: dict[tuple[Activity, str, str], list[float]] = {}
+        self._read_ns = 0
+        self._cpu_ns: dict[int, int] = {}
+        self._shares: dict[int, float] = {}
+
+    def read_clocks(self, threads: Iterable[int], logs: dict[int, ThreadLog]) -> None:
+        """Note the share of a processor that each thread has used since the last call. Only Linux reports it."""
+        known, before, start = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_ns, self._read_ns
+        natives = {key: getattr(logs.get(key) or known.get(key), "native_id", None) for key in threads}
+        self._read_ns, self._cpu_ns = now_ns(), {key: _cpu_ns(native) for key, native in natives.items() if native}
+        used = {key: ns - before[key] for key, ns in self._cpu_ns.items() if 0 <= before.get(key, -1) <= ns}
+        self._shares = {key: min(ns / (self._read_ns - start), 1.0) for key, ns in used.items()}
+
+    def add(self, stacks: dict[int, tuple[int, ...]], thread: int, is_running: bool, in_cycle: bool, ns: int) -> None:
+        """Count one sample, with the `stacks` that work for no cycle.
+
+        `thread` runs the cycles, and `is_running` says that it was interrupted while it computed.
+        """
+        free_ns, stack = 0.0 if in_cycle else ns, stacks.get(thread, ())
+        share = self._shares.get(thread, float(is_running))
+        is_own, names = self._names(stack)
+        # Without a function of its own, the loop computes only if it was interrupted or is inside a library.
+        is_library = bool(stack) and self._frames[stack[-1]][3] in ("library", "framework")
+        if is_own or (stack and not in_cycle and share >= RUNNING_SHARE_MIN and (is_running or is_library)):
+            self._count(Activity.HANDLER, names, free_ns, ns - free_ns, ns * (is_running or share))
+            free_ns = 0
+        for other, stack in stacks.items():
+            if other != thread and (busy_ns := ns * self._shares.get(other, 0.0)) and not self.loop.issuperset(stack):
+                alone_ns = min(busy_ns, free_ns)
+                self._count(Activity.THREAD, self._names(stack)[1], alone_ns, busy_ns - alone_ns, busy_ns)
+                free_ns -= alone_ns
+        self._count(Activity.IDLE, ("", ""), free_ns, 0, 0)
+
+    def _names(self, stack: tuple[int, ...]) -> tuple[bool, tuple[str, str]]:
+        """Return whether the user's code runs below the loop, and the outermost and innermost function that matter."""
+        rows = [self._frames[index] for index in stack if index not in self.loop]
+        own = [row[0] for row in rows if row[3] == "own" and not row[0].endswith(">")]
+        others = [row[0] for row in rows if row[3] in ("library", "framework")][:1]
+        names = own or others or [self._frames[index][0] for index in stack if index in self.loop][-1:] or ["?"]
+        return bool(own), (names[0], names[-1])
+
+    def _count(self, activity: Activity, names: tuple[str, str], *times_ns: float) -> None:
+        key = (activity, *names)
+        key = key if key in self._totals or len(self._totals) < ROWS_MAX else (activity, "?", "?")
+        self._totals[key] = [a + b for a, b in zip(self._totals.get(key, (0, 0, 0)), times_ns)]
+
+    def report(self) -> dict[str, Any]:
+        """Return the fields `rows` and `sampled_ns` of `core.profiling.messages.Run`."""
+        largest = sorted(self._totals.items(), key=lambda item: -item[1][0] - item[1][1])[:ROWS_SENT]
+        rows = [[*key, *map(int, times_ns)] for key, times_ns in largest]
+        return {"rows": rows, "sampled_ns": int(sum(times_ns[0] for times_ns in self._totals.values()))}
