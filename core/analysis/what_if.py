@@ -90,11 +90,11 @@ def is_sequential(tree: SpanTree, name: str) -> bool:
 
 
 def try_lines(result: TryResult, tree: SpanTree) -> list[str]:
-    """Return the report lines of a `--try`. If the function overlaps other spans, its overall gain is "unknown"."""
-    if is_sequential(tree, result.old):
+    """Return the report lines of a `--try`. If the function overlaps other spans, its overall gain is only a bound."""
+    if is_sequential(tree, result.old) or result.share is None:
         return result.lines()
-    unknown = "effect on total time unknown: the old function overlaps other stages; run an experiment to measure it"
-    return [unknown if line == result.total_words() else line for line in result.lines()]
+    bound = "; the change may be smaller, because it overlaps other stages: run an experiment to measure it"
+    return [line + bound * (line == result.total_words()) for line in result.lines()]
 
 
 def limit_without(table: SpanTable, names: Sequence[str]) -> Projection:

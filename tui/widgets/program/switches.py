@@ -125,7 +125,9 @@ def _speed_row(result: TryResult, tree: SpanTree, width: int) -> Row:
     if result.equal is None and result.not_compared:
         return (Part(f"    {plain(result.caveats()[0])}", "warning"),)
     speed = f"    {result.speed_words()}"
-    total = result.total_words().partition(";")[0] if is_sequential(tree, result.old) else ""
+    total = result.total_words().partition(";")[0]
+    if not is_sequential(tree, result.old):
+        total = total.partition(" (")[0].replace("total time", "total time at most") if result.share else ""
     total = next((each for each in (total, total.partition(" (")[0]) if len(speed) + 2 + len(each) <= width), "")
     return (Part(speed, SPEED_STYLES.get(result.speed, "muted")), Part(f"  {total}"))
 
