@@ -57,7 +57,7 @@ EVERYWHERE: Final[Rows] = (
 )
 
 DETAILS: Final[Rows] = (
-    ("a stage", "Its full name, file and line, its time in recent cycles, and its figures for each switch setting."),
+    ("a stage", "Its file, its slowest lines, its time in recent cycles, and its figures for each switch setting."),
     ("a slow cycle", "Every stage that ran in that cycle."),
     ("a try", "The first difference, the speed-up, and the calls that could not be compared."),
     ("an event", "The full text."),
@@ -77,7 +77,7 @@ TOUR: Final[Rows] = (
     ("Top", "each stage's share of the total time; the largest is highlighted"),
     ("Below", "the slowest cycles, and the result of each --try"),
     ("", ""),
-    ("↓ enter", "select a stage and show its file and line"),
+    ("↓ enter", "select a stage and show its slowest lines"),
     ("t … w", "let a tried function decide for real, or flip a switch"),
     ("a", "run an experiment: measure whether a switch helps"),
     ("1 2 5 6", "screens: monitor, compare, profile, cycle"),

@@ -245,7 +245,7 @@ async def _collect(
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
     figures = {"cycles": seen.cycles_total, "untimed_ms": summary.untimed_ms, "spans": summary.spans, "tries": results}
     figures |= {"slow_cycles": slow_cycles_json(seen.tracer.traced), "notes": result_notes(summary, tries)}
-    write_json(file, figures | {"run": [asdict(part) for part in status.run]})
+    write_json(file, figures | {"run": list(map(asdict, status.run)), "sampled_lines": list(map(asdict, status.lines))})
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_total, console)

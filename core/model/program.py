@@ -73,6 +73,19 @@ class RunPart:
 
 
 @dataclass(frozen=True, slots=True)
+class SampledLine:
+    """What stack samples found on one line of a stage, or of the cycle's function."""
+
+    stage: str
+    line: int
+    """0 if the line is unknown."""
+    call: str
+    """The untimed function that the line was calling, such as a library's or a generator; empty if there was none."""
+    share: float
+    """The share of the stage's own time; for the cycle's function, of the untimed time."""
+
+
+@dataclass(frozen=True, slots=True)
 class ProgramStatus:
     """Everything about a program that is not in its cycle records."""
 
@@ -100,6 +113,8 @@ class ProgramStatus:
     """A sentence that says, from stack samples, where the time outside all spans went; empty if there is little."""
     run: tuple[RunPart, ...] = ()
     """The parts of the whole run, the largest first; empty before the first cycle."""
+    lines: tuple[SampledLine, ...] = ()
+    """The lines with the most time in the whole run, the largest first."""
 
     @property
     def outcome(self) -> str:

@@ -24,7 +24,7 @@ import psutil
 
 from core.client.pushes import EVENTS_KEPT
 from core.client.source import program_snapshot
-from core.model.program import ProgramState, ProgramStatus, RunPart
+from core.model.program import ProgramState, ProgramStatus, RunPart, SampledLine
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
 from core.model.toggles import Toggles
 from core.probe.agent.spans import Role, State
@@ -71,6 +71,7 @@ class Collector:
         """The `warnings` about names that may be mistyped, or whose module is yet to be imported."""
         self._untimed_note = ""
         self._run_parts: tuple[RunPart, ...] = ()
+        self._lines: tuple[SampledLine, ...] = ()
         self._recording_mb_max = recording_mb_max
         self._file = ProgramFile(mask_command(plan.command))
         self._is_detached = self._is_finished = False
@@ -223,7 +224,8 @@ class Collector:
         is_due = has_ended or age_s > SUGGEST_AFTER_S
         waiting = [f"Waiting for the first call of {named}."] * (is_named and not has_ended)
         self.notes = waiting or (seen.suggestions() if is_due and not errors and not is_named else [])
-        self._untimed_note, self._run_parts = self._explain_untimed(), seen.run_parts()
+        self._run_parts = seen.run_parts()
+        self._explain_stages()
         errors, warnings = list(map(mask_text, errors)), list(map(mask_text, warnings))
         for severity, texts in ((Severity.ERROR, errors), (Severity.WARNING, warnings)):
             for text in texts:
@@ -234,13 +236,15 @@ class Collector:
             self._tell(Severity.INFO, text)
         self._removals_told = len(seen.removed)
 
-    def _explain_untimed(self) -> str:
+    def _explain_stages(self) -> None:
         seen = self.observation
         spans = seen.program.spans.values() if seen.program and seen.cycles else ()
-        if not spans or any(span.role == Role.MARKED for span in spans):  # A sample does not show which block is open.
-            return ""
+        if any(span.role == Role.MARKED for span in spans):  # A sample does not show which block is open.
+            spans = ()
         stages = {span.name for span in spans if span.state == State.TIMED}
-        return untimed_sentence(seen.samples.outside_stages(stages), seen.samples.inside.total())
+        self._lines, self._untimed_note = seen.samples.lines(stages), ""
+        if stages:
+            self._untimed_note = untimed_sentence(seen.samples.outside_stages(stages), seen.samples.inside.total())
 
     def _end_at_limit(self) -> None:
         """Interrupt the program once it has run `--cycles`; terminate it if that does not end it."""
@@ -293,6 +297,7 @@ class Collector:
             tuple(self.errors),
             self._untimed_note,
             self._run_parts,
+            self._lines,
         )
 
     def snapshot(self) -> SwarmSnapshot:

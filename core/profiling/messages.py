@@ -139,12 +139,23 @@ class Stack:
 
 
 @dataclass(frozen=True, slots=True)
+class Spot:
+    """A line of a timed function, in which samples found no further timed function."""
+
+    function: Frame
+    line: int
+    """0 if the samples were taken after the line had been left."""
+    callee: Frame | None
+
+
+@dataclass(frozen=True, slots=True)
 class Samples:
     """A probe's message with `count` stack samples over `ns` ns. Once a cycle has begun, only cycles are sampled."""
 
     stacks: tuple[Stack, ...]
     count: int
     ns: int
+    spots_ns: tuple[tuple[Spot, int], ...] = ()
 
 
 class OutsideRow(msgspec.Struct, frozen=True, array_like=True):
@@ -227,6 +238,7 @@ class _Samples(msgspec.Struct):
     stacks: list[tuple[bool, list[Count], Count, Count, Count]]
     count: Count
     ns: Count
+    spots: list[list[Count]] = []
 
 
 def near_matches(name: str, known: list[str]) -> tuple[str, ...]:
@@ -337,7 +349,11 @@ class Decoder:
             for inside, indices, count, seen_ns, weight_ns in samples.stacks
             if indices
         )
-        return Samples(tuple(stacks), samples.count, samples.ns)
+        spots = (
+            (Spot(self.frames[function], line, self.frames[callee[0]] if callee else None), ns)
+            for ns, function, line, *callee in samples.spots
+        )
+        return Samples(tuple(stacks), samples.count, samples.ns, tuple(spots))
 
     def _cycles(self, numbers: NDArray[np.int64], clock_ns: int) -> Iterator[Cycle]:
         at = 0

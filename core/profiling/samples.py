@@ -8,11 +8,16 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from core.model.loop import span_name
+from core.model.program import SampledLine
 from core.profiling import messages
 from core.runtime.plain_text import plain
 from core.tracing.stacks import SEPARATOR
 
 STACKS_MAX: Final = 20_000
+LINES_MAX: Final = 40
+LINE_SHARE_MIN: Final = 0.003
+"""A line is reported from this share of all cycle time."""
 _TOP: Final = SEPARATOR.join(("program", "<thread>", "0"))
 """An artificial root frame, because pyinstrument needs a single frame above all others."""
 
@@ -26,8 +31,12 @@ class SampleTotals:
     def __init__(self) -> None:
         self.inside: Counter[tuple[messages.Frame, ...]] = Counter()
         self.outside: Counter[tuple[messages.Frame, ...]] = Counter()
+        self._spots: Counter[messages.Spot] = Counter()
 
     def add(self, samples: messages.Samples) -> None:
+        for spot, ns in samples.spots_ns:
+            if spot in self._spots or len(self._spots) < STACKS_MAX:
+                self._spots[spot] += ns
         for stack in samples.stacks:
             totals, frames = self.inside if stack.inside else self.outside, stack.frames
             # If the table is full, attribute a new stack to its longest known prefix.
@@ -39,6 +48,21 @@ class SampleTotals:
     def stacks(self) -> Stacks:
         """Return a copy of the samples taken inside cycles or, if there are none, of all other samples."""
         return dict(self.inside or self.outside)
+
+    def lines(self, stages: Collection[str]) -> tuple[SampledLine, ...]:
+        """Return the lines of `stages` with the most own time, the largest first."""
+        spots: Counter[tuple[str, int, str]] = Counter()
+        totals: Counter[str] = Counter()
+        for spot, ns in self._spots.items():
+            name, callee = spot.function.name, spot.callee.name if spot.callee else ""
+            if name in stages and (callee not in stages or callee == name):  # The callee may have become a stage since.
+                spots[name, spot.line, callee] += ns
+                totals[name] += ns
+        return tuple(
+            SampledLine(span_name(name), line, callee and span_name(callee), ns / totals[name])
+            for (name, line, callee), ns in spots.most_common(LINES_MAX)
+            if ns > LINE_SHARE_MIN * totals.total()
+        )
 
     def outside_stages(self, stages: Collection[str]) -> Counter[str]:
         """Return the sampled cycle time outside all `stages`, in ns, keyed by the function that the cycle called.

@@ -16,7 +16,7 @@ from textual.content import Content
 
 from core.client.alerts import alerts
 from core.model.loop import Span, SpanTree
-from core.model.program import OpenSpan, ProgramState, RunKind, RunPart
+from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine
 from core.model.toggles import BASELINE, OwnSwitch, pressed
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
@@ -222,6 +222,23 @@ def test_the_page_of_the_untimed_time_says_where_the_samples_put_it():
     assert "90 % in queue:Queue.get" in text_of(stage_rows(view_of(program), 80, "untimed"))
 
 
+def test_the_page_of_a_stage_shows_its_lines_and_the_calls_below_them(tmp_path):
+    file = tmp_path / "bot.py"
+    file.write_text("import os\ndef score(frame):\n    for row in frame.iterrows():\n        pass\n", encoding="utf-8")
+    program = FakeProgram().advance(12)
+    program.grow(Span("bot:score", PROCESS, file=str(file), line=2))
+    shares = ((3, "pandas.core.frame:DataFrame.iterrows", 0.8), (3, "", 0.05), (4, "", 0.1), (0, "", 0.05))
+    program.change(lines=tuple(SampledLine("bot:score", *each) for each in shares))
+    lines = [" ".join(line.split()) for line in text_of(stage_rows(view_of(program), 80, "bot:score")).split("\n")]
+    assert lines[lines.index("Sampled shares of the own time of score:") + 1 :][:5] == [
+        "2 def score(frame):",
+        "85% 3 for row in frame.iterrows():",
+        "└ 80% in pandas.core.frame:DataFrame.iterrows",
+        "10% 4 pass",
+        "5% (stretches too short to tell the line)",
+    ]
+
+
 @pytest.mark.parametrize("is_waiting", [False, True])
 def test_a_handler_that_computes_for_longer_than_the_cycles_is_the_headline(is_waiting):
     program = FakeProgram().advance(12)
@@ -281,8 +298,8 @@ def test_a_long_name_loses_its_module_before_its_function(width, text):
     assert label(ANALYZE, width) == text
 
 
-def test_a_try_of_an_overlapping_function_has_no_figure_for_the_total_time():
+def test_a_try_of_an_overlapping_function_gives_the_total_time_as_a_bound():
     program = FakeProgram().advance(12)
     assert "total time −52.8 %" in text_of(try_rows(view_of(program), 200, WMA))
     program.grow(replace(program.status.loop.spans[ANALYZE], overlaps=True))
-    assert "effect on total time unknown" in text_of(try_rows(view_of(program), 200, WMA))
+    assert re.search("total time −52.8 %.*the change may be smaller", text_of(try_rows(view_of(program), 200, WMA)))

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
+import linecache
+from pathlib import Path
 from typing import Final
 
 from core.analysis.rhythm import counted_cycles
 from core.analysis.statistics import SpanTable, span_table
 from core.analysis.what_if import amdahl, is_sequential, shares, try_lines
-from core.model.loop import UNTIMED, function_of
+from core.model.loop import UNTIMED, Span, function_of
 from core.model.records import CycleRecord
 from core.model.tries import NOT_A_SANDBOX, TryResult
+from core.runtime.masking import mask_text
 from core.runtime.plain_text import duration
-from tui.figures import clock, percent
+from tui.figures import clock, percent, plain
 from tui.pages.span import SETTINGS_SHOWN, SPARK_LINES
 from tui.view import View
 from tui.widgets.panel import Part, Row
 from tui.widgets.program.cycles import curve
 from tui.widgets.program.stages import NAME_CELLS_MAX, ranked_tree
 from tui.widgets.program.switches import SPEED_STYLES, entries, equality_style
-from tui.widgets.program.words import name_cell, running_for, wrapped
+from tui.widgets.program.words import label, name_cell, running_for, wrapped
 from tui.widgets.spans import bar
 
+CONTEXT_LINES: Final = 2
 _UNTIMED: Final = (
     "The time of a cycle that no stage covers. To split it up, move its parts into functions of your own, or name "
     "more stages with --span."
@@ -51,6 +55,8 @@ def stage_rows(view: View, width: int, name: str) -> list[Row]:
     if since := running_for(view.snapshot).get(name):
         rows += wrapped(f"▶ It has been running for {since}.", width, "warning")
     rows += [(), *_cost(view.table, name, width)]
+    if name in tree or name == UNTIMED:
+        rows += _source(view, tree[tree.root if name == UNTIMED else name], width)
     lines, caption = curve(view.snapshot.cycles, name, width, SPARK_LINES)
     if lines:
         rows += [(), *lines, (Part(caption, "muted"),)]
@@ -58,6 +64,31 @@ def stage_rows(view: View, width: int, name: str) -> list[Row]:
     for entry in entries(view.snapshot):
         if entry.result is not None and entry.name == name:
             rows += [(), *wrapped(f"Tried: {entry.result.new}", width, "strong"), *_findings(view, entry.result, width)]
+    return rows
+
+
+def _source(view: View, span: Span, width: int) -> list[Row]:
+    """Return the sampled lines of a function among their neighbours, each with its share and the calls below it."""
+    sampled = [each for each in view.snapshot.program.lines if each.stage == span.name] if view.snapshot.program else []
+    if not sampled:
+        return []
+    # The program names the file, so it may be anything.
+    is_source = span.file.endswith(".py") and Path(span.file).is_file()
+    texts = [text.expandtabs(4).rstrip() for text in linecache.getlines(span.file)] if is_source else []
+    hot = {each.line for each in sampled}
+    near = {line - back for line in hot for back in range(CONTEXT_LINES + 1) if line - back >= span.line}
+    numbers = sorted(hot | near, key=lambda number: (not number, number))
+    source = {number: texts[number - 1] for number in numbers if 0 < number <= len(texts)}
+    indent = min((len(text) - len(text.lstrip()) for text in source.values() if text), default=0)
+    rows = [(), *wrapped(f"Sampled shares of the own time of {function_of(span.name)}:", width, "muted")]
+    for number in numbers:
+        here = [each for each in sampled if each.line == number]
+        share = percent(sum(each.share for each in here)) if here else ""
+        text = plain(mask_text(source.get(number, "")[indent:])) if number else "(stretches too short to tell the line)"
+        style = "largest" if number == sampled[0].line else "plain" if here else "muted"
+        rows.append((Part(f"{share:>5}", style), Part(f"{number or '':>6}  ", "muted"), Part(text, style)))
+        calls = (f"{'':>13}└ {percent(each.share)} in {label(each.call, width - 23)}" for each in here if each.call)
+        rows += [(Part(text, "accent"),) for text in calls]
     return rows
 
 

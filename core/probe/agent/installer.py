@@ -15,7 +15,7 @@ from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_
 from .recording import Recorder
 from .rewriting import with_block
 from .spans import Role, Span, State
-from .wrappers import CARRIERS, StageBlock, wrapper_for
+from .wrappers import CARRIERS, StageBlock, carry_greenlets, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -82,6 +82,8 @@ class Installer:
             watcher.stop()
         if hook is not None and self._config["find"]:
             self._time_callees(hook.function, args)
+        if "gevent" in sys.modules and not self._recorder.begun:
+            carry_greenlets(sys.modules["gevent"], self._recorder)
 
     # Functions that are requested by name
 

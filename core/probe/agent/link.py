@@ -13,7 +13,8 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
               m times (node, count, ns) for the calls beyond INTERVALS_MAX
     progress  open: [span, ns so far]; background: [span, count, ns]
     samples   frames: [name, file, line, origin, timeable, shared] for each new frame; ns; count;
-              stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns]
+              stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns];
+              spots: [ns, innermost timed frame, its line or 0, the frame that it calls, if any]
     run       run_ns, start_up_ns, cycles_ns, rows, sampled_ns: see `core.profiling.messages.Run`
     evidence  cycles, readings, intervals, clock_ns: see `core.profiling.messages.Evidence`
     try       index, report
@@ -141,7 +142,7 @@ class Reporter:
         if len(link.unsent) > UNSENT_BYTES_MAX:  # The listener is stopped or slow.
             recorder.dropped += len(cycles)
             cycles = []
-            sampler.stacks.clear()
+            sampler.stacks, sampler.spots = {}, {}
             sampler.count = sampler.ns = 0
             if not last:
                 return
@@ -166,7 +167,9 @@ class Reporter:
             link.put("evidence", cycles=watched, readings=readings, intervals=intervals, clock_ns=time_ns() - now_ns())
         if sampler.stacks:
             stacks = [[inside, stack, *totals] for (inside, stack), totals in sampler.stacks.items()]
-            link.put("samples", frames=sampler.rows[self._frames :], stacks=stacks, count=sampler.count, ns=sampler.ns)
+            frames, spots = sampler.rows[self._frames :], [[ns, *spot] for spot, ns in sampler.spots.items()]
+            link.put("samples", frames=frames, stacks=stacks, spots=spots, count=sampler.count, ns=sampler.ns)
+            sampler.spots = {}
             self._frames, sampler.stacks, sampler.count, sampler.ns = len(sampler.rows), {}, 0, 0
         if recorder.clock.first_cycle_ns and (last or now > self._run_due_ns):
             self._put_run()

@@ -24,7 +24,7 @@ NEVER_NS = 1 << 62
 Chain = namedtuple("Chain", "places spans is_inside")
 """The stack of a thread or task. It holds no frame, which would keep the program's variables alive.
 
-`places` are the code and the globals of each frame, outermost first. If the stack works for a cycle (`is_inside`), it
+`places` are the code, globals and line of each frame, outermost first. If the stack works for a cycle (`is_inside`), it
 begins at the cycle's frame, or continues `spans`: the cycle and the stages that handed the work over.
 """
 
@@ -32,7 +32,7 @@ begins at the cycle's frame, or continues `spans`: the cycle and the stages that
 def chain_of(frames: list[FrameType], cycles: Collection[Cycle], call: Call | None) -> Chain:
     """Describe `frames`, outermost first. `call` is the call for which they work, if they are not the cycle's own."""
     marked = [cycle.frame for cycle in cycles]
-    places = [(frame.f_code, frame.f_globals) for frame in frames]
+    places = [(frame.f_code, frame.f_globals, frame.f_lineno or 0) for frame in frames]
     for index, frame in enumerate(frames):
         if frame in marked or places[index][0].co_name == "whole_cycle":
             return Chain(places[index:], (), True)
@@ -65,7 +65,10 @@ class Points:
     def take(self, depth: int) -> None:
         """Sample the calling thread's stack without its innermost `depth` frames, not counting this method's."""
         frames = stack_from(sys._getframe(1))[depth:]
-        self.add(chain_of(frames[::-1], list(self._cycles), get_call()))
+        chain = chain_of(frames[::-1], list(self._cycles), get_call())
+        # The sample fell due on some earlier line of the innermost function.
+        chain.places[-1:] = [(code, namespace, 0) for code, namespace, _ in chain.places[-1:]]
+        self.add(chain)
 
     def add(self, chain: Chain) -> None:
         if claimed_ns := self.claim_ns(now := now_ns()):

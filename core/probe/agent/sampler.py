@@ -13,7 +13,7 @@ from .lookup import STDLIB, layers_of, members_of, module_names, name_of, refusa
 from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
-from .spans import CURRENT_CALL, Cycle, Role
+from .spans import CURRENT_CALL, Cycle, Role, State
 from .stacks import attribute, stack_from, top_frames
 
 TYPE_CHECKING = False
@@ -23,8 +23,9 @@ if TYPE_CHECKING:
 
     from .lookup import Namespace
 
-    Stack = tuple[bool, tuple[int, ...], bool]
-    """Whether the stack works for a cycle, its indices into `Sampler.rows`, and whether it is busy."""
+    Place = tuple[CodeType, Namespace, int]
+    Stack = tuple[bool, tuple[int, ...], bool, tuple[int, ...]]
+    """Whether the stack works for a cycle, its indices into `Sampler.rows`, whether it is busy, and its `_spot`."""
 
 COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
@@ -54,16 +55,18 @@ class Sampler:
         self.targets: dict[str, Any] = {}
         """The functions seen so far that can be timed, by name."""
         self.stacks: dict[tuple[bool, tuple[int, ...]], list[int]] = {}
+        self.spots: dict[tuple[int, ...], int] = {}
+        """The time of each `_spot`."""
         self.count = 0
         self.ns = 0
         self.fine_until = 0
         self.seeding_until = 0
         self.outside = Outside(self.rows)
-        self._loop_places: list[tuple[CodeType, Namespace]] = []
+        self._loop_places: list[Place] = []
 
     def note_loop(self) -> None:
         """Remember the callers of a cycle that is about to begin in this thread."""
-        self._loop_places += [(frame.f_code, frame.f_globals) for frame in stack_from(sys._getframe())]
+        self._loop_places += [(frame.f_code, frame.f_globals, 0) for frame in stack_from(sys._getframe())]
 
     def begin_seeding(self) -> None:
         """Sample at the high rate for `FIRST_FINE_NS`, and time each function that the cycle is seen to call."""
@@ -104,7 +107,7 @@ class Sampler:
         def count(stacks: dict[int, Stack], waiting: list[Stack], ns: int, at: int, is_open: bool, runs: bool) -> None:
             self._count([*stacks.values(), *waiting], ns)
             if 0 < recorder.clock.first_cycle_ns < at:
-                others = {thread: stack for thread, (is_inside, stack, _) in stacks.items() if not is_inside}
+                others = {thread: stack for thread, (is_inside, stack, *_) in stacks.items() if not is_inside}
                 is_open |= cycle_thread in stacks and cycle_thread not in others
                 outside.add(others, cycle_thread, runs, is_open, ns)
 
@@ -117,7 +120,7 @@ class Sampler:
     def _count(self, stacks: list[Stack], elapsed_ns: int) -> None:
         """Add one sample, which has a stack for each thread and waiting asyncio task."""
         stacks = [each for each in stacks if each[1] and (each[0] or each[2] or not self._recorder.begun)]
-        has_cycle = any(inside for inside, _, _ in stacks)
+        has_cycle = any(each[0] for each in stacks)
         if self._recorder.begun and not has_cycle:
             return
         self.count += 1
@@ -132,6 +135,8 @@ class Sampler:
             totals[0] += 1
             totals[1] += elapsed_ns
             totals[2] += elapsed_ns // len(weighted) if each in weighted else 0
+            if each[3] and each in weighted:
+                self.spots[each[3]] = self.spots.get(each[3], 0) + elapsed_ns // len(weighted)
 
     def _time_first_callee(self, stack: tuple[int, ...]) -> None:
         """Start timing the outermost user function below the cycle in `stack`.
@@ -167,7 +172,19 @@ class Sampler:
         if chain.spans and (stack or not chain.places):
             above = tuple(self._index(span.name, span.file, span.line, "own", True) for span in chain.spans)
             stack = tuple(dict.fromkeys(above + stack))
-        return chain.is_inside, stack, is_busy
+        return chain.is_inside, stack, is_busy, self._spot(chain.places) if chain.is_inside and stack else ()
+
+    def _spot(self, places: list[Place]) -> tuple[int, ...]:
+        """Return the innermost timed function of a stack, its line, and the function that it calls there, if any."""
+        callee: tuple[int, ...] = ()
+        for code, _, line in reversed(places):
+            index = self.by_code.get(id(code), (code, -1))[1]
+            if index >= 0 and not code.co_name.endswith(("comp>", "<genexpr>")):
+                span = self._recorder.spans.get(self.rows[index][0])
+                if span is not None and span.state is State.TIMED:
+                    return (index, line, *callee)
+                callee = (index,)
+        return ()
 
     def _waiting_tasks(self, loop: Any, cycles: list[Cycle]) -> Iterator[Chain]:
         for task in list(sys.modules["asyncio"].all_tasks(loop))[:TASKS_MAX]:
@@ -183,9 +200,9 @@ class Sampler:
             context = task.get_context() if hasattr(task, "get_context") else contexts[0] if contexts else {}
             yield chain_of(frames, cycles, context.get(CURRENT_CALL))
 
-    def _indices(self, places: list[tuple[CodeType, Namespace]], below_stdlib: bool) -> tuple[int, ...]:
+    def _indices(self, places: list[Place], below_stdlib: bool) -> tuple[int, ...]:
         indices: list[int] = []
-        for code, namespace in places:
+        for code, namespace, _ in places:
             index = (self.by_code.get(id(code)) or self._describe(code, namespace))[1]
             if index == -2:
                 return ()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from _thread import get_ident as thread_id
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from functools import partial
 from time import perf_counter_ns as now_ns
 from time import thread_time_ns
@@ -302,6 +302,19 @@ def _carrying_start(start: Function, recorder: Recorder) -> Function:
         return start(thread)
 
     return carrying
+
+
+def carry_greenlets(gevent: Any, recorder: Recorder) -> None:
+    """Record the spans of each greenlet that a cycle starts under the current node of the call tree."""
+
+    def on_start(greenlet: Any) -> None:
+        inside = get_call()
+        if inside.cycle.is_open and greenlet.gr_context is None:  # A greenlet otherwise begins with an empty context.
+            context = Context()
+            context.run(set_call, Call(inside, inside.cycle, recorder.position(inside), None, 0))
+            greenlet.gr_context = context
+
+    gevent.Greenlet.add_spawn_callback(on_start)
 
 
 CARRIERS = {

@@ -157,7 +157,15 @@ def _experiment(state: ExperimentState) -> str:
 def _code(report: ProgramReport) -> Section:
     tree = report.table.tree
     spans = (tree[name] for name in (*(stage.name for stage in report.ranking), tree.root) if name in tree)
-    items = tuple(f"{span.name} is at {span.file}:{span.line}" for span in spans if span.file)
+    hottest = {
+        each.stage: f"; samples put {each.share:.0%} of its own time on line {each.line}"
+        + f", in {each.call}" * bool(each.call)
+        for each in reversed(report.run.program.lines)
+        if each.line
+    }
+    items = tuple(
+        f"{span.name} is at {span.file}:{span.line}{hottest.get(span.name, '')}" for span in spans if span.file
+    )
     return Section("Where the code is", (Items(items),) if items else ())
 
 

@@ -137,6 +137,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
             "heavy_cycles": None if report.heavy is None else asdict(report.heavy),
         },
         "run": [asdict(part) for part in program.run],
+        "sampled_lines": [asdict(line) for line in program.lines],
         "ranking": [_stage(report, stage) for stage in report.ranking],
         "slowest_cycles": [
             {

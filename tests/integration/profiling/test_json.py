@@ -30,7 +30,7 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
     spans = ("--span", "bot:fetch", "--span", "bot:score", "--span", "bot:unused")
     assert profile(*CYCLE, *spans, "--", *bot) == (3, "out\n", "err\n")
     result = result_in(tmp_path)
-    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes", "run"]
+    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes", "run", "sampled_lines"]
     assert (result["cycles"], result["tries"]) == (5, [])
     counts = {name: span["count"] for name, span in result["spans"].items()}
     assert counts == {"bot:Bot.step": 5, "bot:fetch": 5, "bot:score": 10, "bot:unused": 0}
@@ -68,8 +68,8 @@ def test_a_program_without_python_is_explained(profile, tmp_path):
     code, output, errors = profile("--", "echo", "hello")
     assert (code, output) == (2, "hello\n")
     assert "the probe has not entered the program" in errors
-    empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": [], "run": []}
-    assert result_in(tmp_path) == empty
+    empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": []}
+    assert result_in(tmp_path) == empty | {"run": [], "sampled_lines": []}
 
 
 def test_the_cycles_of_a_script_that_restarts_its_bot_are_added_up(profile, tmp_path):
@@ -118,6 +118,14 @@ def test_the_time_outside_cycles_is_named(profile, tmp_path):
     assert parts["bot:report"]["overlapping_ms"] > parts["bot:report"]["ms"]
     assert parts["bot:on_fill"]["overlapping_ms"] < parts["bot:on_fill"]["ms"]
     assert parts["bot:report"]["mostly_in"] == "bot:spin"
+
+
+def test_a_slow_generator_is_named_with_the_line_that_consumes_it(profile, tmp_path):
+    ending = "def features():\n    time.sleep(0.3)\n    yield\ndef step():\n    unused()\n    list(features())\nstep()"
+    assert profile("--cycle", "bot:step", "--", *write_bot(tmp_path, ending)) == (0, "", "")
+    first, source = result_in(tmp_path)["sampled_lines"][0], (tmp_path / "bot.py").read_text(encoding="utf-8")
+    assert (first["stage"], first["call"]) == ("bot:step", "bot:features")
+    assert source.splitlines()[first["line"] - 1] == "    list(features())"
 
 
 def test_marks_need_no_flag(profile, tmp_path):

@@ -217,6 +217,29 @@ def test_work_belongs_to_the_cycle_that_started_it_until_that_cycle_ends(tmp_pat
     assert counts == {"bot:step": 0, "bot:work": 2, "bot:fan_out": 0, "bot:outlives": 0}
 
 
+def test_a_greenlet_belongs_to_the_cycle_that_started_it(tmp_path: Path) -> None:
+    """gevent is not among the test's dependencies, so this imitates the part of it that the probe uses."""
+    gevent = """
+        import contextvars
+        class Greenlet:
+            gr_context, callbacks = None, []
+            add_spawn_callback = callbacks.append
+            def __init__(self, function):
+                for callback in self.callbacks: callback(self)
+                self.join = lambda: (self.gr_context or contextvars.Context()).run(function)
+    """
+    write(tmp_path, gevent=gevent)
+    source = """
+        from gevent import Greenlet
+        def fetch(): pass
+        earlier = Greenlet(fetch)
+        def step(): Greenlet(fetch).join(); earlier.join()
+        step()
+    """
+    probed = run(tmp_path, source, "bot:fetch")
+    assert probed.calls(probed.cycles[0]) == {">fetch": 1}
+
+
 def test_a_cycle_that_schedules_the_next_one_does_not_contain_it(tmp_path: Path) -> None:
     source = """
         import asyncio
