@@ -68,7 +68,7 @@ def name_errors(plan: Plan, spans: Iterable[messages.Span]) -> list[str]:
             verdict = "was not found" if span.state == State.MISSING else "cannot be timed"
             near = f"; did you mean {', '.join(span.near)}?" if span.near else ""
             if not near and span.never_imported:
-                near = "; check the module's name, and note that child processes of a Python program are not profiled"
+                near = "; check the module's name"
             errors.append(one_sentence(f"{flags[span.name]} {span.name} {verdict}: {span.reason}{near}"))
     return errors
 

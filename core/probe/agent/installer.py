@@ -52,7 +52,7 @@ class Installer:
             recorder.spans[name].trials.append(index)
             recorder.switch_names.append(name)
 
-    def watch_imports(self) -> None:
+    def watch_imports(self, main_module: str) -> None:
         modules, get_code = {span.name.partition(":")[0] for span in self._requested}, SourceFileLoader.get_code
 
         # Programs that load files past `sys.meta_path` still come through here. Unlike a wrapper of `exec_module`,
@@ -69,7 +69,7 @@ class Installer:
             return code
 
         SourceFileLoader.get_code = watched_get_code  # type: ignore[method-assign, assignment]
-        _Watcher.expect("__main__", self, self._recorder)
+        _Watcher.expect(main_module, self, self._recorder)
 
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
         self._patient_until = now_ns() + IMPORT_WAIT_NS[1]
@@ -283,7 +283,7 @@ class Installer:
     def origin(self, file: str, namespace: Namespace) -> str:
         """Return whose code this is: "own", "framework" (the package that runs the cycle), "library" or "stdlib"."""
         module = str(namespace.get("__name__"))
-        if module == "__main__":
+        if module in lookup.MAIN_MODULES:
             return "own"
         if module.partition(".")[0] in self._frameworks:
             return "framework"

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 STDLIB = os.path.dirname(os.__file__) + os.sep
 ABSENT = object()
+MAIN_MODULES = ("__main__", "__mp_main__")
+"""The script's module, and its name in a process that `multiprocessing` has spawned."""
 _main_names = ["__main__"]
 
 
@@ -95,7 +97,8 @@ def module_names(namespace: Namespace) -> list[str]:
     The last name is the one to display, such as `bot` for the main module of `python bot.py`.
     """
     names = [str(namespace.get("__name__"))]
-    if names == ["__main__"]:
+    if names[0] in MAIN_MODULES:
+        names = ["__main__"]
         file = str(namespace.get("__file__"))
         if file.endswith(".py"):
             parts = os.path.abspath(file)[:-3].split(os.sep)

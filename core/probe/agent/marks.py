@@ -107,7 +107,7 @@ class _CycleMark(Mark):
     __slots__ = ()
 
     def __enter__(self) -> None:
-        if not recorder.active:
+        if not recorder.active and not recorder.is_dormant:
             return
         if recorder.in_cycle():
             self._enter_again()

@@ -52,6 +52,12 @@ class Points:
         """Equals `next_ns` while the program's threads are to take samples, and is otherwise `NEVER_NS`."""
         self.taken: deque[tuple[int, int, Chain, int, bool]] = deque(maxlen=2_000)
         """The time that each sample stands for, its thread, its stack, its time, and whether a cycle was open."""
+        self._seed = 1
+
+    def jitter(self) -> float:
+        """Return a random factor from 0.5 to 1.5, without touching the program's generators."""
+        self._seed = self._seed * 48_271 % 2_147_483_647
+        return 0.5 + self._seed / 2_147_483_647
 
     def claim_ns(self, now: int) -> int:
         """Return the time that a sample taken at `now` stands for, 0 if none is due, and schedule the next."""

@@ -22,7 +22,9 @@ from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
 from .spans import Role
+from .stacks import stack_from
 from .watch import TICK_S
+from .wrappers import CHILD_VARIABLE, with_probe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,8 +56,10 @@ class Probe:
         """Held while sending. The program's threads take it only at exit."""
         self.trial_module: Any = None
 
-    def start(self) -> None:
+    def start(self, is_child: bool, main_module: str) -> None:
         if not getattr(sys, "_is_gil_enabled", lambda: True)():
+            if is_child:
+                return
             link = Link(self.config["socket"])
             link.put("notice", text=FREE_THREADED)
             link.put("exit")
@@ -63,18 +67,23 @@ class Probe:
             os._exit(2)
         hide_exchanges()
         self.recorder.pid, self.recorder.on_first_cycle = os.getpid(), self.before_first_cycle
-        paths = [path for path in os.environ.pop("PYTHONPATH", "").split(os.pathsep) if path != FOLDER]
-        if paths:
-            os.environ["PYTHONPATH"] = os.pathsep.join(paths)
-        if self.config["tries"]:
+        self.recorder.is_dormant = is_child
+        if not is_child:
+            self.wake()
+        self.installer.resolve_all()
+        self.installer.watch_imports(main_module)
+        self.watch_exits()
+
+    def wake(self) -> None:
+        self.recorder.is_dormant = False
+        if self.config["tries"] and self.trial_module is None:
             self.trial_module = _load_package("_tradetui_trial", self.config["trial_file"])
         self.connect()
-        self.installer.resolve_all()
-        self.installer.watch_imports()
-        self.watch_exits()
         _thread.start_new_thread(self.run, ())
 
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
+        if self.recorder.is_dormant:
+            self.wake()
         if hook is not None and self.config["find"]:
             self.sampler.begin_seeding()
         self.scouts.search_soon()
@@ -90,9 +99,12 @@ class Probe:
 
         # Launchers such as `poetry run` replace themselves with the real program, which needs the probe too.
         def probed_execve(path: Any, argv: Any, env: Any) -> None:
-            if self.recorder.pid == os.getpid() and all(isinstance(name, str) for name in env):
-                paths = [FOLDER, env["PYTHONPATH"]] if env.get("PYTHONPATH") else [FOLDER]
-                env = {**env, "PYTHONPATH": os.pathsep.join(paths)}
+            if (
+                self.recorder.pid == os.getpid()
+                and not self.recorder.is_dormant
+                and all(isinstance(name, str) for name in env)
+            ):
+                env = with_probe(env)
                 with self.lock:
                     self.recorder.guarded(self.send)
             execve(path, argv, env)
@@ -105,13 +117,17 @@ class Probe:
 
     def before_fork(self) -> None:
         # Python 3.12 warns of forking with threads, and would count the probe's.
-        if sys.version_info >= (3, 12) and self.recorder.pid == os.getpid() and _thread._count() <= 1:
+        if sys.version_info >= (3, 12) and self.recorder.pid and not self.recorder.is_dormant and _thread._count() <= 1:
             import warnings
 
             warnings.filterwarnings("ignore", r"This process \(pid=\d+\) is multi-threaded", DeprecationWarning)
 
     def after_fork(self) -> None:
-        self.recorder.pid = 0
+        """A child that is forked before the first cycle may be the bot itself. Any later one is only a worker."""
+        recorder, modules = self.recorder, (each.f_globals.get("__name__") for each in stack_from(sys._getframe()))
+        recorder.is_dormant = bool(recorder.pid) and not recorder.begun and "_tradetui_trial" not in modules
+        recorder.pid, self.lock = os.getpid() * recorder.is_dormant, _thread.allocate_lock()
+        recorder.watch.forget_watchdog()
         self.disconnect()
 
     def connect(self) -> None:
@@ -277,18 +293,31 @@ class _Importer:
             vars(module).update(cycle=marks.cycle, span=marks.span, switch=marks.switch)
 
 
-def _start() -> None:
+def _start(is_child: bool, main_module: str) -> None:
     with open(os.path.join(FOLDER, "probe.json"), encoding="utf-8") as file:
-        Probe(marks.recorder, json.load(file)).start()
+        Probe(marks.recorder, json.load(file)).start(is_child, main_module)
+
+
+def _prepare_imports() -> None:
+    sys.path[:] = [path for path in sys.path if path != FOLDER]
+    sys.meta_path.append(_Importer())
+
+
+def enter_child() -> None:
+    """Start a dormant probe in a process that `multiprocessing` has spawned."""
+    _prepare_imports()
+    marks.recorder.guarded(_start, True, "__mp_main__")
 
 
 def enter_program() -> None:
     """Start the probe, then import the user's `sitecustomize`, if any, which the probe's file of that name shadows."""
-    sys.path[:] = [path for path in sys.path if path != FOLDER]
-    sys.meta_path.append(_Importer())
-    # A subinterpreter comes here too, but the first start has removed the folder from the variable.
-    if FOLDER in os.environ.get("PYTHONPATH", "").split(os.pathsep):
-        marks.recorder.guarded(_start)
+    _prepare_imports()
+    paths = os.environ.get("PYTHONPATH", "").split(os.pathsep)
+    if FOLDER in paths:  # A subinterpreter comes here too, after the folder has been removed.
+        del os.environ["PYTHONPATH"]
+        if others := [path for path in paths if path != FOLDER]:
+            os.environ["PYTHONPATH"] = os.pathsep.join(others)
+        marks.recorder.guarded(_start, bool(os.environ.pop(CHILD_VARIABLE, "")), "__main__")
     ours = sys.modules.pop("sitecustomize")
     try:
         __import__("sitecustomize")

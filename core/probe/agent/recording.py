@@ -58,6 +58,8 @@ class RunClock:
         """Since when at least one cycle has been open."""
         self.covered_ns = 0
         """The time until `opened_ns` in which at least one cycle was open, less `Recorder.skipped_ns`."""
+        self.period_ns = self.period_first = 0
+        """The time and the cycle at which the current rest and burst began."""
 
 
 class Recorder:
@@ -68,7 +70,9 @@ class Recorder:
 
     def __init__(self) -> None:
         self.pid = 0
-        """The id of this process while the probe runs in it; 0 after the probe's end and in a forked child."""
+        """The id of this process while the probe runs in it; 0 after the probe's end and in a forked worker."""
+        self.is_dormant = False
+        """Whether this is a child process in which the probe does nothing but wait for a first cycle."""
         self.active = False
         """Whether the probe is connected to `tradetui profile`."""
         self.timing = False
@@ -99,17 +103,9 @@ class Recorder:
         """The thread that is running a skipped cycle, or 0."""
         self.resting_switches = 0
         self._burst = FIRST_CYCLES
-        self._period_began = 0
-        self._period_first = 0
         self.watch = Watch(Places(lambda frame: (-1, "")), keeps_files=False)
         self.watched = WatchedCycles()
         self.clock = RunClock()
-        self._seed = 1
-
-    def jitter(self) -> float:
-        """Return a random factor from 0.5 to 1.5, without touching the program's generators."""
-        self._seed = self._seed * 48_271 % 2_147_483_647
-        return 0.5 + self._seed / 2_147_483_647
 
     def notice(self, text: str) -> None:
         if len(self.notices) < 50:
@@ -134,7 +130,8 @@ class Recorder:
     def wants(self, span: Span) -> bool:
         """Return whether the span's functions should be instrumented at the moment."""
         always = span.role in (Role.CYCLE, Role.INTERNAL) or bool(span.trials)
-        return span.state is State.TIMED and (self.active if always else self.timing)
+        is_awaited = self.is_dormant and span.role is Role.CYCLE
+        return span.state is State.TIMED and (is_awaited or (self.active if always else self.timing))
 
     def set_timing(self, timing: bool) -> None:
         self.timing = timing and self.active
@@ -240,7 +237,7 @@ class Recorder:
     def begin(self, span: Span, is_async: bool, hook: Hook | None = None, args: tuple[Any, ...] = ()) -> Call:
         if not span.has_cycled:
             span.has_cycled = True
-            self._period_began = self._period_began or now_ns()
+            self.clock.period_ns = self.clock.period_ns or now_ns()
             self.guarded(self.on_first_cycle, hook, args)
         if now_ns() >= self.points.due_ns:
             self.points.take(2 if hook else 1)
@@ -332,13 +329,13 @@ class Recorder:
     def _plan_rest(self, now: int) -> None:
         # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
         # cycle, so the bursts would miss exactly the slow cycles.
-        per_s = (self.begun - self._period_first) * 1e9 / max(now - self._period_began, 1)
-        self.rest = int(BURST_CYCLES * (per_s / TIMED_PER_S - 1) * self.jitter())
-        self._burst, self._period_first, self._period_began = BURST_CYCLES, self.begun, now
+        per_s = (self.begun - self.clock.period_first) * 1e9 / max(now - self.clock.period_ns, 1)
+        self.rest = int(BURST_CYCLES * (per_s / TIMED_PER_S - 1) * self.points.jitter())
+        self._burst, self.clock.period_first, self.clock.period_ns = BURST_CYCLES, self.begun, now
 
     def end_overdue_rest(self, now: int) -> None:
         """Resume timing early if the loop has slowed down. A fast loop is timed in bursts, with a rest between them."""
-        if self.rest > 0 and now - self._period_began > 3e9 * BURST_CYCLES / TIMED_PER_S:
+        if self.rest > 0 and now - self.clock.period_ns > 3e9 * BURST_CYCLES / TIMED_PER_S:
             self.rest = 0
 
 

@@ -82,7 +82,7 @@ class Sampler:
         points, now = self._recorder.points, now_ns()
         is_fine = now < self.fine_until
         pause_s = max(FINE_SAMPLE_S, 40e-9 * cost_ns) if is_fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
-        points.period_ns = int(1e9 * min(pause_s, 0.05) * self._recorder.jitter())
+        points.period_ns = int(1e9 * min(pause_s, 0.05) * points.jitter())
         points.next_ns = now if points.next_ns == NEVER_NS else points.next_ns
         points.due_ns = NEVER_NS if is_computing else points.next_ns
         return max(points.next_ns - now, 0) / 1e9

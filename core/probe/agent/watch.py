@@ -163,6 +163,10 @@ class Watch:
         self._cpu_by_thread: dict[int, int] = {}
         self._used_by_thread: dict[int, int] | None = None
 
+    def forget_watchdog(self) -> None:
+        """Call this in a forked child, which has lost the watchdog's thread."""
+        self._watchdog, self._looked, self._watchdog_queue = None, (0, 0, 0), (0, 0)
+
     def time_collections(self, is_on: bool) -> None:
         if is_on and self._callback not in gc.callbacks:
             gc.callbacks.append(self._callback)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from _thread import get_ident as thread_id
 from contextvars import Context, ContextVar
 from functools import partial
 from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
-from .hooks import COROUTINE, Hook, hide_frames
+from .hooks import COROUTINE, FOLDER, Hook, hide_frames
 from .recording import Recorder
 from .spans import OUTSIDE, Call, Role, get_call, set_call
 from .watch import NOTABLE_NS
@@ -19,6 +20,19 @@ if TYPE_CHECKING:
     from typing import Any
 
     Function = Callable[..., Any]
+
+CHILD_VARIABLE = "TRADETUI_PROBE_CHILD"
+"""Tells the probe in a child process to stay dormant. The probe removes it."""
+_CHILD_ENTRY = f"""
+import sys
+sys.path.append({FOLDER!r})
+try:
+    from _tradetui_probe.probe import enter_child
+except ImportError:  # The collector has ended, and removed the folder.
+    pass
+else:
+    enter_child()
+"""
 
 
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
@@ -304,6 +318,36 @@ def _carrying_start(start: Function, recorder: Recorder) -> Function:
     return carrying
 
 
+def _carrying_popen(execute: Function, recorder: Recorder) -> Function:
+    def carrying(popen: Any, args: Any, *rest: Any) -> Any:
+        words = list(map(str, args)) if type(args) in (list, tuple) else []
+        is_python = words and os.path.basename(words[0]).startswith("python") and not {"-I", "-E", "-S"} & {*words}
+        env = os.environ if rest[5] is None else rest[5]
+        if is_python and recorder.active and not recorder.begun and all(type(name) is str for name in env):
+            rest = (*rest[:5], {**with_probe(env), CHILD_VARIABLE: "1"}, *rest[6:])
+        return execute(popen, args, *rest)
+
+    return carrying
+
+
+def _carrying_spawn(spawn: Function, recorder: Recorder) -> Function:
+    def carrying(path: Any, args: Any, descriptors: Any) -> Any:
+        starts = ("from multiprocessing.spawn ", "from multiprocessing.forkserver ")
+        if recorder.active and not recorder.begun:
+            args = [
+                f"exec({_CHILD_ENTRY!r}, {{}}); {each}" if any(start in str(each) for start in starts) else each
+                for each in args
+            ]
+        return spawn(path, args, descriptors)
+
+    return carrying
+
+
+def with_probe(env: Any) -> dict[str, str]:
+    """Return a copy of an environment in which Python loads the probe."""
+    return {**env, "PYTHONPATH": os.pathsep.join(filter(None, [FOLDER, env.get("PYTHONPATH")]))}
+
+
 def carry_greenlets(gevent: Any, recorder: Recorder) -> None:
     """Record the spans of each greenlet that a cycle starts under the current node of the call tree."""
 
@@ -320,5 +364,7 @@ def carry_greenlets(gevent: Any, recorder: Recorder) -> None:
 CARRIERS = {
     "concurrent.futures.thread:ThreadPoolExecutor.submit": _carrying_submit,
     "threading:Thread.start": _carrying_start,
+    "subprocess:Popen._execute_child": _carrying_popen,
+    "multiprocessing.util:spawnv_passfds": _carrying_spawn,
 }
-"""The wrappers for the functions through which a cycle hands work to other threads."""
+"""The wrappers for the functions that hand a cycle's work to other threads, or start a process that may run cycles."""

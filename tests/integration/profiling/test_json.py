@@ -128,6 +128,27 @@ def test_a_slow_generator_is_named_with_the_line_that_consumes_it(profile, tmp_p
     assert source.splitlines()[first["line"] - 1] == "    list(features())"
 
 
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver", "subprocess"])
+def test_a_bot_in_a_child_process_is_measured(profile, tmp_path, method):
+    ending = f"""
+import multiprocessing, subprocess
+def trade():
+    run(5)
+    print([name for name, value in os.environ.items() if "PROBE" in name or "/probe" in value])
+if __name__ == "__main__" and sys.argv[1:]:
+    trade()
+elif __name__ == "__main__" and {method!r} == "subprocess":
+    subprocess.run([sys.executable, "bot.py", "child"])
+elif __name__ == "__main__":
+    child = multiprocessing.get_context({method!r}).Process(target=trade)
+    child.start()
+    child.join()
+"""
+    assert profile(*CYCLE, "--", *write_bot(tmp_path, ending)) == (0, "[]\n", "")
+    counts = {name: span["count"] for name, span in result_in(tmp_path)["spans"].items()}
+    assert counts == {"bot:Bot.step": 5, "bot:fetch": 5, "bot:score": 10}
+
+
 def test_marks_need_no_flag(profile, tmp_path):
     ending = "from tradetui.probe import cycle, span\nfor _ in range(3):\n    with cycle(), span('prices'): fetch()"
     assert profile("--", *write_bot(tmp_path, ending)) == (0, "", "")
