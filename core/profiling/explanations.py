@@ -108,4 +108,17 @@ def candidate_lines(candidates: Sequence[Candidate]) -> list[str]:
         calls = f", {each.calls:,} calls of {each.mean_ms:,.3g} ms" if each.calls and each.mean_ms else ""
         place = f"{Path(each.file).name}:{each.line}"
         lines.append(one_sentence(f"  --cycle {each.name}   ({100 * each.share:.0f} % of the time{calls}; {place})"))
+    best = candidates[0]
+    peers = [
+        each.name
+        for each in candidates
+        if each.caller == best.caller and best.calls <= 2 * each.calls <= 4 * best.calls
+    ]
+    if best.calls > 1 and len(peers) > 1:
+        lines.append(
+            one_sentence(
+                f"{best.caller or 'The script'} calls {', '.join(peers)} in turn. If together they are one pass, move "
+                "them into a function, or put `with cycle():` from tradetui.probe around them."
+            )
+        )
     return lines

@@ -54,6 +54,8 @@ class Candidate:
     calls: int
     """Number of calls that began and ended while the function was timed."""
     mean_ms: float | None
+    caller: str = ""
+    """The function that called it in most samples; empty for a module's top level."""
 
 
 @dataclass(slots=True)
@@ -303,7 +305,9 @@ class Finder:
             only_forwards = max(each.callees.values(), default=0) >= FORWARDS * each.ns
             key = (count < 2, each.frame.origin != "own", count < 2 and only_forwards, -round(share, 2), each.depth)
             frame = each.frame
-            ranked.append(
-                (key, Candidate(name, frame.file, frame.line, share, count, ns / count / 1e6 if count else None))
+            mean_ms, caller = (
+                ns / count / 1e6 if count else None,
+                max(each.callers, key=each.callers.__getitem__, default=""),
             )
+            ranked.append((key, Candidate(name, frame.file, frame.line, share, count, mean_ms, caller)))
         return [candidate for _, candidate in sorted(ranked, key=lambda pair: pair[0])[:CANDIDATES_MAX]]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
+from core.profiling.explanations import candidate_lines
 from core.profiling.finder import STAGES_MAX, Finder
 from core.profiling.messages import Cycle, Cycles, Decoder, Frame, Progress, Samples, Span, Stack
 
@@ -130,6 +131,15 @@ def test_candidates_that_return_rank_before_those_that_never_do() -> None:
     assert (finder.candidates()[0].share, finder.candidates()[0].mean_ms) == (0.8, 8.0)
     finder.take(cycles(MS))
     assert finder.candidates() == []
+
+
+@pytest.mark.parametrize(("loop", "is_inline"), [("main", True), ("main step", False)])
+def test_a_loop_without_a_function_for_one_pass_is_pointed_out(loop: str, is_inline: bool) -> None:
+    names = ["fetch", "send", *loop.split()[1:]]
+    finder = Finder(program(*(Span(i, name, "candidate", "timed") for i, name in enumerate(names))))
+    finder.take(samples({f"{loop} fetch": 60, f"{loop} send": 40}, False))
+    finder.take(Progress((), tuple((i, 10, MS) for i in range(len(names)))))
+    assert candidate_lines(finder.candidates())[-1].startswith("main calls fetch, send in turn.") == is_inline
 
 
 def test_no_candidate_is_timed_while_a_known_cycle_has_yet_to_begin() -> None:
