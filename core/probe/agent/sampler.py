@@ -153,7 +153,8 @@ class Sampler:
     def _chains(self, with_tasks: bool) -> tuple[dict[int, Chain], list[Chain]]:
         """Return the stacks of the program's threads by thread id, and those of its waiting asyncio tasks."""
         recorder, tops, chains = self._recorder, top_frames(), {}
-        del tops[thread_id()]
+        if tops.pop(thread_id(), None) is None:
+            recorder.notice("most stack samples are left out while the program has subinterpreters")
         cycles = list(recorder.open)
         loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
         for thread, top in tops.items():

@@ -33,7 +33,13 @@ def _without_collections(read: Callable[[], Any]) -> Any:
 
 
 def top_frames() -> dict[int, FrameType]:
-    """Return the innermost frame of every thread, by thread id."""
+    """Return the innermost frame of every thread, by thread id; nothing while there are subinterpreters.
+
+    Python would also read their threads, which may run under other locks.
+    """
+    interpreters = sys.modules.get("_interpreters") or sys.modules.get("_xxsubinterpreters")
+    if interpreters and len(interpreters.list_all()) > 1:
+        return {}
     tops: dict[int, FrameType] = _without_collections(sys._current_frames)
     return tops
 

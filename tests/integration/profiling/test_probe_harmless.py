@@ -193,12 +193,13 @@ def test_a_subinterpreter_starts_no_second_probe(tmp_path: Path) -> None:
         except ImportError: import _xxsubinterpreters as interpreters
         def step():
             other = interpreters.create()
-            interpreters.run_string(other, "print('inside', flush=True)")
+            interpreters.run_string(other, "import time; time.sleep(0.1); print('inside', flush=True)")
             interpreters.destroy(other)
         step()
     """
     probed = run(tmp_path, source)
     assert (probed.stdout, probed.stderr, len(probed.of(Hello)), len(probed.cycles)) == ("inside\n", "", 1, 1)
+    assert "<string>" not in [frame.file for frame in probed.program.frames]
 
 
 def test_a_program_that_closes_all_descriptors_gets_no_bytes_in_its_files(tmp_path: Path) -> None:
