@@ -42,7 +42,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "others, so such a stage is marked “overlaps” instead."),
         ("Whole run", "These rows add up to the time since Python started. Samples divide the time between cycles "
          "among the functions that ran then. A task or thread that ran during a cycle is listed with that time as "
-         "“more in parallel”, and as a thin line."),
+         "“parallel”, and as a thin line."),
         ("Per cycle", "This curve shows one stage's time in each cycle; [ and ] choose the stage."),
         ("Flame view", help_texts.FLAME_VIEW),
         help_texts.HOTTEST,

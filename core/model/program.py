@@ -62,12 +62,12 @@ class RunPart:
 
     @property
     def remark(self) -> str:
-        """Describe a function's part, as in `thread, 1.2 s more in parallel, in fit`."""
+        """Describe a function's part, as in `thread, in fit, +1.2 s parallel`."""
         words = (
             "thread" * (self.kind is RunKind.THREAD),
             "waits" * self.is_waiting,
-            f"{self.overlapping_ms / 1e3:,.1f} s more in parallel" * (self.overlapping_ms >= 50),
             self.mostly_in and f"in {function_of(self.mostly_in)}",
+            f"+{self.overlapping_ms / 1e3:,.1f} s parallel" * (self.overlapping_ms >= 50),
         )
         return ", ".join(filter(None, words))
 
@@ -115,6 +115,16 @@ class ProgramStatus:
     """The parts of the whole run, the largest first; empty before the first cycle."""
     lines: tuple[SampledLine, ...] = ()
     """The lines with the most time in the whole run, the largest first."""
+
+    @property
+    def busiest_outside(self) -> tuple[str, float] | None:
+        """The function outside cycles that computes for longer than all cycles take, with its share of the run."""
+        for part in self.run:
+            if part.kind is RunKind.CYCLES:
+                break
+            if part.function and not part.is_waiting:
+                return part.function, min((part.ms + part.overlapping_ms) / sum(each.ms for each in self.run), 1.0)
+        return None
 
     @property
     def outcome(self) -> str:

@@ -178,12 +178,13 @@ class Sampler:
     def _spot(self, places: list[Place]) -> tuple[int, ...]:
         """Return the innermost timed function of a stack, its line, and the function that it calls there, if any."""
         callee: tuple[int, ...] = ()
+        is_in_probe = bool(places) and self.by_code.get(id(places[-1][0]), (None, -1))[1] < 0
         for code, _, line in reversed(places):
             index = self.by_code.get(id(code), (code, -1))[1]
             if index >= 0 and not code.co_name.endswith(("comp>", "<genexpr>")):
                 span = self._recorder.spans.get(self.rows[index][0])
                 if span is not None and span.state is State.TIMED:
-                    return (index, line, *callee)
+                    return (index, 0 if is_in_probe and not callee else line, *callee)
                 callee = (index,)
         return ()
 

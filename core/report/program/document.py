@@ -53,6 +53,8 @@ def _in_short(report: ProgramReport) -> Section:
         f"A cycle takes {duration(table.wall_ms / table.cycles)} on average; the median is "
         f"{duration(table.root.p50_ms)}, and the slowest took {duration(table.root.max_ms)}."
     ]
+    if busiest := report.run.program.busiest_outside:
+        items.insert(0, f"That covers only the cycles. Outside them, {busiest[0]} takes {busiest[1]:.0%} of the run.")
     if report.run.program.untimed_note:
         items.append(report.run.program.untimed_note)
     if report.heavy is not None:

@@ -17,14 +17,9 @@ def _parts(view: View) -> tuple[RunPart, ...]:
 
 def outside_line(view: View, width: int) -> Row:
     """Return a warning if a function outside the cycles computes for longer than they take; otherwise no parts."""
-    parts = _parts(view)
-    part = next(
-        (each for each in parts if each.kind is RunKind.CYCLES or (each.function and not each.is_waiting)), None
-    )
-    if part is None or part.kind is RunKind.CYCLES:
+    if view.snapshot.program is None or (busiest := view.snapshot.program.busiest_outside) is None:
         return ()
-    share = percent((part.ms + part.overlapping_ms) / sum(each.ms for each in parts))
-    text = Part(f"Outside the cycles: {label(part.function, width - 40)}, {share} of the run.", "strong")
+    text = Part(f"Outside the cycles: {label(busiest[0], width - 40)}, {percent(busiest[1])} of the run.", "strong")
     link = Part(" "), key_part("5", "app.show('profile')"), Part(" shows the whole run.", "muted")
     return first_fitting(width, (text, *link), (text,))
 

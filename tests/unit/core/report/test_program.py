@@ -31,7 +31,7 @@ def test_the_report_ranks_a_rare_stage_first_and_keeps_names_as_text(tmp_path, c
     text, found = md.read_text(encoding="utf-8"), json.loads(values.read_text(encoding="utf-8"))
     assert f"**{WMA} takes 65% of the total time.**" in text
     assert "One cycle in 12 is heavy" in text
-    assert "thread, 2.4 s more in parallel, in fit" in text
+    assert "thread, in fit, +2.4 s parallel" in text
     assert "no difference in 120 calls" in text
     assert "This is not a sandbox" in text
     assert not re.search(r"swarm|consensus|quic|venue|toggle", text, re.I)
