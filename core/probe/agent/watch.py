@@ -209,8 +209,8 @@ class Watch:
         """
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
         self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
-        if start := wait(seconds):
-            self._looked = *start, self._looked[2]
+        if resumed := wait(seconds):
+            self._looked = *resumed, self._looked[2]
         is_late = self._look_for_freeze(seconds)
         try:
             take_samples(is_late)
