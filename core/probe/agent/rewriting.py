@@ -10,7 +10,8 @@ import _ast
 import _warnings
 import re
 import sys
-from functools import lru_cache
+from functools import lru_cache, partial
+from operator import methodcaller
 from types import CodeType
 
 TYPE_CHECKING = False
@@ -70,11 +71,13 @@ def _compile(source: Any, code: CodeType, flags: int = 0) -> Any:
     """Compile `source` as the module of `code` was compiled, without repeating the warnings that it caused then."""
     quiet = ("ignore", None, Warning, re.compile(_FILE), 0)
     filters: Any = getattr(sys.modules.get("warnings"), "filters", _warnings.filters)
-    filters.insert(0, quiet)
-    try:
-        return compile(source, _FILE, "exec", flags | code.co_flags & _FUTURE_ANNOTATIONS, dont_inherit=True)
+    run = partial(compile, source, _FILE, "exec", flags | code.co_flags & _FUTURE_ANNOTATIONS, dont_inherit=True)
+    steps = (partial(filters.insert, 0, quiet), run, partial(filters.remove, quiet))
+    try:  # No bytecode runs between the steps, so no other thread sees the filter.
+        return list(map(methodcaller("__call__"), steps))[1]
     finally:
-        filters.remove(quiet)
+        if quiet in filters:
+            filters.remove(quiet)
 
 
 def _counterpart(tree: Any, code: CodeType) -> CodeType:

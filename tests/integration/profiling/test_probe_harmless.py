@@ -12,6 +12,7 @@ import pytest
 
 from core.profiling.messages import Cycles, Hello, Notice
 from core.profiling.wire import Config, Listener
+from tests.support.paths import REPOSITORY
 from tests.support.profiling.probed import MARKS_FILE, PYTHON, environment, run, run_plain, started, write
 
 pytestmark = pytest.mark.slow
@@ -278,7 +279,7 @@ def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(
         probed.until(lambda: probed.cycles)
         probed.listener.close()
         command = [sys.executable, "-c", LISTENER, probed.listener.folder]
-        with subprocess.Popen(command, cwd=tmp_path, env=environment()) as listener:
+        with subprocess.Popen(command, cwd=REPOSITORY, env=environment()) as listener:
             try:
                 probed.until(lambda: state.exists() and state.read_text() == "False True")
                 probed.release()
