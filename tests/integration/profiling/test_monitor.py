@@ -57,7 +57,7 @@ def test_monitors_switch_export_and_stop_a_program(folder):
         async with collector.running(os.environ, detached=True):
             following = asyncio.create_task(collector.follow())
             watcher, operator = await connected(session, read_only=True), await connected(session)
-            await until(lambda: operator.cycles and operator.program.loop.switches)
+            await until(lambda: all(each.cycles and each.program.loop.switches for each in (watcher, operator)))
             assert (running_sessions(), running_sessions(programs=True)) == ([], [session])
             with pytest.raises(SessionError, match="no swarm is running"):
                 find_session(None)
