@@ -70,6 +70,10 @@ def test_a_new_journal_does_not_repeat_a_fill_from_before_the_upgrade() -> None:
     assert run_gateway_seed("gateways, upgrade", 10_302)[1] == ""
 
 
+def test_a_leader_does_not_wait_for_a_response_on_a_lost_link() -> None:
+    assert run_gateway_seed("gateways, single round", 10_788)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

@@ -116,6 +116,8 @@ class GatewayLinks(LogFollower):
     def lost(self, gateway: int) -> None:
         self._appointer.lost(gateway)
         self._leader.venue_changed(self._appointer.venue(self._known))
+        if gateway == self.active:  # A request may have been sent when the venue's state was already unknown.
+            self._orders.gateway_lost("the link to the gateway was lost")
 
     def deliver(self, sender: int, message: Application) -> None:
         if message.kind == OrderKind.CANDIDACY:
