@@ -189,8 +189,10 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
         else:
             text = f"{what} not traded until the venue's records settle it"
             found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
-    if warning := snapshot.books.warning:
-        found.append(Alert(Severity.ERROR, plain(warning), "books differ"))
+    if snapshot.books.differences:
+        found.append(Alert(Severity.ERROR, plain(snapshot.books.warning), "books differ"))
+    elif warning := snapshot.books.warning:
+        found.append(Alert(Severity.WARNING, plain(warning), "surplus not booked"))
     denied = next((node.denied_cycles for node in snapshot.nodes if node.node == snapshot.leader), "")
     if denied and snapshot.trading != TradingState.HALTED:
         found.append(Alert(Severity.ERROR, plain(denied), Topic.DENIED_CYCLES.value))

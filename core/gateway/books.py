@@ -6,7 +6,8 @@ is never stored. It is whatever the account holds beyond the books, so every gat
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from operator import sub
 from typing import Final
 
 from core.gateway.connector import HISTORY_LAG_MS_MAX, Balances
@@ -16,6 +17,12 @@ from core.model.scale import MarketScale
 from core.state.portfolio import Portfolio
 
 NAMED_MAX: Final = 10
+_FLOAT_ERROR: Final = 1e-14
+"""Relative error of the starting cash, which the settings hold as a float."""
+
+
+def is_rounding(gap_quanta: int, cash_quanta: int) -> bool:
+    return abs(gap_quanta) <= 1 + abs(cash_quanta) * _FLOAT_ERROR
 
 
 class SwarmBooks:
@@ -30,6 +37,7 @@ class SwarmBooks:
         self.check = BooksCheck()
         self._since_s: dict[tuple[int, int], float] = {}
         """When each difference of the last comparison was first found, by column (0 is cash) and amount."""
+        self._surplus: tuple[str, ...] = ()
 
     def balances(self) -> Balances:
         portfolio = self._portfolio()
@@ -53,6 +61,15 @@ class SwarmBooks:
             tuple(change(*amounts, settings.keeps_holdings) for amounts in each),
         )
 
+    def note_surplus(self, journal: Balances) -> None:
+        """Record the surplus that `correction` leaves out although the user has not asked to keep it."""
+        books, settings = self.balances(), self._settings
+        if not settings.starts_with_account:
+            cash = 0 if settings.keeps_cash else journal.cash_quanta - books.cash_quanta
+            cash *= not is_rounding(cash, books.cash_quanta)
+            lots = () if settings.keeps_holdings else map(sub, journal.base_lots, books.base_lots)
+            self._surplus = self._listed([each for each in enumerate((cash, *lots)) if each[1] > 0])
+
     def compared(self, left: Balances | None, now_s: float) -> None:
         """Record the correction that a reconciliation `left` unbooked; None if it could not read the balances.
 
@@ -61,11 +78,13 @@ class SwarmBooks:
         amounts = () if left is None else (left.cash_quanta, *left.base_lots)
         self._since_s = {each: self._since_s.get(each, now_s) for each in enumerate(amounts) if each[1]}
         lasting = [each for each, since_s in self._since_s.items() if now_s - since_s >= HISTORY_LAG_MS_MAX / 1e3]
-        if lasting:
-            words = [self._in_words(*each) for each in lasting[:NAMED_MAX]] + ["…"] * (len(lasting) > NAMED_MAX)
-            self.check = BooksCheck(BooksState.DIFFERENT, tuple(words))
+        if lasting or self._surplus:
+            self.check = BooksCheck(BooksState.DIFFERENT, self._listed(lasting), self._surplus)
         else:
             self.check = BooksCheck(BooksState.UNKNOWN if left is None or self._since_s else BooksState.EQUAL)
+
+    def _listed(self, amounts: Sequence[tuple[int, int]]) -> tuple[str, ...]:
+        return tuple(self._in_words(*each) for each in amounts[:NAMED_MAX]) + ("…",) * (len(amounts) > NAMED_MAX)
 
     def _in_words(self, column: int, amount: int) -> str:
         scale = self._scale

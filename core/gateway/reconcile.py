@@ -29,7 +29,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from core.gateway.books import SwarmBooks
+from core.gateway.books import SwarmBooks, is_rounding
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
     AccountHistory,
@@ -55,8 +55,6 @@ _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANC
 _BALANCE_TRIES: Final = 3
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
-_FLOAT_ERROR: Final = 1e-14
-"""Relative error of the starting cash, which the settings hold as a float."""
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
 """Pauses between repeated queries of an order, while the venue's trade history lags its order status."""
 
@@ -458,8 +456,7 @@ class Reconciler:
         booked, gap = self.books.balances(), self._correction(self.books, self._expected())
         rows = list(zip(self._subjects(), _columns(booked), _columns(gap), strict=True))
         paid_quanta, self._paid_aside_quanta = self._paid_aside_quanta, self._ledger.paid_aside_quanta
-        unexplained = abs(gap.cash_quanta - (self._paid_aside_quanta - paid_quanta))
-        is_routine = unexplained <= 1 + abs(booked.cash_quanta) * _FLOAT_ERROR
+        is_routine = is_rounding(gap.cash_quanta - (self._paid_aside_quanta - paid_quanta), booked.cash_quanta)
         for subject, ours, change in rows[is_routine:]:
             if change:
                 self._tell(Difference("balance", subject, str(ours), str(ours + change), "booked as a transfer"))
@@ -481,6 +478,8 @@ class Reconciler:
                 self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0)
         self._commit()
         self._left = _minus(gap, gap)
+        if self.books is not None:
+            self.books.note_surplus(self._ledger.reported(self._expected()))
 
 
 def _is_explained(gap: Balances, reports: Sequence[ExecutionReport]) -> bool:

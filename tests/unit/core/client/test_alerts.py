@@ -34,6 +34,13 @@ def test_a_lasting_difference_in_the_books_notifies_a_person() -> None:
     assert (alert.severity, alert.kind) == (Severity.ERROR, "books differ")
 
 
+def test_a_surplus_that_is_not_booked_has_an_alert_of_its_own() -> None:
+    taken = replace(FakeSession(cycles=3).snapshot(), books=BooksCheck(BooksState.DIFFERENT, (), ("5 AA more",)))
+    (alert,) = alerts(taken, taken.taken_ns)
+    assert alert.text.startswith("the account holds 5 AA more than the swarm's books")
+    assert (alert.severity, alert.kind) == (Severity.WARNING, "surplus not booked")
+
+
 def test_denied_cycles_notify_a_person_once_for_all_nodes() -> None:
     taken, text = FakeSession(cycles=3).snapshot(), "every order of the last 9 cycles was denied: clock skew"
     taken = replace(taken, nodes=tuple(replace(node, denied_cycles=text) for node in taken.nodes))

@@ -126,6 +126,21 @@ def test_a_session_of_an_earlier_release_books_changes_but_not_an_old_surplus(tm
     assert positions == [10, 15, 12, 3]
 
 
+@pytest.mark.parametrize(("keeps", "surplus"), [(False, ("2.5 KO more",)), (True, ())])
+def test_an_older_session_shows_a_deposit_that_a_takeover_hid(
+    tmp_path: Path, keeps: bool, surplus: tuple[str, ...]
+) -> None:
+    log, checks = books_of(1_000, 10), []
+    books = SwarmBooks(lambda: log, SCALE, GatewaySettings(Path(), keeps_holdings=keeps))
+    for generation, lots in (("first", 10), ("second", 15), ("second", 15), ("third", 10)):
+        with closing(OrderJournal(tmp_path / generation, "NORMAL")) as journal:
+            reconcile(journal, Account(1_000, lots), books, log)
+        checks.append(books.check)
+    equal = BooksCheck(BooksState.EQUAL)
+    shown = BooksCheck(BooksState.DIFFERENT, (), surplus) if surplus else equal
+    assert checks == [equal, shown, shown, equal]
+
+
 def test_a_position_is_not_booked_before_the_log_has_had_time_to_get_prices(tmp_path: Path) -> None:
     log, positions = books_of(1_000, 0), []
     books = SwarmBooks(lambda: log, SCALE, SETTINGS, has_prices=False)
