@@ -46,7 +46,7 @@ from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.reports import CLOSED_STATES as CLOSED_STATES
-from core.state.reports import apply_reports
+from core.state.reports import apply_reports, value_deposits
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
@@ -502,7 +502,7 @@ class SwarmState:
         vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
         accepted = self._open(committed, part, digest, batch, vetoes)
         decided = len(vetoes) - vetoes.count(_DUPLICATE)
-        instruments = rows["instrument"]
+        instruments, unpriced = rows["instrument"], (self.marks <= 1).nonzero()[0].tolist()
         if batch.bars is None:
             self.marks = marked(self.marks, rows)
         else:
@@ -520,6 +520,7 @@ class SwarmState:
                 # A starting holding without a mark price yet must still count towards equity and limits.
                 for at in instruments[agreed & ~priced].tolist():
                     self.marks[at] = self.marks.item(at) or round(self.portfolio.average_price(at))
+        value_deposits(self, unpriced)
         cycle_before = None if self.live_bars is None else int(self.decided_step.min())
         fresh = instruments if decided == len(vetoes) else instruments[np.array(vetoes) != _DUPLICATE]
         self.decided_step.put(fresh, batch.step)

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from core.model.orders import TRANSFER
 from core.model.orders.ends import LATE_VETO_REASONS
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_SINGLE_ROUND
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_SINGLE_ROUND, RULES_OF_WHOLE_ACCOUNT
 from core.state.entries import REPORT_STATES, Applied, OpenDecision, ReportBatch
 from core.state.generations import Generations
 from core.state.portfolio import ClosedTrade, Fill, Portfolio, TradingResults
@@ -107,5 +107,17 @@ def apply_reports(books: Books, batch: ReportBatch) -> Applied:
 
 def _transfer(books: Books, instrument: int, lots: int, cash: int) -> None:
     if instrument < books.portfolio.instruments:
-        mark = max(int(books.marks[instrument]), 1)
-        books.results.transferred(books.portfolio.transfer(instrument, lots, cash, mark))
+        mark = int(books.marks[instrument])
+        if not mark and books.rules >= RULES_OF_WHOLE_ACCOUNT:
+            mark = round(books.portfolio.average_price(instrument))  # the price of a starting holding
+        books.results.transferred(books.portfolio.transfer(instrument, lots, cash, max(mark, 1)))
+
+
+def value_deposits(books: Books, instruments: list[int]) -> None:
+    """Book holdings that were deposited before any price existed, and so at one tick, again at their first price."""
+    portfolio = books.portfolio
+    for at in instruments if books.rules >= RULES_OF_WHOLE_ACCOUNT else ():
+        if books.marks.item(at) > 1 and portfolio.average_price(at) == 1 and not portfolio.last_trade_id(at):
+            lots = portfolio.positions.item(at)
+            books.results.transferred(portfolio.transfer(at, -lots, 0, 1))
+            _transfer(books, at, lots, 0)

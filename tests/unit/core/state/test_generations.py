@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from core.model.orders import TRANSFER
 from core.model.proposals import Side, Veto
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS
+from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import DecisionBatch, PayloadError, decode, encode_appointment, encode_trading_change
 from core.state.generations import sign_candidacy
@@ -23,6 +24,18 @@ def log() -> Log:
     log = Log()
     log.appoint()
     return log
+
+
+@pytest.mark.parametrize(("rules", "price_ticks"), [(RULES_OF_GENERATIONS, 1), (NEWEST_RULES, PRICE_TICKS)])
+def test_a_deposit_before_any_price_is_valued_at_the_first_price(rules: int, price_ticks: int) -> None:
+    log = Log(rules)
+    log.appoint()
+    portfolio, cash = log.state.portfolio, log.state.portfolio.cash
+    log.apply(log.report(TRANSFER, OrderState.INITIALISED))  # a transfer's lots are in the report's price
+    for _ in range(2):
+        log.apply(log.decisions(0))
+    assert (portfolio.positions[0], portfolio.average_price(0), portfolio.cash) == (PRICE_TICKS, price_ticks, cash)
+    assert (portfolio.starting_cash, portfolio.realised[0]) == (cash + PRICE_TICKS * price_ticks, 0)
 
 
 def test_an_appointment_cannot_be_replayed_or_forged(log: Log) -> None:
