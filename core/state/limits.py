@@ -203,12 +203,18 @@ def assess(
     """Return the results of `check` and `is_critical`, computed in one pass."""
     if proposals.dtype != PROPOSAL_DTYPE:
         raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
-    vetoes, critical = assess_rows(proposals.tolist(), MarkedArrays(portfolio, marks), limits)
+    vetoes, critical = assess_rows(proposals.tolist(), MarkedArrays(portfolio, marks), limits, is_replicated=True)
     return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
 
 
-def assess_rows(rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: Limits) -> tuple[list[int], list[bool]]:
-    """Return the `Veto` code of each row, and whether it is critical."""
+def assess_rows(
+    rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: Limits, *, is_replicated: bool = False
+) -> tuple[list[int], list[bool]]:
+    """Return the `Veto` code of each row, and whether it is critical.
+
+    If the check `is_replicated`, a position above the limit may reverse to the same size, because stored logs and older
+    nodes allow that. The planner and the gateway refuse it.
+    """
     vetoes, critical = [_NONE] * len(rows), [False] * len(rows)
     instruments, bps = holdings.instruments, limits.price_band_bps
     short_max = limits.position_notional_max * limits.short_max_bps // 10_000
@@ -252,7 +258,7 @@ def assess_rows(rows: Sequence[ProposalRow], holdings: MarkedHoldings, limits: L
             vetoes[row] = _SHORT_SALE
         elif notional > limits.order_notional_max and not is_reduction(side, quantity, held, buying, selling):
             vetoes[row] = _NOTIONAL_LIMIT
-        elif added > 0 and after * mark > limits.position_notional_max:
+        elif (added > 0 or not is_replicated) and after * mark > limits.position_notional_max:
             vetoes[row] = _POSITION_LIMIT
         elif added > 0 and gross + added > limits.gross_exposure_max:
             vetoes[row] = _EXPOSURE_LIMIT

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
-from core.state.limits import Limits, check, is_critical, limits_for_equity, total, worst_exposure
+from core.state.limits import Limits, MarkedArrays, assess_rows, check, is_critical, limits_for_equity, total, worst_exposure
 from core.state.portfolio import Fill, Portfolio
 
 LIMITS = Limits(
@@ -188,3 +188,10 @@ def test_what_a_price_makes_of_a_position_never_wraps_round() -> None:
     assert check(orders[[0]], portfolio, marks, limits).tolist() == [Veto.POSITION_LIMIT]
     assert check(orders[[1, 2]], portfolio, marks, limits).tolist() == [Veto.NONE, Veto.EXPOSURE_LIMIT]
     assert is_critical(orders[[0, 2]], portfolio, marks, limits).tolist() == [True, True]
+
+
+@pytest.mark.parametrize(("lots", "veto"), [(30, Veto.NONE), (50, Veto.NONE), (51, Veto.POSITION_LIMIT)])
+def test_a_position_above_the_limit_reverses_only_as_far_as_the_limit(lots: int, veto: Veto) -> None:
+    limits, portfolio, sale = replace(LIMITS, order_notional_max=10_000), holding(30), rows((0, -1, lots, 100))
+    assert assess_rows(sale.tolist(), MarkedArrays(portfolio, MARKS), limits)[0] == [veto]
+    assert check(sale, portfolio, MARKS, limits).tolist() == [Veto.NONE]  # Stored logs must replay unchanged.
