@@ -133,6 +133,7 @@ class OrderJournal:
                 f"{self._directory}: the journal has format {found}, but this release writes format {FORMAT};"
                 " use the release that wrote it"
             )
+        rows.check_columns(self._db)
 
     def _convert(self) -> str | None:
         """Bring an empty or older journal to the current format in one transaction.

@@ -74,6 +74,10 @@ def test_a_leader_does_not_wait_for_a_response_on_a_lost_link() -> None:
     assert run_gateway_seed("gateways, single round", 10_788)[1] == ""
 
 
+def test_the_gateway_refuses_a_reversal_beyond_a_lowered_limit() -> None:
+    assert run_gateway_seed("gateways, a standby", 20_130)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import sqlite3
 import zlib
 from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import dataclass
 from decimal import Decimal
 from operator import attrgetter, itemgetter
@@ -169,6 +170,19 @@ def rekey(db: sqlite3.Connection) -> None:
     for statement in _KEYS_OF_FORMAT_3.split(";"):
         db.execute(statement)
     db.execute(PUT_META, sealed(("format", str(FORMAT))))
+
+
+def check_columns(db: sqlite3.Connection) -> None:
+    """Raise JournalDamagedError if a table's columns are not those of the current format.
+
+    The text that defines a table has no checksum, and SQLite accepts it with a damaged column name.
+    """
+    with closing(sqlite3.connect(":memory:")) as new:
+        upgrade(new)
+        for table in TABLES:
+            found, expected = ([row[1] for row in each.execute(f"PRAGMA table_info({table})")] for each in (db, new))
+            if found != expected:
+                raise JournalDamagedError(f"the columns of its table {table} have changed")
 
 
 order_row: Final = attrgetter(

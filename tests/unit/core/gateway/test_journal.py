@@ -181,3 +181,12 @@ def test_a_new_journal_continues_the_numbering_of_the_log(tmp_path: Path) -> Non
         assert journal.last_sequence() == 40
         journal.write([replace(ORDER, request=replace(REQUEST, deadline_ms=7))], [replace(REPORT, sequence=41)])
         assert (journal.last_sequence(), journal.open_orders()[0].request.deadline_ms) == (41, 7)
+
+
+@pytest.mark.parametrize("table", rows.TABLES)
+def test_a_damaged_column_name_is_found_on_opening(tmp_path: Path, table: str) -> None:
+    OrderJournal(tmp_path).close()
+    with closing(sqlite3.connect(tmp_path / JOURNAL_NAME)) as db:
+        db.execute(f"ALTER TABLE {table} RENAME COLUMN checksum TO checksul")
+    with pytest.raises(JournalDamagedError, match=f"table {table}"):
+        OrderJournal(tmp_path)

@@ -10,7 +10,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
-from core.state.limits import Limits, MarkedArrays, assess_rows, check, is_critical, limits_for_equity, total, worst_exposure
+from core.state.limits import (
+    Limits,
+    MarkedArrays,
+    assess_rows,
+    check,
+    is_critical,
+    limits_for_equity,
+    total,
+    worst_exposure,
+)
 from core.state.portfolio import Fill, Portfolio
 
 LIMITS = Limits(
