@@ -146,7 +146,8 @@ def accept(
         raise SessionError(f"this host has not joined yet; add --role, one of {', '.join(HOST_ROLES)}")
     if session.roster_file.exists() or session.founders_file.exists() or _key_files(session):
         _check_same_swarm(session, invitation, seal)
-    if role and session.roster_file.exists() and not invitation.is_founded:
+    if role and session.roster_file.exists() and not invitation.is_founded and not _was_genuine(session, invitation):
+        # The stored members may come from an altered invitation that only claimed the founding.
         raise SessionError(
             "the invitation is from before the swarm was founded; ask for a new one, or, if the swarm has not been "
             f"founded, remove {session.directory} and join again"
@@ -210,17 +211,22 @@ def _has_run(session: Session) -> bool:
     return is_in_use(session.directory) or any(records)
 
 
+def _was_genuine(session: Session, invitation: Invitation) -> bool:
+    """Return whether an operator of `invitation` signed the one with which this host last asked to join."""
+    file = session.directory / _SEAL_FILE
+    try:
+        return msgspec.msgpack.decode(file.read_bytes(), type=Seal).is_by_operator(invitation.chain().roster)
+    except (FileNotFoundError, msgspec.MsgspecError):
+        return not file.exists()  # `init` and release 0.3 store no signature.
+
+
 def _earlier_choices(session: Session, invitation: Invitation) -> dict[str, Any]:
     """Return the stored settings that this host may have chosen itself, and that `invitation` therefore leaves alone.
 
     If no operator of `invitation` signed the earlier one, only the settings that no invitation can set are kept.
     """
-    values, names, file = session.settings().all_values(), list(private_settings()), session.directory / _SEAL_FILE
-    try:
-        is_genuine = msgspec.msgpack.decode(file.read_bytes(), type=Seal).is_by_operator(invitation.chain().roster)
-    except (FileNotFoundError, msgspec.MsgspecError):
-        is_genuine = not file.exists()  # `init` and release 0.3 store no signature.
-    if is_genuine or _has_run(session):
+    values, names = session.settings().all_values(), list(private_settings())
+    if _was_genuine(session, invitation) or _has_run(session):
         names += [*_TUNING, *(name for name, masked in invitation.withheld.items() if mask_url(values[name]) == masked)]
         for name, each in invitation.inputs.items():
             if (path := input_path(name, values[name])) and (not each.is_included or digest_of(path) == each.digest):

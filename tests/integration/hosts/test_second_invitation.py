@@ -75,6 +75,16 @@ def test_an_invitation_that_falsely_claims_the_founding_leads_to_no_request(oper
         join(operator, host, "node")
 
 
+def test_a_member_may_still_use_its_invitation_from_before_the_founding(operator: Session) -> None:
+    invitation, seal = decode_invitation(invite(operator)[1])
+    host = asyncio.run(found_swarm(operator, FOUNDERS))["node-0"]
+    (host.folder("node-0") / "log").touch()
+    members = host.roster_file.read_bytes()
+    accept(host, invitation, seal, "recorder", {}, quiet)
+    assert ask_to_join(host, "recorder", "", seal, quiet)
+    assert host.roster_file.read_bytes() == members
+
+
 def test_a_host_whose_processes_loaded_the_altered_invitation_makes_no_request(
     operator: Session, tmp_path: Path
 ) -> None:
