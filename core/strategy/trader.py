@@ -474,8 +474,6 @@ class Trader:
         """Add the orders of an operator's `flatten`, and cut reversals that would be refused to their closing part."""
         state, planner = self._state, self._planner
         is_reducing, refused = state.trading is TradingState.REDUCING, self.refused_exits.instruments
-        if self._wishes is None and not (is_reducing or refused):
-            return plan  # the built-in agents reverse too often to check each reversal; a refusal costs them one step
         held, closing = state.portfolio.positions.tolist(), state.trading_change.closing if state.trading_change else ()
         if not (closing or any(row[6] * held[row[5]] < 0 for row in plan.orders)):
             return plan

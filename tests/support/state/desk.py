@@ -53,7 +53,8 @@ class Desk:
         order_lots: int = 1,
         **settings: Any,
     ) -> None:
-        """`answer` is the expression that `signals` returns. `closes` is [steps] or [steps, n]; the history is flat."""
+        """`answer` is the expression that `signals` returns, or empty for the built-in agents.
+        `closes` is [steps] or [steps, n]; the history is flat."""
         traded = np.rint(np.array(closes, np.float64) * 100).astype(np.int64).reshape(len(closes), -1)  # type: ignore[arg-type]
         table = np.pad(traded, ((FIRST_ROW, ROWS - FIRST_ROW - len(traded)), (0, 0)), mode="edge")
         instruments = tuple(Instrument(at, f"S{at}") for at in range(table.shape[1]))
@@ -62,6 +63,7 @@ class Desk:
         self._data = replace(DATA, spec=spec, layout=layout_of(ROWS), ts_ns=times_ns, events=PanelEvents(table))
         self._folder, self._settings = folder, Settings(pattern_count=1, **settings)
         (folder / "tested.py").write_text(STRATEGY.format(answer=answer), encoding="utf-8")
+        self._sources = (strategy_source(str(folder / "tested.py")),) if answer else ()
         self.steps = len(traded)
         self.state = make_state(spec, rules)
         self.events: list[str] = []
@@ -71,8 +73,7 @@ class Desk:
         self.trader = self._new_trader()
 
     def _new_trader(self) -> Trader:
-        source = strategy_source(str(self._folder / "tested.py"))
-        trader = Trader(self._settings, self._data, self.state, self._folder, self._note, (source,))
+        trader = Trader(self._settings, self._data, self.state, self._folder, self._note, self._sources)
         asyncio.run(trader.start())
         return trader
 
