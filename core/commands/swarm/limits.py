@@ -56,8 +56,10 @@ async def show_limits(session: Session, console: Console) -> None:
 
 async def set_limits(session: Session, changes: dict[str, float], console: Console) -> None:
     """Change some limits of a running swarm. Raises SessionError if it is not running or rejects the change."""
+    settings = session.settings()
+    if changes.get("short_max_bps") and (settings.existing_holdings == "keep" or settings.capital):
+        raise SessionError("short_max_bps must stay 0: trading on margin would use what this session keeps aside")
     async with attached(session, TIMEOUT_S) as client:
-        settings = session.settings()
         spec = market_spec(session, settings)
         quantum = spec.quantum
         before = known_limits(client.snapshot().limits, quantum)

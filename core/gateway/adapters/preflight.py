@@ -196,7 +196,8 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
     steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
     changes = {
-        "account": "spot" if keeps else view.kind,  # a short sale would sell what is kept
+        # On margin, a short sale would sell kept holdings, and a purchase on credit would spend kept cash.
+        "account": "spot" if keeps or settings.capital else view.kind,
         # Starting cash must be positive, even if it is too little for an order.
         "starting_cash": max(float(cash), 1e-8),
         "starting_holdings": ",".join(held),

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from nacl.signing import SigningKey
+from rich.console import Console
 
-from core.commands.swarm.limits import NAMES, changed, known_limits, parse_changes
+from core.commands.swarm.limits import NAMES, changed, known_limits, parse_changes, set_limits
 from core.gateway.in_force import LimitsGate
 from core.model.proposals import Side, Veto
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, SessionError
+from core.runtime.settings import load_settings
 from core.state.entries import decode, encode_limits_change
 from core.state.limits import Limits
 from core.state.signed_changes import LimitsChange, decode_limits, encode_limits, sign_limits
@@ -130,3 +135,10 @@ def test_changes_are_read_in_money_and_refused_whole() -> None:
 def test_a_negative_limit_is_refused_in_the_words_that_were_typed() -> None:
     with pytest.raises(SessionError, match="'order_notional_max=-1': must not be below 0"):
         parse_changes(["order_notional_max=-1"])
+
+
+@pytest.mark.parametrize("aside", [{"existing_holdings": "keep"}, {"capital": 5}])
+def test_a_session_that_keeps_something_aside_cannot_be_allowed_to_sell_short(aside: dict[str, Any]) -> None:
+    session: Any = SimpleNamespace(settings=lambda: load_settings(venue_address="ws://127.0.0.1:9000", **aside))
+    with pytest.raises(SessionError, match="short_max_bps must stay 0"):
+        asyncio.run(set_limits(session, {"short_max_bps": 1}, Console()))

@@ -6,12 +6,14 @@ import asyncio
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
+from core.gateway.adapters.preflight import settings_from
 from core.launch.start import check_data, take_from_exchange
 from core.market.load import load_market
 from core.runtime.settings import ConfigError, load_settings
@@ -108,6 +110,19 @@ def test_a_session_can_start_with_part_of_the_account(tmp_path: Path, monkeypatc
             take_from_exchange(given.model_copy(update={"capital": 1_001.0}), check_data(given), print)
     assert (settings.account, settings.starting_cash, settings.starting_holdings) == ("spot", 400.0, "")
     assert said[0] == "the account has 1,000.00 USD, of which the swarm uses 400.00"
+
+
+@pytest.mark.parametrize(
+    ("setting", "account"), [({}, "margin"), ({"capital": 5}, "spot"), ({"existing_holdings": "keep"}, "spot")]
+)
+def test_part_of_a_margin_account_is_traded_without_credit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: dict[str, object], account: str
+) -> None:
+    with served(exchange := ScriptedExchange()):
+        given = settings_at(exchange, tmp_path, monkeypatch).model_copy(update=setting)
+        on_margin = lambda view, settings: settings_from(replace(view, kind="margin"), settings)  # noqa: E731
+        monkeypatch.setattr("core.gateway.adapters.preflight.settings_from", on_margin)
+        assert take_from_exchange(given, check_data(given), print)[0].account == account
 
 
 @pytest.mark.parametrize("setting", [{"capital": 5}, {"existing_holdings": "keep"}])
