@@ -59,6 +59,12 @@ async def flatten(client: Swarm, instruments: tuple[int, ...], reason: str) -> s
     return said if market is None else f"{said}; the orders go at the next step, within {market.step_ms / 1e3:g} s"
 
 
+def _dust(snapshot: SwarmSnapshot) -> dict[str, str]:
+    """Return, by symbol, the explanation of each position that is too small to be closed."""
+    notices = (each for each in rule_notices_of(snapshot) or () if not each.is_change)
+    return {each.instrument: each.text.removeprefix(f"{each.instrument}: ") for each in notices}
+
+
 async def what_remains(
     client: Swarm, instruments: Sequence[int], wait_s: float | None = None
 ) -> tuple[bool, list[str]]:
@@ -68,12 +74,13 @@ async def what_remains(
         wait_s = WAIT_S + (0 if market is None else WAIT_STEPS * market.step_ms / 1e3)
     cycles = client.snapshot().cycles_total
 
-    def is_flat() -> bool:
+    def is_done() -> bool:
         # An order that was decided before the request may still fill, so wait for the cycles that book it.
         now = client.snapshot()
-        return now.cycles_total > cycles and bool(now.positions) and not positions_text(now, instruments)
+        held = {now.positions[at].instrument for at in instruments if now.positions and now.positions[at].quantity}
+        return now.cycles_total > cycles and bool(now.positions) and held.issubset(_dust(now))
 
-    await wait_until(is_flat, wait_s)
+    await wait_until(is_done, wait_s)
     snapshot, doubtful = client.snapshot(), set()
     if not snapshot.positions:
         return False, ["the positions are unknown: the leader does not respond"]
@@ -81,7 +88,7 @@ async def what_remains(
         with contextlib.suppress(SessionError):  # the lines then give no reason
             doubtful = {order.instrument for order in await client.orders_in_doubt()}
     market = market_of(snapshot)
-    reasons = {each.instrument: each.text for each in rule_notices_of(snapshot) or () if not each.is_change}
+    reasons = _dust(snapshot)
     reasons |= {each.symbol: f"the instrument is {each.state}" for each in (market.instruments if market else ())}
     reasons |= dict.fromkeys(doubtful, "skipped while an order is in doubt; see `tradetui resolve`")
     lines = [
@@ -90,6 +97,6 @@ async def what_remains(
         if row.quantity or row.instrument in doubtful
     ]
     if not lines:
-        return True, [f"the positions are closed; trading is {snapshot.trading}"]
+        return True, [f"the positions are closed, apart from any fraction of a lot; trading is {snapshot.trading}"]
     goes_on = "; closing goes on until that is changed" if snapshot.trading == TradingState.REDUCING else ""
     return False, [*lines, f"trading is {snapshot.trading}{goes_on}"]

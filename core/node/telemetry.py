@@ -20,7 +20,7 @@ from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
 from core.node.accusations import Accusations
 from core.node.faults import FaultyWire, Wire
-from core.node.gateways.rules_relay import rule_notices
+from core.node.gateways.rules_relay import current_notices
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
 from core.node.members.backfill import HistoryBackfill
@@ -238,7 +238,7 @@ class NodeReporter:
             denied_cycles="; ".join(filter(None, (self.trader.refused_exits.alert, denied_cycles))),
             history_problem="" if self.backfill is None else self.backfill.problem,
             strategies=self.trader.strategies,
-            rule_notices=rule_notices(self.state.venue_rules, self.state.spec, self.trader.clock_ns() // 1_000_000),
+            rule_notices=current_notices(self.state, self.trader.clock_ns() // 1_000_000),
             market=None if self.prices is None else self.prices.status,
         )
 

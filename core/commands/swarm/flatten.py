@@ -22,7 +22,7 @@ CONNECT_TIMEOUT_S = 10.0
 def add_flatten_command(commands: Commands) -> None:
     flatten = commands.add_parser("flatten", help="close all or some positions at the next step, then only reduce")
     add_session_argument(flatten)
-    flatten.add_argument("--symbols", default="", metavar="A,B", help="the positions to close (default: all)")
+    flatten.add_argument("--symbols", metavar="A,B", help="the positions to close (default: all)")
     flatten.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     flatten.add_argument(
         "--wait", type=float, metavar="SECONDS", help="how long to wait for the fills (default: 15 s plus three steps)"
@@ -34,13 +34,16 @@ def add_flatten_command(commands: Commands) -> None:
 def _flatten(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.wait is not None and not arguments.wait >= 0:
         raise ConfigError(f"--wait {arguments.wait:g}: expected 0 or more seconds")
+    names = [name for part in (arguments.symbols or "").split(",") if (name := part.strip())]
+    if arguments.symbols is not None and not names:  # an unset shell variable must not close everything
+        raise ConfigError("--symbols names no instrument; omit it to close all positions")
     session = running_session(arguments.session)
     if not arguments.yes and not sys.stdin.isatty():
         raise ConfigError("flatten asks for confirmation, but there is no terminal; add --yes")
-    return asyncio.run(_connected(session, arguments, console))
+    return asyncio.run(_connected(session, names, arguments, console))
 
 
-async def _connected(session: Session, arguments: argparse.Namespace, console: Console) -> int:
+async def _connected(session: Session, names: list[str], arguments: argparse.Namespace, console: Console) -> int:
     from core.client.client import attached
     from core.client.flatten import flatten, instruments_named, positions_text, what_remains
     from core.commands.hosts.first_halt import default_reason
@@ -52,7 +55,7 @@ async def _connected(session: Session, arguments: argparse.Namespace, console: C
     async with attached(session, CONNECT_TIMEOUT_S) as client:
         await wait_until(lambda: bool(client.snapshot().positions), CONNECT_TIMEOUT_S)
         snapshot = client.snapshot()
-        instruments = instruments_named(snapshot, [name.strip() for name in arguments.symbols.split(",") if name])
+        instruments = instruments_named(snapshot, names)
         say(f"to close: {positions_text(snapshot, instruments) or 'no position at present'}")
         if not arguments.yes and not await _is_confirmed(console):
             say("nothing was changed")

@@ -10,7 +10,7 @@ from typing import Final
 
 from core.market.spec import MarketSpec
 from core.model.node_status import RuleNotice
-from core.model.orders.rules import differences, grid_of, has_finer_prices, plain, session_steps
+from core.model.orders.rules import InstrumentRules, differences, grid_of, has_finer_prices, plain, session_steps
 from core.model.records import Severity
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.state.entries import encode_rules_update
@@ -94,10 +94,26 @@ def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[Rule
     return tuple(found)
 
 
+def current_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | None:
+    """Return `rule_notices`, and a notice without an alert for each position that is too small for `flatten`."""
+    rules, spec = state.venue_rules, state.spec
+    if (notices := rule_notices(rules, spec, now_ms)) is None:
+        return None
+    for at in state.trading_change.closing if state.trading_change else ():
+        if at < len(rules.grids) and (held := state.portfolio.positions.item(at)):
+            grid = rules.grids[at]
+            if not grid.reaches_minimums(abs(held) - abs(held) % grid.order_lots, state.marks.item(at)):
+                text = f"{spec.symbols[at]}: {_dust(at, held, rules.instruments[at], spec)}"
+                if all(each.text != text for each in notices):
+                    notices += (RuleNotice(spec.symbols[at], "", text, False),)
+    return notices
+
+
 def describe(note: RuleNote, spec: MarketSpec) -> str:
     """Describe a change of order rules, or a position too small to sell, in a sentence that begins with the symbol."""
-    parts = _change(note, spec) if note.kind is NoteKind.RULES else [_dust(note, spec)]
-    return f"{spec.instruments[note.instrument].symbol}: {'; '.join(parts)}"
+    at = note.instrument
+    parts = _change(note, spec) if note.kind is NoteKind.RULES else [_dust(at, note.lots, note.after, spec)]
+    return f"{spec.instruments[at].symbol}: {'; '.join(parts)}"
 
 
 def _change(note: RuleNote, spec: MarketSpec) -> list[str]:
@@ -125,10 +141,10 @@ def _change(note: RuleNote, spec: MarketSpec) -> list[str]:
     return parts
 
 
-def _dust(note: RuleNote, spec: MarketSpec) -> str:
-    lot, grid = Decimal(str(spec.lot_sizes[note.instrument])), grid_of(note.after, spec, note.instrument)
+def _dust(at: int, lots: int, rules: InstrumentRules, spec: MarketSpec) -> str:
+    lot, grid = Decimal(str(spec.lot_sizes[at])), grid_of(rules, spec, at)
     lots_min = max(grid.order_lots, grid.lots_min)
     rule = f"a quantity of {plain(lots_min * lot)}"
-    if abs(note.lots) >= lots_min and note.after.value_min:
-        rule = f"a value of {plain(note.after.value_min)}"
-    return f"the position of {plain(note.lots * lot)} is dust and is left alone: an order needs {rule} or more"
+    if abs(lots) >= lots_min and rules.value_min:
+        rule = f"a value of {plain(rules.value_min)}"
+    return f"the position of {plain(lots * lot)} is dust and is left alone: an order needs {rule} or more"

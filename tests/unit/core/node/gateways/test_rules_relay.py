@@ -7,9 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from core.node.agreement import LeadershipLostError
-from core.node.gateways.rules_relay import NOTICE_MS, RulesRelay, rule_notices
+from core.node.gateways.rules_relay import NOTICE_MS, RulesRelay, current_notices, rule_notices
 from core.runtime.session import GATEWAY_ID
 from core.state.machine import SwarmState
+from core.state.signed_changes import sign_flatten
 from core.state.venue_rules import encode_update
 from tests.support.state.generations import STANDBY_ID, Log
 from tests.support.state.machine import SPEC, make_state
@@ -74,4 +75,17 @@ def test_finer_steps_of_a_live_market_say_what_stays() -> None:
     assert [text.rpartition("; ")[2] for _, text in shown(state)] == [
         "prices are rounded to the session's tick size of 0.01",
         "orders are still multiples of 1",
+    ]
+
+
+def test_dust_is_named_for_as_long_as_flatten_cannot_close_it() -> None:
+    state = make_state()
+    publish(state, rules(value="50"), rules(value="50"))
+    state.marks[:] = 1_000
+    state.portfolio.transfer(0, 4, 0, 1_000)
+    state.portfolio.transfer(1, 5, 0, 1_000)
+    assert current_notices(state, READ_MS + NOTICE_MS) == ()
+    state.trading_change = sign_flatten((0, 1, 2), "", 1, 0, lambda _: b"")
+    assert [(each.kind, each.text) for each in current_notices(state, READ_MS + NOTICE_MS) or ()] == [
+        ("", "AAA: the position of 4 is dust and is left alone: an order needs a value of 50 or more")
     ]
