@@ -281,7 +281,7 @@ class _Comparison:
             self._count(transfers=transfers)
         if unbooked and self._books:
             self._verdict.unchecked.append(
-                f"{unbooked:,} transfers: the gateway reported them, but no log has them yet"
+                f"{unbooked:,} transfers: reported, but not yet marked as committed in any log"
             )
 
     def _journal_with(self, sequence: int) -> bool:

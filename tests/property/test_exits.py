@@ -22,9 +22,18 @@ AMOUNTS = st.sampled_from([1, 50_000, 2_000_000, 10**9])
 HISTORY = [[101, 101], [100, 100]] * 10
 """Prices must move: otherwise nothing is at risk, and the built-in agents take no position."""
 LOSING_REVERSAL = {
-    **{"sides": [1, 1], "against": [1.0, 1.0], "opened": 1.0, "rebalance": True, "close": 60, "amounts": (10**9,) * 3},
-    **{"short_max_bps": 10_000, "trading": TradingState.ACTIVE, "daily_loss": 1e-6, "var_budget": 0.1},
-    **{"order_rate": 5_000, "order_lots": 1},
+    "sides": [1, 1],
+    "against": [1.0, 1.0],
+    "opened": 1.0,
+    "rebalance": True,
+    "close": 60,
+    "amounts": (10**9,) * 3,
+    "short_max_bps": 10_000,
+    "trading": TradingState.ACTIVE,
+    "daily_loss": 1e-6,
+    "var_budget": 0.1,
+    "order_rate": 5_000,
+    "order_lots": 1,
 }
 
 

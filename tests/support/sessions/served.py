@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from core.model.messages import Control, Telemetry, application
+from core.model.messages import Control, GatewayReport, Telemetry, application, report_message
 from core.runtime.hosts.service import MemberService
 from core.runtime.session import GATEWAY_ID, Session
 from net.identity import Identity
@@ -50,6 +50,8 @@ class ServedMember:
         self._stopped = stopped
         self.commands: list[Application] = []
         """The requests that were not for the service."""
+        self.gateway_report: GatewayReport | None = None
+        """What a gateway pushes to each subscriber."""
 
     def _on_message(self, sender: int, message: Message) -> None:
         assert isinstance(message, Application)
@@ -60,6 +62,8 @@ class ServedMember:
             status = SESSION.snapshot().nodes[self.entry.id]
             body = report(self.entry.id, status=replace(status, replica=replace(status.replica, voters=(0, 1, 2, 3))))
             self.endpoint.send(sender, Application(Channel.TELEMETRY, Telemetry.STATUS, 0, 0, 0, b"", body))
+        elif message.channel is Channel.TELEMETRY and self.gateway_report is not None:
+            self.endpoint.send(sender, report_message(self.gateway_report))
 
     def _stop(self) -> None:
         self._stopped.append(self.entry.name)

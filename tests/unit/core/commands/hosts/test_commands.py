@@ -10,6 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from core.model.books import BooksCheck, BooksState
+from core.model.messages import GatewayReport
 from core.runtime.session import Session
 from tests.support.command_line import said
 from tests.support.sessions.past import ORDERS, flip_a_bit, session_with_past
@@ -95,6 +97,16 @@ def test_the_status_of_a_swarm_out_of_reach_is_unknown(session, run, monkeypatch
     assert (code, status["state"], status["trading"]) == (3, "unknown", "unknown")
     assert {member["state"] for member in status["members"]} == {"unknown"}
     assert (status["operators"][0], status["observers"][0]) == ("operator-0", "observer-0")
+
+
+@pytest.mark.parametrize("books", [BooksCheck(BooksState.EQUAL), BooksCheck(BooksState.DIFFERENT, ("3,000 KO less",))])
+def test_status_shows_a_lasting_difference_in_the_books(session, run, monkeypatch, tmp_path, books):
+    with served(session, monkeypatch) as swarm:
+        swarm.members["gateway"].gateway_report = GatewayReport(1, "connected", 0, 0, 0, (), books=books)
+        _, out, _ = run("observer-0", "status", "--json", str(tmp_path / "status.json"))
+    assert ("the account holds 3,000 KO less than the swarm's books" in out) == bool(books.differences)
+    written = json.loads((tmp_path / "status.json").read_text())["books"]
+    assert written == {"state": books.state, "differences": list(books.differences)}
 
 
 @pytest.mark.parametrize(("host", "command"), [("observer-0", "kill"), ("node-1", "stop")])
