@@ -25,13 +25,14 @@ class NonceOrder:
             self._last = max(self._last + 1, clock_nonce())
             return self._last
 
-        async def in_turn(path: str, api: Any, method: str, params: Any, headers: Any, body: Any, config: Any) -> Any:
+        async def in_turn(path: str, api: Any, method: str, params: Any, *rest: Any) -> Any:
+            config = rest[-1]  # ccxt 4.5.64 passes headers and a body before it, 4.5.98 does not
             # Throttle first: a request that waits for the rate limit must not hold up the others.
             await throttle(exchange.calculate_rate_limiter_cost(api, method, path, params, config))
             if "private" not in api:
-                return await fetch(path, api, method, params, headers, body, config)
+                return await fetch(path, api, method, params, *rest)
             async with self._turn:
-                return await fetch(path, api, method, params, headers, body, config)
+                return await fetch(path, api, method, params, *rest)
 
         exchange.nonce, exchange.fetch2, exchange.throttle = nonce, in_turn, _already_throttled
 
