@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import queue
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from core.strategy.memory_file import LessonFile, Row
 
@@ -27,3 +31,17 @@ def test_rows_that_arrive_during_a_checkpoint_are_written_after_it(tmp_path: Pat
             file.write([row(4)])
     with closing(LessonFile(path, 9, 1, 1)) as file:
         assert file.count() == 4
+
+
+def test_a_checkpoint_keeps_commits_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    is_locked, connect = queue.Queue[bool](), sqlite3.connect
+
+    def traced(*arguments: Any, **named: Any) -> sqlite3.Connection:
+        connection = connect(*arguments, **named)
+        connection.set_trace_callback(lambda text: "PASSIVE" in text and is_locked.put(file._turn.locked()))
+        return connection
+
+    monkeypatch.setattr(sqlite3, "connect", traced)
+    with closing(LessonFile(tmp_path / "memory.sqlite", 9, 1, 1)) as file:
+        file._due.set()
+        assert is_locked.get(timeout=60)
