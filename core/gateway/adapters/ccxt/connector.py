@@ -12,6 +12,7 @@ from asyncio import Future
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from decimal import Decimal
 from functools import partial
+from inspect import getattr_static
 from typing import Any, Final
 
 from core.gateway.adapters.ccxt.deadlines import expiring_at, sign_within_deadlines
@@ -303,8 +304,12 @@ class CcxtConnector:
             raise ConnectorError("cannot advance the replay clock: this venue does not replay recorded data")
         if before:
             await asyncio.wait(before)
-        result = await self._ask(lambda exchange: exchange.request("replay/advance", "private", "POST", {"step": step}))
-        return int(result["step"])
+
+        def request(exchange: Any) -> Any:
+            api = getattr_static(exchange, "private_post_order").api  # text or a list, depending on ccxt's version
+            return exchange.request("replay/advance", api, "POST", {"step": step})
+
+        return int((await self._ask(request))["step"])
 
     def _background(self, task: Future[Any]) -> None:
         """Keep a reference to a task until it is done, and mark any exception as retrieved."""

@@ -78,6 +78,9 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
     exchange = bounded_exchange(kind, config, None if local is not None else _budget(venue), is_loopback)
     exchange.number = str
+    # ccxt 4.5.98 then returns the cost of a request to binance as text too, on which its throttle stalls.
+    cost_of = exchange.calculate_rate_limiter_cost
+    exchange.calculate_rate_limiter_cost = lambda *arguments: float(cost_of(*arguments))
     if settings.clock is not None:
         use_clock(exchange, settings.now_ms)
     if not exchange.has.get("watchOrders"):

@@ -192,3 +192,13 @@ def test_the_page_shows_what_ccxt_sends_today() -> None:
     assert asyncio.run(table()) in PAGE.read_text(encoding="utf-8"), (
         "python -m tests.support.gateway.ccxt_offline regenerates it"
     )
+
+
+@pytest.mark.slow
+def test_the_cost_of_a_request_stays_a_number(monkeypatch: pytest.MonkeyPatch) -> None:
+    def as_in_4_5_98(exchange: Any, api: Any, method: str, path: str, params: Any, config: Any) -> Any:
+        return exchange.safe_number(config, "cost", 1)
+
+    monkeypatch.setattr(ccxt.pro.binance, "calculate_rate_limiter_cost", as_in_4_5_98)
+    exchange = new_exchange(CcxtVenue("binance"), lambda: KEYS, GatewaySettings(Path()))
+    assert exchange.calculate_rate_limiter_cost("private", "POST", "order", {}, {"cost": 0.2}) == 0.2
