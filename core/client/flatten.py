@@ -17,6 +17,8 @@ from core.state.signed_changes import FLATTEN_NEEDS_RULES, TradingState
 
 WAIT_S: Final = 15.0
 WAIT_STEPS: Final = 3
+STATUS_WAIT_S: Final = 2.0
+"""How long the nodes' pushed status may lag behind the response to a commit."""
 
 
 class Swarm(Protocol):
@@ -55,6 +57,7 @@ async def flatten(client: Swarm, instruments: tuple[int, ...], reason: str) -> s
     said = await client.close_positions(instruments, reason)
     if TradingState.reported_by(said) is not TradingState.REDUCING:
         raise SessionError(f"nothing is closed: {said}")
+    await wait_until(lambda: client.snapshot().trading == TradingState.REDUCING, STATUS_WAIT_S)
     market = market_of(snapshot)
     return said if market is None else f"{said}; the orders go at the next step, within {market.step_ms / 1e3:g} s"
 
