@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from core.client.alerts import market_of, rule_notices_of
 from core.market.symbols import resolve_symbol
+from core.model.orders import FINAL
 from core.model.records import SwarmSnapshot
 from core.model.resolution import OrderInDoubt
 from core.model.rules import RULES_OF_EXITS
@@ -91,11 +92,13 @@ async def what_remains(
         with contextlib.suppress(SessionError):  # the lines then give no reason
             doubtful = {order.instrument for order in await client.orders_in_doubt()}
     market = market_of(snapshot)
-    reasons = _dust(snapshot)
+    ended = (order for order in reversed(snapshot.orders) if order.state in FINAL)
+    reasons = {order.instrument: order.reason and f"the last order ended with: {order.reason}" for order in ended}
+    reasons |= _dust(snapshot)
     reasons |= {each.symbol: f"the instrument is {each.state}" for each in (market.instruments if market else ())}
     reasons |= dict.fromkeys(doubtful, "skipped while an order is in doubt; see `tradetui resolve`")
     lines = [
-        f"remains: {row.quantity:,.10g} {row.instrument}: {reasons.get(row.instrument, 'not filled so far')}"
+        f"remains: {row.quantity:,.10g} {row.instrument}: {reasons.get(row.instrument) or 'not filled so far'}"
         for row in (snapshot.positions[at] for at in instruments)
         if row.quantity or row.instrument in doubtful
     ]

@@ -44,6 +44,8 @@ def cut_to(plan: Plan, parts: dict[int, int]) -> Plan:
 class _Refusals(NamedTuple):
     times: int
     reason: str
+    is_new: bool = True
+    """False once a step has passed without an order."""
 
 
 class RefusedExits:
@@ -73,7 +75,9 @@ class RefusedExits:
             for at, side, veto in zip(rows["instrument"].tolist(), rows["side"].tolist(), part.vetoes, strict=True):
                 if veto == Veto.DUPLICATE:
                     continue
-                if not self._is_exit(at, side):
+                if not side:
+                    self._hold(at)
+                elif not self._is_exit(at, side):
                     self.instruments.pop(at, None)
                 elif veto:
                     self._count(at, _veto_text(veto))
@@ -82,6 +86,14 @@ class RefusedExits:
                 self.instruments.pop(order.instrument, None)
             else:
                 self._count(order.instrument, _veto_text(veto) if veto else _REFUSERS[REPORT_STATES[code]])
+
+    def _hold(self, at: int) -> None:
+        """Forget the refusals at a step without an order, unless it was planned while an exit was in flight."""
+        portfolio = self._state.portfolio
+        if at in self.instruments and not (portfolio.reserved_buy[at] or portfolio.reserved_sell[at]):
+            refusals = self.instruments.pop(at)
+            if refusals.is_new:  # the leader may not have known of the latest one
+                self.instruments[at] = refusals._replace(is_new=False)
 
     def _is_exit(self, at: int, side: int) -> bool:
         return bool(side * self._state.portfolio.positions.item(at) < 0)

@@ -12,6 +12,7 @@ import pytest
 
 from core.client.flatten import instruments_named, what_remains
 from core.model.node_status import RuleNotice
+from core.model.records import OrderState
 from core.runtime.session import SessionError
 from tests.support.command_line import said
 from tests.support.sessions.node_reports import SESSION
@@ -39,3 +40,12 @@ def test_dust_is_explained_and_not_waited_for() -> None:
     client: Any = SimpleNamespace(snapshot=lambda: replace(dusty, cycles_total=next(cycles)))
     is_flat, lines = asyncio.run(asyncio.wait_for(what_remains(client, [0], 3_600), 60))
     assert (is_flat, lines[0]) == (False, f"remains: 4 {row.instrument}: it is dust")
+
+
+def test_a_position_that_remains_is_shown_with_the_reason_of_its_latest_order() -> None:
+    snapshot = SESSION.snapshot()
+    row = replace(snapshot.positions[0], quantity=4.0)
+    order = replace(snapshot.orders[0], instrument=row.instrument, state=OrderState.REJECTED)
+    orders = (replace(order, reason="no funds"), replace(order, reason="an older reason"))
+    client: Any = SimpleNamespace(snapshot=lambda: replace(snapshot, positions=(row,), orders=orders))
+    assert asyncio.run(what_remains(client, [0], 0))[1][0].endswith("the last order ended with: no funds")

@@ -66,6 +66,23 @@ def test_an_exit_that_keeps_being_refused_raises_an_alert_until_one_is_accepted(
     assert not exits.alert
 
 
+def test_refusals_add_up_although_steps_pass_while_each_exit_is_in_flight() -> None:
+    state = make_state()
+    state.portfolio.transfer(0, 10, 0, 100)
+    exits, hold = RefusedExits(state), Applied(batch(proposals(0, (0, Side.HOLD, 0, 100))), vetoes=(0,))
+    for step in range(3):
+        rows = proposals(step, (0, Side.SELL, 10, 100))
+        (order,) = state.apply(committed(step + 1, encoded(judged(state, rows)))).accepted
+        exits.applied(hold)
+        exits.applied(hold)
+        state.portfolio.release(state.open_decisions.popitem()[0])
+        exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.REJECTED), 0),)))
+        exits.applied(hold)
+    assert "3 times, last: rejected by the venue" in exits.alert
+    exits.applied(hold)
+    assert not exits.alert
+
+
 def test_flatten_closes_the_named_positions_also_under_a_new_leader(tmp_path: Path) -> None:
     desk = Desk(tmp_path, HOLDS, [[100, 100]] * 5)
     desk.trade(0)
