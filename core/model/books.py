@@ -35,7 +35,5 @@ class BooksCheck:
                 f"the account holds {', '.join(self.surplus)} than the swarm's books; this session cannot tell that "
                 "from what you held before it began, and will not trade it"
             )
-        return (
-            f"the account holds {', '.join(self.differences)} than the swarm's books; they are corrected once no order "
-            "is in flight, which `tradetui kill` brings about"
-        )
+        found = f"the account holds {', '.join(self.differences)} than the swarm's books"
+        return f"{found}; `tradetui kill` lets the gateway correct them"  # it needs a time without orders in flight

@@ -106,7 +106,7 @@ def test_status_shows_a_lasting_difference_in_the_books(session, run, monkeypatc
         _, out, _ = run("observer-0", "status", "--json", str(tmp_path / "status.json"))
     assert ("the account holds 3,000 KO less than the swarm's books" in out) == bool(books.differences)
     written = json.loads((tmp_path / "status.json").read_text())["books"]
-    assert written == {"state": books.state, "differences": list(books.differences)}
+    assert (written["state"], written["differences"]) == (books.state, list(books.differences))
 
 
 @pytest.mark.parametrize(("host", "command"), [("observer-0", "kill"), ("node-1", "stop")])
