@@ -24,6 +24,14 @@ PROGRAMS_MAX = 32
 READ_BYTES_MAX = 4 << 20
 """Maximum number of bytes that one poll reads from one program."""
 COMMAND_BYTES_MAX = 1 << 20
+_ENTRY = """\
+import sys
+
+if sys.version_info >= (3, 9):  # The program may start a helper with any Python.
+    from _tradetui_probe.probe import enter_program
+
+    enter_program()
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,8 +145,7 @@ class Listener:
         (self.folder / "_tradetui_probe").mkdir(exist_ok=True)
         for file in AGENT_FOLDER.glob("*.py"):
             shutil.copyfile(file, self.folder / "_tradetui_probe" / file.name)
-        entry = "from _tradetui_probe.probe import enter_program\n\nenter_program()\n"
-        (self.folder / "sitecustomize.py").write_text(entry, encoding="utf-8")
+        (self.folder / "sitecustomize.py").write_text(_ENTRY, encoding="utf-8")
         settings = asdict(config) | {"socket": str(self._path), "trial_file": str(TRIAL_FILE)}
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
 

@@ -316,7 +316,8 @@ class _Watcher:
 
     def on_call(self, frame: FrameType, event: str, argument: Any) -> Any:
         if frame.f_code.co_name != "<module>" or frame.f_globals.get("__name__") not in self.expected:
-            if now_ns() > self.deadline:
+            # A spawned process begins its work in `_bootstrap`, possibly without having imported the script.
+            if now_ns() > self.deadline or (frame.f_code.co_name == "_bootstrap" and "__mp_main__" in self.expected):
                 self.stop()
             return None
         self.expected.discard(frame.f_globals["__name__"])

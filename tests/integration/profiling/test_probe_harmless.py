@@ -188,6 +188,12 @@ def test_a_python_without_the_interpreter_lock_is_refused_before_the_program_sta
     assert ["PYTHON_GIL=1" in notice.text for notice in probed.of(Notice)] == [True]
 
 
+def test_a_spawned_worker_is_not_traced_and_does_not_connect(tmp_path: Path) -> None:
+    source = "import multiprocessing, sys\nwith multiprocessing.get_context('spawn').Pool(1) as pool:\n"
+    probed = run(tmp_path, "", argv=[PYTHON, "-c", source + "    print(pool.apply(sys.gettrace))"])
+    assert (probed.stdout, probed.stderr, len(probed.of(Hello))) == ("None\n", "", 1)
+
+
 def test_a_subinterpreter_starts_no_second_probe(tmp_path: Path) -> None:
     source = """
         try: import _interpreters as interpreters
