@@ -185,7 +185,9 @@ class Sampler:
                 span = self._recorder.spans.get(self.rows[index][0])
                 if span is not None and span.state is State.TIMED:
                     return (index, 0 if is_in_probe and not callee else line, *callee)
-                callee = (index,)
+                # A library's decorator says less than the function that it wraps.
+                if not callee or self.rows[index][3] == "own" or "<locals>" not in self.rows[index][0]:
+                    callee = (index,)
         return ()
 
     def _waiting_tasks(self, loop: Any, cycles: list[Cycle]) -> Iterator[Chain]:
