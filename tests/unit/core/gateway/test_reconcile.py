@@ -93,6 +93,18 @@ def test_a_trade_of_a_forgotten_order_still_counts(tmp_path: Path) -> None:
     assert told[-1].resolution == "venue's state applied, 1 fills reported"
 
 
+def test_a_trade_is_not_matched_to_another_instrument_s_order_with_the_same_id(tmp_path: Path) -> None:
+    venue = Forgetful()
+
+    async def trades_after(instrument: int, trade_id: int) -> Sequence[AccountTrade]:
+        return [AccountTrade(77, 1, 1, TRADE)]
+
+    venue.trades_after = trades_after
+    order, _ = reconciled(tmp_path, order_in(S.ACCEPTED), venue)
+    assert order is not None
+    assert (order.cumulative_quantity, order.trade_ids) == (0, frozenset())
+
+
 @pytest.mark.parametrize(
     ("before", "booked", "generations", "position"),
     [
