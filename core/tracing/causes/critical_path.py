@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -33,6 +33,8 @@ JOB_WAKE_NS: Final = 5_000_000
 """The longest time that the event loop needs to notice the end of a job: one switch interval."""
 RECENT_NS: Final = 25_000_000
 WAKERS_MAX: Final = 8
+POLL_MIN_NS: Final = 20_000_000
+POLLS_MAX: Final = 60
 _UNEXPLAINED: Final = (CycleCause.LOCK_OR_SLEEP, CycleCause.UNKNOWN)
 _IDLE: Final = (Wait.IDLE, Wait.NOT_SAMPLED)
 _TIME: Final = attrgetter("time_ns")
@@ -144,6 +146,15 @@ def refined_shift_ns(leader: ProcessRecord, other: ProcessRecord, ids: tuple[int
     return 0 if there_ns is None or back_ns is None else (back_ns - there_ns) // 2
 
 
+def _timers_ns(path: Sequence[Segment]) -> int:
+    return sum(each.end_ns - each.start_ns for each in path if each.cause in _UNEXPLAINED and not each.where)
+
+
+def _is_timer(path: Sequence[Segment], length_ns: int) -> bool:
+    """Return whether much of a path is idle time that no message explains."""
+    return 4 * _timers_ns(path) > length_ns and _timers_ns(path) >= BUSY_BEFORE_NS
+
+
 class CriticalPath:
     """The critical path of one cycle. Arguments are on the leader's clock; segments count from the cycle's start."""
 
@@ -161,11 +172,15 @@ class CriticalPath:
         """Return the path from the cycle's start to `end_ns`, in order and without gaps."""
         leader, at_ns = self._records[self._leader], self._start_ns
         path: list[Segment] = []
-        for wait_start_ns, wait_end_ns in leader.waits:
-            if at_ns < wait_end_ns <= end_ns:
-                path += self._local(leader, at_ns, max(at_ns, wait_start_ns))
-                path += self._through_wait(max(at_ns, wait_start_ns), wait_end_ns)
-                at_ns = wait_end_ns
+        waits = [each for each in leader.waits if each[1] <= end_ns]
+        for at, (wait_start_ns, wait_end_ns) in enumerate(waits):
+            if at_ns < wait_end_ns:
+                start_ns = max(at_ns, wait_start_ns)
+                through = self._through_wait(start_ns, wait_end_ns)
+                if wait_end_ns - start_ns >= POLL_MIN_NS and _is_timer(through, wait_end_ns - start_ns):
+                    through = self._through_polls(start_ns, waits[at + 1 : at + 1 + POLLS_MAX]) or through
+                path += self._local(leader, at_ns, start_ns) + through
+                at_ns = self._start_ns + through[-1].end_ns if through else wait_end_ns
         return path + self._local(leader, at_ns, end_ns)
 
     def others(self, path: list[Segment], end_ns: int) -> list[Segment]:
@@ -188,17 +203,30 @@ class CriticalPath:
         A heartbeat or a brief task may coincide with the awaited message, and the path through either ends at a timer.
         If the most likely path does so, the others are tried too.
         """
-        tried: list[tuple[int, list[Segment]]] = []
+        tried: list[list[Segment]] = []
         for waker, may_stay in product(
             self._records[self._leader].wakers(start_ns, end_ns, self._gateway), (True, False)
         ):
             parts = list(self._backwards(start_ns, end_ns, waker, may_stay))
             path = [segment for part in reversed(parts) for segment in part]
-            timers_ns = sum(s.end_ns - s.start_ns for s in path if s.cause in _UNEXPLAINED and not s.where)
-            if 4 * timers_ns <= end_ns - start_ns or timers_ns < BUSY_BEFORE_NS:
+            if not _is_timer(path, end_ns - start_ns):
                 return path
-            tried.append((timers_ns, path))
-        return min(tried, key=itemgetter(0))[1]
+            tried.append(path)
+        return min(tried, key=_timers_ns)
+
+    def _through_polls(self, start_ns: int, later_waits: Sequence[tuple[int, int]]) -> list[Segment]:
+        """Return the path from `start_ns` to the first report of the gateway that explains the time since; else none.
+
+        While the leader waits for orders to close, it polls the gateway. Those waits end at a timer, not at the cause.
+        """
+        receipts = [each for each in self._records[self._leader].receipts if each.peer == self._gateway]
+        for wait_start_ns, end_ns in later_waits:
+            for receipt in [each for each in receipts if wait_start_ns < each.handled_ns < end_ns][-WAKERS_MAX:]:
+                parts = list(self._backwards(start_ns, end_ns, receipt, True))
+                path = [segment for part in reversed(parts) for segment in part]
+                if not _is_timer(path, end_ns - start_ns):
+                    return path
+        return []
 
     def _backwards(
         self, first_ns: int, at_ns: int, waker: Receipt | Interval | None, may_stay: bool

@@ -82,7 +82,7 @@ def thread_timeline(
     """Return what `thread` did between its first and last reading, in order and without gaps."""
     own = sorted((each for each in readings if each.thread == thread and each.cycle in (0, cycle)), key=_TIME)
     samples = [each for each in own if each.wait]
-    pauses = sorted(_pauses_of(thread, list(intervals)), key=attrgetter("start_ns"))
+    pauses = _joined(sorted(_pauses_of(thread, list(intervals)), key=attrgetter("start_ns")))
     # If a cycle still awaits the same future after another task has run, that task did not delay it.
     last_idle = {each.awaiting: each for each in samples if each.awaiting and not each.task}
     disk_functions = {each.where.rpartition(":")[0] for each in samples if each.wait is Wait.DISK}
@@ -112,6 +112,19 @@ def _pauses_of(thread: int, intervals: Sequence[Interval]) -> Iterator[Interval]
             yield replace(each, start_ns=min(start_ns, each.end_ns))
         elif each.kind not in (Pause.DISK, Pause.JOB):
             yield each
+
+
+def _joined(pauses: Sequence[Interval]) -> list[Interval]:
+    """Join a thread's garbage collections that follow each other at once, so that they share their samples' place."""
+    joined = list(pauses[:1])
+    for each in pauses[1:]:
+        last = joined[-1]
+        is_alike = each.kind is last.kind is Pause.COLLECTION and each.thread == last.thread
+        if is_alike and 0 <= each.start_ns - last.end_ns < NOTABLE_NS // 10:
+            joined[-1] = replace(last, end_ns=each.end_ns)
+        else:
+            joined.append(each)
+    return joined
 
 
 def _slices(readings: Sequence[Reading]) -> list[_Slice]:
@@ -253,7 +266,7 @@ def _claimable(pause: Interval, thread: int, blocked: Label) -> tuple[int, ...]:
 def _pause_label(pause: Interval, thread: int, following: Sequence[Reading]) -> Label:
     cause = _CAUSE_OF_PAUSE[pause.kind]
     # The watchdog waits for the interpreter lock during a collection, and gets it at the line that triggered it.
-    sample = next((each for each in following if 0 <= each.time_ns - pause.end_ns < 1e9 * TICK_S), None)
+    sample = next((each for each in following if pause.start_ns < each.time_ns < pause.end_ns + 1e9 * TICK_S), None)
     if pause.kind is not Pause.COLLECTION or sample is None:
         return Label(cause, pause.label)
     if pause.thread != thread:

@@ -73,6 +73,24 @@ def test_the_path_leads_through_the_gateway_to_the_venue():
     assert found == {"node-0 computing": 3, "gateway computing": 2, "venue computing": 60}
 
 
+def test_the_path_leads_to_the_venue_although_the_leader_polls_meanwhile():
+    leader = Thread().step(cpu=2).event(SENT, PROPOSAL).idle(50).event(SUSPENDED, since_ms=2).event(SENT, 8).idle(1)
+    leader.event(RECEIVED, 9, GATEWAY).event(SUSPENDED, since_ms=52).idle(11)
+    leader.event(RECEIVED, VOTE, GATEWAY).event(SUSPENDED, since_ms=53).step(cpu=1)
+    gateway = Thread().idle(2).event(RECEIVED, PROPOSAL).step(cpu=1).event(SENT, 7).idle(49).event(RECEIVED, 8)
+    gateway.event(SENT, 9).idle(11).event(REQUESTED, ORDER, VENUE_ID, since_ms=3).step(cpu=1).event(SENT, VOTE)
+    venue = Thread().idle(3).step(cpu=60, wait=Wait.RUNNING).event(SERVED, ORDER, since_ms=3).idle(9)
+    found = path_ms({0: leader, GATEWAY: gateway, VENUE_ID: venue})
+    assert found == {"node-0 computing": 3, "gateway computing": 2, "venue computing": 60}
+
+
+def test_a_timer_of_the_leader_is_not_blamed_on_the_gateway_that_it_asks_afterwards():
+    leader = Thread().step(cpu=2).idle(50).event(SUSPENDED, since_ms=2).event(SENT, 8).idle(1)
+    leader.event(RECEIVED, 9, GATEWAY).event(SUSPENDED, since_ms=52).step(cpu=1)
+    gateway = Thread().idle(52).event(RECEIVED, 8).step(cpu=1).event(SENT, 9).idle(9)
+    assert path_ms({0: leader, GATEWAY: gateway})["node-0 lock_or_sleep"] == 50
+
+
 def test_the_round_trip_to_a_venue_without_a_record_is_network_time():
     found = path_ms({0: leader_waiting(62, GATEWAY), GATEWAY: gateway_awaiting_venue()})
     assert found == {"node-0 computing": 3, "gateway computing": 2, "venue network": 60}

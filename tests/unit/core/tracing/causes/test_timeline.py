@@ -49,6 +49,14 @@ def test_a_collection_in_another_thread_is_the_cause_of_the_wait_for_the_interpr
     assert times_ms(thread) == {"garbage_collection": 50}
 
 
+def test_collections_in_a_row_get_the_place_of_the_sample_after_the_last():
+    thread = Thread().step(cpu=20, wait=Wait.RUNNING)
+    thread.readings[-1] = replace(thread.readings[-1], where="bot:tidy:3")
+    whole = thread.pause(Pause.COLLECTION, 20).intervals.pop()
+    thread.intervals += [replace(whole, start_ns=at * MS, end_ns=(at + 4) * MS) for at in range(0, 20, 4)]
+    assert times_ms(thread) == {"garbage_collection bot:tidy:3": 20}
+
+
 def test_a_collection_does_not_claim_the_time_in_which_it_had_no_processor():
     thread = Thread().step(cpu=12, queue=40).pause(Pause.COLLECTION, 50)
     assert times_ms(thread) == {"garbage_collection": 12, "cpu_queue": 40}
