@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -190,3 +191,27 @@ def test_a_snapshot_keeps_the_screen_and_names_the_file_of_its_cycles():
         assert app.current_mode == "cycle"
 
     on_screen(body)
+
+
+def plant(session, *path: tuple[int, CycleCause, str, str]) -> None:
+    """Add a slow cycle whose critical path consists of (ms, cause, process, thread)."""
+    last = next(each for each in reversed(session.snapshot().traced) if each.verdict)
+    segments, parts_ms, at_ns = [], Counter(), 0
+    for ms, *rest in path:
+        segments.append(Segment(at_ns, at_ns := at_ns + ms * 1_000_000, *rest, where="feed:parse:18"))
+        parts_ms[rest[0]] += ms
+    session.cycles[-1] = replace(session.cycles[-1], wall_ms=at_ns / 1e6)
+    changed = {"ms": at_ns / 1e6, "path": tuple(segments), "others": (), "parts_ms": dict(parts_ms)}
+    session.tracer.kept = (*session.tracer.kept, replace_trace(last, cycle=session.cycle, **changed))
+
+
+def test_a_small_legend_explains_the_largest_causes_and_counts_the_rest():
+    async def body(app, session, press):
+        large = {CycleCause.GIL: 900, CycleCause.LOCK_OR_SLEEP: 600, CycleCause.CPU_QUEUE: 400}
+        plant(session, *((large.get(cause, 100), cause, "gateway", "") for cause in CycleCause))
+        legend = (await press()).partition("on/off path:")[2]
+        assert legend.startswith("  Tt another thread  Ll lock or sleep  Qq waiting for a CPU")
+        explained = re.findall(r"(?:▇▂|\b[GTEQDNLFU][gteqdnlfu]) ", legend)
+        assert f"+{len(CycleCause) - len(explained)} more (?)" in legend
+
+    on_screen(body, size=(80, 24))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import count
 from math import ceil, floor, log10
@@ -29,7 +30,6 @@ TIME_CELLS: Final = 9
 TICK_CELLS_MIN: Final = 9
 STAGE_ROWS_MIN: Final = 3
 """Rows that processes and threads leave to the stages if not everything fits."""
-BRIEF_LEGEND_ROWS: Final = 16
 _THIN: Final = str.maketrans("█▌·", "━╍ ")
 
 Intervals = list[tuple[int, int]]
@@ -127,9 +127,8 @@ class WaterfallPanel(TablePanel):
         if key != self._built_for:
             self._built_for = key
             self._build(shown, view.snapshot, room)
-            self._legend = _legend(shown, width, is_brief=height < BRIEF_LEGEND_ROWS)
-        legend = self._legend[: max(0, height - 4)]
-        lanes, height = self._lanes, height - len(legend)
+            self._legend = _legend(self._drawn.values(), width, lines_max=height // 4)
+        lanes, height = self._lanes, height - len(self._legend)
         if not self.table.is_arranged and self.table.cursor is None:
             lanes = _longest(lanes, height - 1)
         self._hidden = len(self._lanes) - len(lanes)
@@ -146,7 +145,7 @@ class WaterfallPanel(TablePanel):
             drawn_only(f" {axis(window, room)}", lambda each: (Part(" "), *self._drawn[each.key])),
         ]
         rows = table_rows(self.table, columns, lanes, height)
-        return [*rows, *[EMPTY] * (height - len(rows)), *legend]
+        return [*rows, *[EMPTY] * (height - len(rows)), *self._legend]
 
     def _build(self, shown: ShownCycle, snapshot: SwarmSnapshot, room: int) -> None:
         """Build the lanes of `shown`, and draw each on `room` cells."""
@@ -236,18 +235,13 @@ def _longest(lanes: list[Lane], room: int) -> list[Lane]:
     return [each for each in lanes if each.key in kept]
 
 
-def _legend(shown: ShownCycle, width: int, *, is_brief: bool) -> list[Row]:
-    """Return the legend. A brief one that needs several lines omits the causes that the explanation lists."""
-    if shown.trace is None:
-        return []
-    used = {each.cause for each in (*shown.trace.path, *shown.trace.others, *(shown.usual.path if shown.usual else ()))}
-    for causes in (used, used - shown.trace.parts_ms.keys() | {CycleCause.COMPUTING}):
-        items: list[Row] = [
-            (symbol(cause), symbol(cause, is_on_path=False), Part(f" {CAUSE_NAMES[cause]}", "muted"))
-            for cause in CycleCause
-            if cause in causes
-        ]
-        lines = packed([(Part("on/off path:", "muted"),), *items], width)
-        if len(lines) == 1 or not is_brief:
-            break
-    return lines
+def _legend(drawn: Iterable[Row], width: int, lines_max: int) -> list[Row]:
+    """Explain the causes in the `drawn` lanes, the one with the most cells first, and count those that do not fit."""
+    cells = Counter(part.style.removesuffix("-path") for row in drawn for part in row for _ in part.text)
+    causes = sorted((cause for cause in CycleCause if cells[cause]), key=lambda cause: -cells[cause])
+    items = [(symbol(each), symbol(each, is_on_path=False), Part(f" {CAUSE_NAMES[each]}", "muted")) for each in causes]
+    for kept in range(len(items), 0, -1):
+        cut = [(Part(f"+{len(items) - kept} more (?)", "muted"),)] * (kept < len(items))
+        if len(lines := packed([(Part("on/off path:", "muted"),), *items[:kept], *cut], width)) <= lines_max:
+            return lines
+    return []
