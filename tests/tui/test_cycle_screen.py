@@ -215,3 +215,13 @@ def test_a_small_legend_explains_the_largest_causes_and_counts_the_rest():
         assert f"+{len(CycleCause) - len(explained)} more (?)" in legend
 
     on_screen(body, size=(80, 24))
+
+
+def test_the_culprits_lane_stays_in_view_when_a_row_is_selected():
+    async def body(app, session, press):
+        plant(session, (7, CycleCause.COMPUTING, "node-2", ""), (162, CycleCause.GIL, "gateway", "background"))
+        for text in (await press(), await press("down")):
+            assert re.search(r"gateway: background +162 ms", text)
+            assert "more rows" in text
+
+    on_screen(body, size=(80, 24))

@@ -115,7 +115,8 @@ class WaterfallPanel(TablePanel):
         return title if zoomed is None else f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
 
     def remark(self) -> str:
-        return super().remark() + (f" · {self._hidden} more rows (↓)" if self._hidden else "")
+        keys = "↓" if self.table.cursor is None else "↑ ↓"
+        return super().remark() + (f" · {self._hidden} more rows ({keys})" if self._hidden else "")
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         if (shown := self.selection.shown) is None:
@@ -129,9 +130,10 @@ class WaterfallPanel(TablePanel):
             self._build(shown, view.snapshot, room)
             self._legend = _legend(self._drawn.values(), width, lines_max=height // 4)
         lanes, height = self._lanes, height - len(self._legend)
-        if not self.table.is_arranged and self.table.cursor is None:
-            lanes = _longest(lanes, height - 1)
-        self._hidden = len(self._lanes) - len(lanes)
+        if not self.table.is_arranged:
+            lanes = longest = _longest(lanes, height - 1)
+            if self.table.cursor is not None:  # hidden threads must not push a longer one out of view
+                lanes = sorted(self._lanes, key=lambda each: 2 if each.key.kind == "span" else each not in longest)
 
         def label(each: Lane) -> Sequence[Part]:
             text = each.label.lstrip(" ")
@@ -145,6 +147,7 @@ class WaterfallPanel(TablePanel):
             drawn_only(f" {axis(window, room)}", lambda each: (Part(" "), *self._drawn[each.key])),
         ]
         rows = table_rows(self.table, columns, lanes, height)
+        self._hidden = len(self.all_rows()) - (len(rows) - 1)
         return [*rows, *[EMPTY] * (height - len(rows)), *self._legend]
 
     def _build(self, shown: ShownCycle, snapshot: SwarmSnapshot, room: int) -> None:
