@@ -252,7 +252,8 @@ def chrome_trace(trace: SwarmTrace, tree: SpanTree = SWARM_SPANS) -> str:
     Each node is a process, and each kind of span a thread. Overlapping spans of one kind get additional threads.
     """
     events: list[dict[str, Any]] = []
-    origin_ns = trace.cycles[0].start_ns if trace.cycles else 0
+    # Work may have begun before the first cycle, and Perfetto drops a slice with a negative timestamp.
+    origin_ns = min((each.start_ns for kind in (trace.cycles, trace.work, trace.orders) for each in kind), default=0)
     nodes = sorted({c.leader for c in trace.cycles} | {w.node for w in trace.work})
     names = {n: f"node {n}" if tree.is_swarm else "program" for n in nodes}
     if trace.orders:

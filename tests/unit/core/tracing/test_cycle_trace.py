@@ -149,3 +149,11 @@ def test_a_lane_shows_busy_partly_and_idle():
     assert lane([(10, 12), (90, 100)], 0, 100, 10) == "·▌·······█"
     assert lane([(-50, 5)], 0, 100, 10)[0] == "█"
     assert covered_ns([(0, 10), (5, 20), (30, 31)]) == 21
+
+
+def test_the_chrome_trace_starts_at_work_that_began_before_the_first_cycle():
+    cycles = (CycleTrace(7, 0, 5_000, 9_000, ()),)
+    work = (WorkInterval(1, Work.CONSENSUS, 3_000, 6_000),)
+    orders = (OrderInterval(Stage.EXECUTE, 2_000, 6_000, 6, ()),)
+    for trace, starts_us in ((SwarmTrace(cycles, work), [2, 0]), (SwarmTrace(cycles, work, orders), [3, 1, 0])):
+        assert [each["ts"] for each in json.loads(chrome_trace(trace))["traceEvents"] if "ts" in each] == starts_us
