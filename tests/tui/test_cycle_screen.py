@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import replace
+from itertools import groupby
 
 import pytest
 from msgspec.structs import replace as replace_trace
@@ -225,3 +226,34 @@ def test_the_culprits_lane_stays_in_view_when_a_row_is_selected():
             assert "more rows" in text
 
     on_screen(body, size=(80, 24))
+
+
+def test_enter_splits_a_lanes_time_by_cause_and_place():
+    async def body(app, session, press):
+        held = (81, CycleCause.GIL, "gateway", "background")
+        plant(session, held, (7, CycleCause.DISK, "node-2", ""), held)
+        await press()
+        text = await press("down", "enter")
+        assert re.search(r"162 ms another thread · gateway · background · feed:parse:18.*\n.*7.00 ms disk", text)
+        await press("escape")
+        app.screen.query_one(WaterfallPanel).filter("background")
+        text = await press("enter")
+        assert "Time on path: gateway: background" in text
+        assert "disk · node 2" not in text
+
+    on_screen(body)
+
+
+def test_sorting_keeps_lanes_apart_from_stages():
+    async def body(app, session, press):
+        table = app.screen.query_one(WaterfallPanel).table
+        await press("down")
+        for column in ("name", "ms"):
+            assert f"sorted by {column}" in await press("greater_than_sign")
+            groups = groupby(each.key.kind.replace("thread", "node") for each in table.rows)
+            assert [kind for kind, _ in groups] == ["path", "node", "span"]
+        assert "│ quic_consensus" in await press(), "a sorted stage is not indented under another"
+        stages_ms = [each.busy_ms for each in table.rows if each.key.kind == "span"]
+        assert stages_ms == sorted(stages_ms, reverse=True)
+
+    on_screen(body)

@@ -27,6 +27,7 @@ from tui.pages.span import span_rows, toggle_to_measure
 from tui.view import View
 from tui.widgets.orders.trading import told_once
 from tui.widgets.panel import Panel, Part, Row, fold, titled_box
+from tui.widgets.waterfall import Lane, path_rows
 
 Page = Callable[[View, int], list[Row]]
 """Renders a page's rows from a view and a width in cells."""
@@ -129,7 +130,7 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object =
     """Open the details page of a table row. Return False if the row has none.
 
     `kind` is `span` (`key`: its name), `order` (its client order id), `node` (its number), `event` (its time, source
-    and text), `cycle` or `try` (the old function). `item` is the object that the row showed.
+    and text), `cycle`, `try` (the old function), `path` or `thread`. `item` is the object that the row showed.
     """
     order = next((each for each in monitor.shown().snapshot.orders if each.client_order_id == key), item)
     if kind in ("span", "try") and (program := monitor.shown().snapshot.program) is not None:
@@ -141,6 +142,8 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object =
     elif kind == "span":
         toggle = toggle_to_measure(monitor.shown(), str(key))
         screen = DetailsScreen(monitor, str(key), partial(span_rows, name=str(key)), toggle=toggle)
+    elif kind in ("path", "thread") and isinstance(item, Lane):
+        screen = DetailsScreen(monitor, f"Time on path: {plain(item.label.strip())}", partial(path_rows, lane=item))
     elif kind == "event":
         screen = DetailsScreen(monitor, "Event", partial(_event, key=str(key)))
     elif kind == "node":

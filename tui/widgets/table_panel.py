@@ -38,6 +38,8 @@ class TablePanel(Panel):
         Binding("Y", "save", "save the table", show=False, id="save_table"),
         Binding("escape", "leave", "clear filter and selection", show=False),
     ]
+    SAVED_NAMES: ClassVar[dict[str, str]] = {}
+    """Column names that differ in a saved table, because a release wrote them that way."""
 
     @dataclass(eq=False)
     class Opened(Message):
@@ -195,7 +197,7 @@ class TablePanel(Panel):
         if not rows:
             self._say("there is no row to save")
             return
-        columns = [column.name for column in table.columns]
+        columns = [self.SAVED_NAMES.get(column.name, column.name) for column in table.columns]
         self.post_message(self.Saved(f"{table.key(rows[0]).kind}s", columns, [table.values(row) for row in rows]))
 
     def _say(self, sentence: str) -> None:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import count
 from math import ceil, floor, log10
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 from textual import events
 
@@ -21,7 +21,7 @@ from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
 from tui.widgets.cycle.causes import STYLE_CLASSES, cause_lane, packed, symbol
 from tui.widgets.cycle.selection import CycleSelection, ShownCycle
-from tui.widgets.panel import EMPTY, Part, Row, fit
+from tui.widgets.panel import EMPTY, Part, Row, fit, fold
 from tui.widgets.program.words import name_cell
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
@@ -62,11 +62,18 @@ class Lane(NamedTuple):
     label: str
     intervals: Intervals
     style: str
+    path: Sequence[Segment] = ()
 
     @property
     def busy_ms(self) -> float:
         """The time that the intervals cover, whether it was spent computing or waiting."""
         return covered_ns(self.intervals) / 1e6
+
+
+class _LaneTable(Table[Lane]):
+    def _sorted(self, items: Sequence[Lane]) -> Sequence[Lane]:
+        """Sort within three groups: the critical paths, the processes and threads, and the stages."""
+        return sorted(super()._sorted(items), key=lambda each: (each.key.kind != "path", each.key.kind == "span"))
 
 
 def axis(window: tuple[int, int], width: int) -> str:
@@ -88,6 +95,7 @@ class WaterfallPanel(TablePanel):
     a row. Of a cycle without a trace, it shows only how long each stage took."""
 
     COMPONENT_CLASSES = STYLE_CLASSES
+    SAVED_NAMES: ClassVar[dict[str, str]] = {"name": "what"}
 
     def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:
         super().__init__(id=id, classes=classes)
@@ -100,7 +108,7 @@ class WaterfallPanel(TablePanel):
         self._hidden = self._axis_x = 0
 
     def new_table(self) -> Table[Lane]:
-        return Table(lambda lane: lane.key, ())
+        return _LaneTable(lambda lane: lane.key, ())
 
     def all_rows(self) -> Sequence[Lane]:
         return self.table.rows if self.table.is_arranged else self._lanes
@@ -138,11 +146,11 @@ class WaterfallPanel(TablePanel):
         def label(each: Lane) -> Sequence[Part]:
             text = each.label.lstrip(" ")
             if each.key.kind == "span":
-                return name_cell(text, name, each.style, len(each.label) - len(text))
+                return name_cell(text, name, each.style, 0 if self.table.sorted_by else len(each.label) - len(text))
             return (*fit((Part(plain(each.label), each.style),), name - 1), Part(" "))
 
         columns: list[DrawnColumn[Lane]] = [
-            DrawnColumn("what", lambda each: each.label.strip(), " " * name, label),
+            DrawnColumn("name", lambda each: each.label.strip(), " " * name, label),
             figures("ms", lambda each: each.busy_ms, TIME_CELLS, duration, title="on path" if shown.trace else "time"),
             drawn_only(f" {axis(window, room)}", lambda each: (Part(" "), *self._drawn[each.key])),
         ]
@@ -155,7 +163,7 @@ class WaterfallPanel(TablePanel):
         self._lanes, self._drawn, window = [], {}, self.selection.window
 
         def add(key: RowKey, label: str, style: str, path: Sequence[Segment], others: Sequence[Segment] = ()) -> None:
-            self._lanes.append(Lane(key, label, [(each.start_ns, each.end_ns) for each in path], style))
+            self._lanes.append(Lane(key, label, [(each.start_ns, each.end_ns) for each in path], style, path))
             self._drawn[key] = cause_lane(path, others, window, room)
 
         if (trace := shown.trace) is not None:
@@ -185,6 +193,16 @@ class WaterfallPanel(TablePanel):
         if offset is not None and offset.y == 0 and offset.x >= self._axis_x:
             self.selection.move_window(0.5, (offset.x - self._axis_x) / (self.size.width - self._axis_x))
             await self.app.run_action("screen.redraw")
+
+
+def path_rows(view: View, width: int, lane: Lane) -> list[Row]:
+    """Return the details page of `lane`: its time on the critical path by cause, thread and place, longest first."""
+    times_ns = Counter[str]()
+    for each in lane.path:
+        names = (CAUSE_NAMES[each.cause], each.process.replace("-", " "), each.thread, each.where)
+        times_ns[plain(" · ".join(filter(None, names)))] += each.end_ns - each.start_ns
+    rows = [(Part(f"{duration(ns / 1e6):>{TIME_CELLS}} ", "strong"), Part(text)) for text, ns in times_ns.most_common()]
+    return [line for row in rows for line in fold(row, width, TIME_CELLS + 1)] or [(Part("No time was traced here."),)]
 
 
 def _threads(trace: TracedCycle, snapshot: SwarmSnapshot) -> dict[tuple[str, str], tuple[list[Segment], list[Segment]]]:

@@ -17,6 +17,7 @@ from tui.widgets.orders.trading import OrdersPanel, order_table
 from tui.widgets.spans import SpansPanel
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
+from tui.widgets.waterfall import WaterfallPanel
 
 
 def numbers(count: int) -> list[int]:
@@ -313,9 +314,15 @@ def test_every_table_is_sorted_by_every_column():
                 for column in panel.table.columns:
                     panel.table.sort_by(column.name)
                     panel.draw_again()
-                    values = [column.value(row) for row in panel.table.rows if column.value(row) is not None]
-                    texts = any(isinstance(value, str) for value in values)
-                    assert values == sorted(values, key=str.casefold if texts else None, reverse=not texts)
+                    groups = [panel.table.rows]
+                    if isinstance(panel, WaterfallPanel):  # it sorts paths, lanes and stages separately
+                        kinds = (["path"], ["node", "thread"], ["span"])
+                        groups = [[row for row in panel.table.rows if row.key.kind in each] for each in kinds]
+                        assert [row for group in groups for row in group] == panel.table.rows
+                    for rows in groups:
+                        values = [column.value(row) for row in rows if column.value(row) is not None]
+                        texts = any(isinstance(value, str) for value in values)
+                        assert values == sorted(values, key=str.casefold if texts else None, reverse=not texts)
 
     drive(SIZES[2], body)
 
