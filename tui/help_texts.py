@@ -177,8 +177,8 @@ WAITING_BARS: Final = (
     "recent traced cycles."
 )
 CYCLE: Final[Rows] = (
-    ("Cycles", "“All” shows the slowest cycle of each column's range, on a square-root scale; below it, each bar "
-     "is one cycle. Click either to select a cycle. "
+    ("Cycles", "“Overview” shows the slowest cycle of each column's range, on a square-root scale; in “detail”, "
+     "each bar is one cycle. Click either to select a cycle. "
      "! marks a slow cycle: one that took twice the recent median or 20 ms more, and lies outside the "
      "usual scatter. Slow cycles are traced, and a usual one about every two seconds. Beyond the latest 2,000 cycles, "
      "only traced ones remain (┄ marks the usual ones): the 100 slowest and the 200 latest slow cycles. The title "

@@ -257,3 +257,15 @@ def test_sorting_keeps_lanes_apart_from_stages():
         assert stages_ms == sorted(stages_ms, reverse=True)
 
     on_screen(body)
+
+
+def test_the_labels_say_what_w_does_next_and_which_bars_the_scale_is_for():
+    async def body(app, session, press):
+        assert "W  slowest" in await press()
+        text = await press("W")
+        assert "W  next slowest" in text
+        assert f"detail scale {slowest(session.snapshot().traced)[0].ms:.0f} ms" in text
+        assert re.search(r"\noverview .*\ndetail ", text)
+        assert "W  slowest" in await press("left")
+
+    on_screen(body, size=(80, 24))

@@ -266,11 +266,12 @@ class KeyBar(Panel):
     """The bar that lists the available keys, other than toggles. After a key press it briefly shows the response."""
 
     mode = Mode()
-    is_cycle_selected = is_zoomed = False
-    """The state of the cycle screen, which decides what the arrow keys and escape do there."""
+    is_cycle_selected = is_zoomed = is_walking = False
+    """The state of the cycle screen, which decides what W, the arrow keys and escape do there."""
 
     def _cycle_keys(self) -> list[tuple[str, str, str]]:
-        keys = [("{", "", "app.slow_cycle(-1)"), ("}", "slow", "app.slow_cycle(1)"), ("W", "slowest", "app.slowest")]
+        keys = [("{", "", "app.slow_cycle(-1)"), ("}", "slow", "app.slow_cycle(1)")]
+        keys.append(("W", "next slowest" if self.is_walking else "slowest", "app.slowest"))
         if self.is_cycle_selected:
             keys.append(("← →", "pan" if self.is_zoomed else "cycle", ""))
         else:

@@ -94,11 +94,16 @@ class CycleSelection:
         self.select(numbers[at] if exists else self.shown.number)
         return exists
 
+    @property
+    def is_walking(self) -> bool:
+        """Whether the selected cycle is the one that `select_slowest` chose last."""
+        return self.is_selected and self.shown is not None and self.shown.number == self._ranked_last
+
     def select_slowest(self) -> None:
         """Select the slowest of the slow cycles, or of all if none is slow. Each repeated call selects the next."""
         if self.shown is not None:
             ranked = sorted(self.slow or self.numbers, key=lambda number: (-self.times_ms[number], number))
-            is_walking = self.is_selected and self.shown.number == self._ranked_last and self._ranked_last in ranked
+            is_walking = self.is_walking and self._ranked_last in ranked
             self._ranked_last = ranked[(ranked.index(self._ranked_last) + 1) % len(ranked) if is_walking else 0]
             self.select(self._ranked_last)
 

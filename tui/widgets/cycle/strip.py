@@ -44,6 +44,10 @@ class StripPanel(Panel):
         missing = f", at least {skipped:,} more not traced" if skipped else ""
         return f"Cycles: {len(selection.slow):,} slow (!){missing}"
 
+    def remark(self) -> str:
+        tallest_ms = max((self._selection.times_ms.get(number, 0.0) for number in self._bars), default=0.0)
+        return f" · detail scale {duration(tallest_ms)}" if tallest_ms else ""
+
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         selection, room = self._selection, width - LABEL_CELLS
         numbers, times_ms, shown = selection.numbers, selection.times_ms, selection.shown
@@ -58,8 +62,8 @@ class StripPanel(Panel):
             first = first if first <= at < first + room else min(at - room // 2, len(numbers) - room)
         first = max(0, first)
         self._bars = numbers[first : first + room]
-        overview = self._chart(self._overview, at // each, ["all"], 0.5)  # one outlier must not flatten the rest
-        labels = [duration(max(map(times_ms.__getitem__, self._bars))), *[""] * (height - 3)]
+        overview = self._chart(self._overview, at // each, ["overview"], 0.5)  # one outlier must not flatten the rest
+        labels = ["detail", *[""] * (height - 3)]
         recorded_from = view.snapshot.cycles[0].cycle if view.snapshot.cycles else 0
         marks = [
             ("!", "warning") if number in selection.slow else ("┄" if number < recorded_from else " ", "muted")
