@@ -45,7 +45,7 @@ from tui.pages.details import open_details
 from tui.palette import palette_commands
 from tui.panel_screen import PanelScreen
 from tui.screens import SCREENS, STYLESHEETS, MonitorScreen, ProfileScreen, modes_of
-from tui.session import Seekable
+from tui.session import Playback, Seekable
 from tui.suspend import stop_until_foreground
 from tui.textual_mends import INVALID, mend_textual
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
@@ -128,6 +128,7 @@ class MonitorApp(
         self._session_file = session_file
         self._tour = tour
         self._drawn_ns = 0
+        self._speed_before_pause: float | None = None
         self._builder = ViewBuilder()
         self._history = ViewHistory()
         self._page_filter = PageFilter()
@@ -204,6 +205,7 @@ class MonitorApp(
         """
         if self._exit:  # the screens are being removed
             return
+        self._pause_while_frozen()
         now_ns = self._clock_ns()
         screen = self.front
         snapshot = self._client.snapshot()
@@ -245,6 +247,13 @@ class MonitorApp(
         if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
             self._poll(now_ns)
         self._history.add(live)
+
+    def _pause_while_frozen(self) -> None:
+        """Hold a replay at the frozen view, and play on from there when the view is released."""
+        client, frozen, speed = self._client, self._frozen, self._speed_before_pause
+        if (frozen is None) != (speed is None) and isinstance(client, Playback):
+            client.seek(client.now_ns if frozen is None else frozen.now_ns)
+            client.speed, self._speed_before_pause = (0.0, client.speed) if speed is None else (speed, None)
 
     def _notice_starvation(self, is_starved: bool) -> None:
         if is_starved != self._was_starved:

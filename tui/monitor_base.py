@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import cast
@@ -110,7 +111,11 @@ class MonitorBase(App[bool]):
     @property
     def note(self) -> str:
         """The current note, such as the response to the last key; empty after `NOTE_S`."""
-        return self._note if self._clock_ns() < self._note_until_ns else ""
+        return self._note if self._note_clock_ns() < self._note_until_ns else ""
+
+    def _note_clock_ns(self) -> int:
+        """Return the time by which notes expire. A replay's own clock stands still in a pause and at the end."""
+        return time.monotonic_ns() if self._client.seekable else self._clock_ns()
 
     def shown(self) -> View:
         """Return the view that the panels show: the frozen view if there is one, otherwise the live view."""
@@ -155,5 +160,5 @@ class MonitorBase(App[bool]):
         self._say(message.sentence)
 
     def _say(self, note: str) -> None:
-        self._note, self._note_until_ns = note, self._clock_ns() + int(NOTE_S * 1e9)
+        self._note, self._note_until_ns = note, self._note_clock_ns() + int(NOTE_S * 1e9)
         self.redraw()

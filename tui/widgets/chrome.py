@@ -117,8 +117,8 @@ class StatusLine(Panel):
         if self.mode.profiling_s is not None:
             parts.append(Part(f" profiling {self.mode.profiling_s:g} s… ", "caution"))
         if self.mode.frozen_at_ns is not None:
-            ago = f", {age((self.mode.now_ns - self.mode.frozen_at_ns) / 1e9)} ago" if width >= 100 else ""
-            parts.append(Part(f" FROZEN at {clock(self.mode.frozen_at_ns)}{ago} ", "alarm"))
+            ago = f", {age((self.mode.now_ns - self.mode.frozen_at_ns) / 1e9)} ago" * (not self.mode.replaying)
+            parts.append(Part(f" FROZEN at {clock(self.mode.frozen_at_ns)}{ago * (width >= 100)} ", "alarm"))
         trading = self.mode.trading or trading_word(view)
         parts.append(Part(f" {trading} ", "good" if trading in ("trading", "running") else "warning"))
         return tuple(parts)

@@ -43,3 +43,29 @@ def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
         await replay.close()
 
     asyncio.run(session())
+
+
+@pytest.mark.slow
+def test_space_pauses_a_replay_and_notes_still_expire(tmp_path, monkeypatch):
+    clock_s = [0.0]
+    recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
+    replay = Replay(recording, speed=2.0, clock=lambda: clock_s[0])
+    middle_ns = (replay.first_ns + replay.last_ns) // 2
+    replay.seek(middle_ns)
+    monkeypatch.setattr("tui.monitor_base.NOTE_S", 0.001)
+
+    async def session():
+        app = MonitorApp(replay, clock_ns=lambda: replay.now_ns, tick_s=0.0)
+        async with app.run_test(size=SIZES[0]) as pilot:
+            await settle(app, pilot)
+            await pilot.press("space", "right_square_bracket")
+            clock_s[0] += 60
+            await pilot.pause(0.01)
+            assert " paused " in await settle(app, pilot)
+            assert (replay.now_ns, app.note) == (middle_ns, "")
+            await pilot.press("space")
+            clock_s[0] += 0.25
+            assert replay.now_ns == middle_ns + 500_000_000
+        await replay.close()
+
+    asyncio.run(session())
