@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Final
 
-from core.gateway.connector import HISTORY_LAG_MS_MAX, Connector, ConnectorError, VenueUpdate
+from core.gateway.connector import Connector, ConnectorError, VenueUpdate
 from core.gateway.placement import Placement
 from core.gateway.reconcile import Reconciler
 from core.gateway.settings import GatewaySettings
@@ -16,6 +16,8 @@ from core.runtime.process_care import essential
 
 COMMIT_DELAY_S: Final = 0.02
 """While orders are queued, the journal write for the venue's responses is delayed this long, to share one disk sync."""
+EARLY_RUNS_MAX: Final = 2
+"""Reconciliations in a row that may come early to settle a difference. More would strain the venue's rate limit."""
 
 
 class VenueLink:
@@ -126,16 +128,16 @@ class VenueLink:
 
     async def _reconcile_until_lost(self) -> None:
         """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
-        interval_s, is_early = self._settings.reconcile_interval_s, False
+        interval_s, early = self._settings.reconcile_interval_s, 0
         while not self._is_lost:
-            # Confirm a difference as soon as the venue's lag allows; at most every other time, to spare rate limits.
-            is_early = self._reconciler.awaits_confirmation and not is_early
+            retry_s = self._reconciler.retry_s
+            early = early + 1 if retry_s and early < EARLY_RUNS_MAX else 0
             with contextlib.suppress(TimeoutError):
-                pause_s = min(interval_s, HISTORY_LAG_MS_MAX / 1e3) if is_early else interval_s
+                pause_s = min(interval_s, retry_s) if early else interval_s
                 async with asyncio.timeout(pause_s or None):
                     await self._wake.wait()
             if self._wake.is_set():
-                is_early = False  # this run may come too soon to confirm anything
+                early = 0  # this run may come too soon to confirm anything
             self._wake.clear()
             if not self._is_lost:
                 await self._reconciler.run(self._placement.under_way)

@@ -53,6 +53,8 @@ from core.model.records import OrderState as S
 _ACKNOWLEDGED: Final = frozenset({S.ACCEPTED, S.PARTIALLY_FILLED, S.PENDING_CANCEL})
 """States that imply an acknowledgement by the venue. Only acknowledged orders become PENDING_CANCEL."""
 _BALANCE_TRIES: Final = 3
+_BUSY_RETRY_S: Final = 0.37
+"""Pause after orders in flight spoilt a comparison. It is no multiple of a usual pace, unlike the interval."""
 _AT_ONCE: Final = 256
 _REPORTS_MAX: Final = 10_000
 _LAGS_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 12.8)
@@ -111,6 +113,7 @@ class Reconciler:
         self._suspected_since_s = 0.0
         self.earlier_books: EarlierBooks | None = None
         """Recovers fractions of lots that were lost with an earlier journal, for a caller that sets no `books`."""
+        self._was_busy = False
         self.books: SwarmBooks | None = None
         """The books to keep equal to the account. None under log versions 1 and 2, which have only one journal."""
         self._left: Balances | None = None
@@ -122,15 +125,15 @@ class Reconciler:
 
         `under_way` returns the ids of the orders that await a response. It is None for a new connection.
         """
-        self._left = None
+        self._left, self._was_busy = None, False
         await self._run(under_way)
         if self.books is not None:
             self.books.compared(self._left, time.monotonic())
 
     @property
-    def awaits_confirmation(self) -> bool:
-        """Whether the last comparison found balances that it can adopt only after a second, equal reading."""
-        return self._suspected is not None
+    def retry_s(self) -> float:
+        """How soon a comparison can settle the difference that the last one left open; 0 if it left none."""
+        return HISTORY_LAG_MS_MAX / 1e3 if self._suspected is not None else _BUSY_RETRY_S * self._was_busy
 
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
@@ -289,7 +292,7 @@ class Reconciler:
             update.client_order_id, update.instrument, 1, 1, 0, TimeInForce.IOC, step=0, epoch=0, index=0, position=0
         )
         answered: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-        self._connector.cancel(request, answered.set_result)
+        self._connector.cancel(request, lambda answer: None if answered.done() else answered.set_result(answer))
         return await answered
 
     async def _known_trades(self) -> list[int]:
@@ -420,7 +423,7 @@ class Reconciler:
             self._suspected = None
             self._adopt(venue)
         elif not quiet:
-            self._suspected = None
+            self._suspected, self._was_busy = None, True
 
     def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
         """Return whether earlier checks found the same `found`, for long enough to rule out lagging venue balances.

@@ -78,6 +78,10 @@ def test_the_gateway_refuses_a_reversal_beyond_a_lowered_limit() -> None:
     assert run_gateway_seed("gateways, a standby", 20_130)[1] == ""
 
 
+def test_a_replaced_gateway_closes_while_it_cancels_a_foreign_order() -> None:
+    assert run_gateway_seed("gateways, single round", 30_604)[1] == ""
+
+
 @pytest.mark.prove
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("kind", GATEWAY_KINDS)

@@ -161,3 +161,18 @@ def test_only_a_difference_that_stays_the_same_is_lasting() -> None:
     assert books.check == BooksCheck(BooksState.EQUAL)
     books.compared(None, 90.0)
     assert books.check == BooksCheck(BooksState.UNKNOWN)
+
+
+def test_a_comparison_that_orders_in_flight_spoilt_is_repeated_soon(tmp_path: Path) -> None:
+    """Otherwise every periodic comparison can coincide with a paced cycle's orders, and none ever settles."""
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        account, ledger = Account(1_000, 500), OrderLedger(journal)
+        reconciler = Reconciler(account, ledger, journal, SCALE.instruments, print, ledger.commit, lambda: 0)
+        asyncio.run(reconciler.run())
+        asyncio.run(reconciler.run(lambda: frozenset({"tt-a"})))
+        assert reconciler.retry_s == 0
+        account.cash += 70
+        asyncio.run(reconciler.run(lambda: frozenset({"tt-a"})))
+        busy_s = reconciler.retry_s
+        asyncio.run(reconciler.run(frozenset))
+        assert 0 < busy_s < 1 < reconciler.retry_s
