@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import math
 import os
+import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
@@ -61,7 +62,14 @@ def add_profile_command(
     profile = commands.add_parser(
         "profile",
         help="run any Python program, show where its loop spends its time, and try faster functions on it",
-        usage="tradetui profile [options] -- COMMAND ...",
+        usage="tradetui profile [options] (-- COMMAND ... | --pid PID)",
+    )
+    add_number(
+        profile,
+        "--pid PID",
+        None,
+        "instead of starting a command, attach to your running program, which needs Python 3.14 or later; "
+        "--cycles, Ctrl-C and leaving the monitor then detach, and the program runs on",
     )
     profile.add_argument(
         "--cycle",
@@ -114,12 +122,17 @@ def add_profile_command(
 
 
 def plan_of(arguments: argparse.Namespace) -> Plan:
-    """Validate the arguments and return the profiling plan. Raises ConfigError."""
+    """Validate the arguments and return the profiling plan. Raises ConfigError, or SessionError for `--pid`."""
+    from core.profiling.attaching import command_of
     from core.profiling.explanations import why_unfit
     from core.profiling.plan import Plan
 
     command = tuple(arguments.program[1:] if arguments.program[:1] == ["--"] else arguments.program)
-    if not command:
+    if arguments.pid is not None and (command or arguments.tries):
+        raise ConfigError("--pid cannot be used with " + ("a command" if command else "--try, which cannot be undone"))
+    if arguments.pid is not None and arguments.pid < 1:
+        raise ConfigError(f"--pid {arguments.pid}: must be at least 1")
+    if not command and not arguments.pid:
         raise ConfigError("profile needs a command to run, as in `tradetui profile -- python bot.py`")
     tries = tuple(dict.fromkeys(map(_pair, arguments.tries)))
     if len(tries) > len(SWITCH_OF_KEY):
@@ -138,7 +151,7 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
     default_calls = JSON_TRY_CALLS if tries and arguments.json is not None else 0
     plan = Plan(
-        command,
+        command or command_of(arguments.pid),
         cycle,
         tuple(dict.fromkeys(_function("--span", name) for name in arguments.span)),
         tries,
@@ -147,8 +160,9 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
         try_calls=default_calls if arguments.try_calls is None else arguments.try_calls,
         limits_delay=arguments.try_calls is None,
         more_cycles=tuple(more_cycles),
+        pid=arguments.pid or 0,
     )
-    if problem := why_unfit(command):
+    if command and (problem := why_unfit(command)):
         raise ConfigError(problem)
     return plan
 
@@ -200,13 +214,14 @@ def _run_without_screen(
     Unless standard error is a terminal, only problems and the results of `--try` are printed after the program's
     output.
     """
+    from core.profiling.attached_collector import AttachedCollector
     from core.profiling.collector import Collector
     from core.profiling.signals import end_like
 
     is_watched = sys.stderr.isatty()
     # Old sessions are never removed silently, so they are pruned only if the notice can be printed.
     session = _new_session(plan, arguments.session, settings, console, prune=is_watched)
-    collector = Collector(plan, session, settings.recording_mb_max)
+    collector = (AttachedCollector if plan.pid else Collector)(plan, session, settings.recording_mb_max)
     exit_code = asyncio.run(_collect(collector, environment, arguments.json, console, is_watched))
     if exit_code < 0:
         end_like(exit_code)
@@ -218,7 +233,11 @@ async def _collect(
 ) -> int:
     from core.profiling.signals import SignalRelay
 
-    relay, reported = SignalRelay(lambda: collector.child_pid), set[str]()
+    relay, reported = None if collector.plan.pid else SignalRelay(lambda: collector.child_pid), set[str]()
+    leaving = asyncio.Event()
+    for number in () if relay else (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            asyncio.get_running_loop().add_signal_handler(number, leaving.set)
 
     def report_errors() -> None:
         for text in (*collector.errors, *collector.delays):
@@ -232,12 +251,13 @@ async def _collect(
 
     try:
         async with collector.running(environment, detached=False):
-            following = asyncio.create_task(collector.follow())
+            following = asyncio.create_task(collector.follow(leaving))
             while not (await asyncio.wait([following], timeout=1.0))[0]:
                 report_errors()  # A bot may run for hours, so report errors such as a mistyped name at once.
             following.result()
     finally:
-        relay.close()
+        if relay:
+            relay.close()
     from core.model.traced_cycles import slow_cycles_json
 
     seen, status = collector.observation, collector.status()
@@ -260,7 +280,7 @@ async def _collect(
 
 
 async def stop_program(session: Session, console: Console) -> None:
-    """Interrupt a profiled program, and wait for its end. Raises SessionError if it keeps running."""
+    """Interrupt a profiled program or detach from it, and wait for that. Raises SessionError."""
     from core.profiling.monitors.source import ProgramSource
     from core.profiling.session import why_not_running
 

@@ -16,6 +16,8 @@ class ProgramState(StrEnum):
     ENDED = "ended"
     LOST = "lost"
     """The connection is gone, and the program may still run."""
+    DETACHED = "detached"
+    """The probe has left a program that `--pid` named."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,8 +129,15 @@ class ProgramStatus:
         return None
 
     @property
+    def is_over(self) -> bool:
+        """Whether the figures are final."""
+        return self.state in (ProgramState.ENDED, ProgramState.DETACHED)
+
+    @property
     def outcome(self) -> str:
         """Describe how the program ended: `ended with code 0`, `ended by signal 9` or just `ended`."""
+        if self.state is ProgramState.DETACHED:
+            return "runs on without the probe"
         if self.exit_code is None:
             return "ended"
         return f"ended by signal {-self.exit_code}" if self.exit_code < 0 else f"ended with code {self.exit_code}"

@@ -59,6 +59,8 @@ RECENT_CYCLES: Final = 8_000
 class Collector:
     """Runs and measures one program. Start it with `async with running(...)`, and await `follow` inside that block."""
 
+    _no_probe = NO_PROBE
+
     def __init__(self, plan: Plan, session: Session, recording_mb_max: int) -> None:
         self.plan, self.session = plan, session
         self.observation = Observation(plan)
@@ -68,7 +70,7 @@ class Collector:
         self.warnings: list[str] = []
         self.notes: list[str] = []
         self.delays: list[str] = []
-        """The `warnings` about names that may be mistyped, or whose module is yet to be imported."""
+        """The `warnings` about a late attach, and names that may be mistyped or whose module is yet to be imported."""
         self._untimed_note = ""
         self._run_parts: tuple[RunPart, ...] = ()
         self._lines: tuple[SampledLine, ...] = ()
@@ -104,8 +106,13 @@ class Collector:
             self._listener = stack.enter_context(contextlib.closing(wire.Listener(folder, self.plan.probe_config())))
             server = await asyncio.start_unix_server(self.monitors.serve, folder / "monitors.sock")
             stack.callback(server.close)
-            self._start(self._listener.environment(environment))
-            self._file = replace(self._file, socket=str(folder / "monitors.sock"), pid=self._process.pid)
+            try:
+                self._start(self._listener.environment(environment))
+            except SessionError as error:
+                self.errors = [str(error)]
+                self._write_state(f"failed: {error}", is_running=False)
+                raise
+            self._file = replace(self._file, socket=str(folder / "monitors.sock"))
             self._write_state("running", is_running=True)
             yield
             if self.monitors.has_monitors and not detached:
@@ -123,17 +130,16 @@ class Collector:
                 self._process = subprocess.Popen(self.plan.command, env=environment, **options)
             except OSError as error:
                 problem = f"{mask_command(self.plan.command[:1])} cannot be started: {error.strerror}"
-                self.errors = [problem]
-                self._write_state(f"failed: {problem}", is_running=False)
                 raise SessionError(problem) from None
-        self._started_s = time.monotonic()
+        self._started_s, self._file = time.monotonic(), replace(self._file, pid=self._process.pid)
         with contextlib.suppress(psutil.Error):
             self._file = replace(self._file, started_s=psutil.Process(self._process.pid).create_time())
         self._tell(Severity.INFO, f"started process {self._process.pid}: {self._file.command}")
 
     def _write_state(self, phase: str, *, is_running: bool) -> None:
+        exit_code = None if self._file.is_attached else self.exit_code
         with contextlib.suppress(OSError):  # A full disk must not end the profile.
-            replace(self._file, exit_code=self.exit_code, errors=tuple(self.errors)).write(self.session)
+            replace(self._file, exit_code=exit_code, errors=tuple(self.errors)).write(self.session)
             self.session.write_swarm(SupervisorStatus(os.getpid(), time.time_ns(), phase, is_running))
 
     def _tell(self, severity: Severity, text: str) -> None:
@@ -153,7 +159,7 @@ class Collector:
         try:
             while exit_code is None and not (leaving and leaving.is_set()):
                 await asyncio.sleep(POLL_S)
-                exit_code = self._process.poll()
+                exit_code = self._poll()
                 while self._receive() and exit_code is not None and time.monotonic() < reviewed_s + STOP_S:
                     pass
                 self._end_at_limit()
@@ -176,6 +182,9 @@ class Collector:
             self._is_finished = True
         if keeper.problem and keeper.problem not in self.warnings:
             self.warnings.append(keeper.problem)
+
+    def _poll(self) -> int | None:
+        return self._process.poll()
 
     def _receive(self) -> bool:
         """Process what the probes have sent, and return whether there was anything."""
@@ -209,12 +218,13 @@ class Collector:
             [*seen.notices, *filter(None, [recording_problem])],
         )
         if seen.program is None and has_ended and not self._failures:
-            errors.append(NO_PROBE)
+            errors.append(self._no_probe)
         elif seen.program is None and age_s > PROBE_WAIT_S:
-            warnings.append(NO_PROBE)
+            warnings.append(self._no_probe)
         spans = seen.program.spans.values() if seen.program and not seen.program.closed else ()
         self.delays = name_delays(self.plan, spans)
         warnings += self.delays
+        self.delays += [self._no_probe] * (self._file.is_attached and self._no_probe in warnings)
         if seen.dropped:
             warnings.append("some cycles are missing from the figures, because the collector did not keep up")
         is_named, named = bool(self.plan.cycle) and not errors, " or ".join(self.plan.cycle_names)
@@ -315,7 +325,7 @@ class Collector:
 
     def set_toggles(self, toggles: Toggles) -> str:
         if self.exit_code is not None or self.observation.program is None:
-            raise SessionError("the program is not running" if self.exit_code is not None else NO_PROBE)
+            raise SessionError("the program is not running" if self.exit_code is not None else self._no_probe)
         self.observation.set_toggles(toggles)
         return f"from the next cycle on: {self.observation.loop.in_words(self.observation.toggles)}"
 

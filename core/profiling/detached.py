@@ -2,6 +2,7 @@
 
 The plan and the environment arrive on standard input, because a command line is visible to other users. The starting
 process keeps that pipe open while its monitor runs; the collector stays until it closes, even if the program has ended.
+With `--pid`, the collector detaches when the pipe closes.
 """
 
 from __future__ import annotations
@@ -61,6 +62,7 @@ def wait_until_serving(collector: subprocess.Popen[bytes], session: Session) -> 
 
 
 async def _collect(plan: Plan, session: Session, environment: Mapping[str, str], recording_mb_max: int) -> None:
+    from core.profiling.attached_collector import AttachedCollector
     from core.profiling.collector import Collector
 
     loop, leaving, starter_left = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
@@ -70,9 +72,11 @@ async def _collect(plan: Plan, session: Session, environment: Mapping[str, str],
     def on_end_of_input() -> None:
         loop.remove_reader(0)
         starter_left.set()
+        if plan.pid:
+            leaving.set()
 
     loop.add_reader(0, on_end_of_input)
-    collector = Collector(plan, session, recording_mb_max)
+    collector = (AttachedCollector if plan.pid else Collector)(plan, session, recording_mb_max)
     async with collector.running(environment, detached=True):
         give_way()  # Only after the start, or the program would inherit the scheduling policy.
         await collector.follow(leaving)

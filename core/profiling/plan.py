@@ -55,6 +55,8 @@ class Plan:
     """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
     more_cycles: tuple[str, ...] = ()
     """Further functions whose call is a cycle too."""
+    pid: int = 0
+    """The running process to attach to, whose command line is `command`; 0 to start `command`."""
 
     @property
     def cycle_names(self) -> tuple[str, ...]:

@@ -40,6 +40,8 @@ class ProgramFile:
     """None until the collector has seen the program end; negative for a signal."""
     errors: tuple[str, ...] = ()
     """Why the program could not be profiled as requested."""
+    is_attached: bool = False
+    """Whether the program was already running. It is then never stopped, and its output is not logged."""
 
     def write(self, session: Session) -> None:
         """Replace the session's file. Raises OSError."""

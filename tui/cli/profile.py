@@ -33,7 +33,7 @@ def profile_with_monitor(
     from tui.keys import own_keys, parse_keys
 
     keymap = parse_keys(settings.keys) or own_keys()
-    console.print("starting the program and opening the monitor", style="dim")
+    console.print(f"{'attaching to' if plan.pid else 'starting'} the program and opening the monitor", style="dim")
     collector = start_collector(plan, session, environment, settings.recording_mb_max)
     assert collector.stdin is not None
     with collector.stdin:
@@ -43,7 +43,7 @@ def profile_with_monitor(
             wait_until_serving(collector, session)
             last = asyncio.run(_show(session, keymap, console, started_here=True, read_only=False))
         except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
-            console.print(_way_back(session), highlight=False, soft_wrap=True)
+            console.print(_way_back(session, bool(plan.pid)), highlight=False, soft_wrap=True)
             return 130
     return _say_goodbye(session, last, console, cycles_max=plan.cycles)
 
@@ -95,6 +95,8 @@ async def _show(
         if stop:
             console.print("interrupting the program", style="dim")
             await source.stop_swarm()
+        elif started_here and source.is_attached and source.may_control:
+            await source.stop_swarm()  # This only detaches.
         return source.snapshot(), stop
     finally:
         await source.close()
@@ -102,7 +104,7 @@ async def _show(
 
 def _has_nothing_to_show(source: ProgramSource) -> bool:
     """Return whether the profiled program exited without completing a single cycle."""
-    return source.program.exit_code is not None and not source.cycles
+    return source.program.is_over and not source.cycles
 
 
 def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Console, *, cycles_max: int) -> int:
@@ -123,11 +125,12 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
         print_findings(program, console)
         for error in program.errors:
             print_error(error, console)
-        if program.exit_code is None:
+        if not program.is_over:
             lines = ["all switches are off again: the original code decides"] * (snapshot.toggles != Toggles())
             lines.append(_way_back(session))
         else:
-            lines = [f"the program {program.outcome}; its output is in {log_file(session)}"]
+            output = "" if program.exit_code is None else f"; its output is in {log_file(session)}"
+            lines = [f"the program {program.outcome}{output}"]
             lines += [f"`tradetui report {_argument(session)}` sums up its cycles"] * bool(snapshot.cycles)
         console.print("\n".join(lines), highlight=False, soft_wrap=True)
     return shell_code(code)
@@ -140,12 +143,14 @@ def _argument(session: Session) -> str:
     )
 
 
-def _way_back(session: Session) -> str:
+def _way_back(session: Session, is_attached: bool = False) -> str:
     from core.profiling.session import ProgramFile, log_file, why_not_running
 
     pid, name = ProgramFile.read(session).pid, _argument(session)
     if pid and session.running() is None:
         return why_not_running(session)
+    if is_attached or ProgramFile.read(session).is_attached:
+        return "the program keeps running; the probe leaves it when `tradetui profile` ends"
     return (
         f"the program keeps running{f' as process {pid}' if pid else ''}; its output goes to {log_file(session)}\n"
         f"`tradetui attach {name}` shows it again, `tradetui stop {name}` interrupts it"

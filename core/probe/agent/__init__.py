@@ -6,7 +6,8 @@ first line runs. While nobody listens, all code is restored and the probe retrie
 
 `spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
 `lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `outside`,
-`overdue` and `link` run in the probe's own thread, which `probe` starts.
+`overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/probe/entry.py` loads
+`attached` instead.
 `watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`

@@ -8,6 +8,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+from functools import partial
 from types import CodeType, FunctionType
 
 from .rewriting import BLOCK
@@ -39,6 +40,7 @@ def outer({free}):
 _CODE: Any = vars(FunctionType)["__code__"]
 running_code: Callable[[FunctionType], CodeType] = _CODE.__get__
 """Returns the code that a call of the function runs."""
+_has_ended = False
 
 
 class _Original(tuple):  # type: ignore[type-arg]
@@ -55,13 +57,26 @@ def original_of(code: CodeType, kind: type = _Original, type_of: type = type) ->
 def hide_exchanges() -> None:
     """Make every function's `__code__` give the original code from now on. Raise RuntimeError if that fails."""
     read, original = running_code, original_of
-    # The attributes of a built-in type can be changed only in the dictionary behind its read-only view.
-    members = gc.get_referents(vars(FunctionType))[0]
-    members["__code__"] = property(lambda function: original(read(function)), _CODE.__set__, _CODE.__delete__)
-    (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
+    # Specialised bytecode would keep a bare pointer to a getter that is a plain function, even after `end_exchanges`.
+    _define_code(property(partial(lambda function: original(read(function))), _CODE.__set__, _CODE.__delete__))
     code = hide_frames.__code__
     if FunctionType(with_object(code, BLOCK, None, code), {}).__code__ is not code:
         raise RuntimeError("this Python does not let the probe hide its code")
+
+
+def end_exchanges(restore: Callable[[], None]) -> None:
+    """Refuse further exchanges, even one that another thread has begun. Call `restore`, and undo `hide_exchanges`."""
+    global _has_ended
+    _has_ended = True
+    restore()
+    _define_code(_CODE)
+
+
+def _define_code(descriptor: object) -> None:
+    # The attributes of a built-in type can be changed only in the dictionary behind its read-only view.
+    members = gc.get_referents(vars(FunctionType))[0]
+    _previous, members["__code__"] = members["__code__"], descriptor  # The type cache points to it until it is cleared.
+    (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
 
 
 def with_object(template: CodeType, placeholder: str, value: object, original: CodeType) -> CodeType:
@@ -73,7 +88,7 @@ def with_object(template: CodeType, placeholder: str, value: object, original: C
 def exchange_code(function: FunctionType, original: CodeType, code: CodeType) -> None:
     """Make `function` run `code`, unless the program itself has replaced the `original`."""
     if original_of(running_code(function)) is original:
-        _CODE.__set__(function, code)
+        _CODE.__set__(function, original if _has_ended else code)
 
 
 def is_probe_code(code: CodeType) -> bool:
@@ -153,6 +168,9 @@ class Hook:
     def use_stub(self, call: Callable[..., Any]) -> None:
         """A stub needs no source and can call another function instead, but it adds frames to the stack."""
         self.call, self._replacement = call, _stub_code(self.code, self)
+
+    def release(self) -> None:
+        self._replacement = self.code
 
     def exchange(self, wanted: bool) -> None:
         if wanted or running_code(self.function) is self._replacement:

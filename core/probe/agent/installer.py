@@ -42,6 +42,8 @@ class Installer:
         self.modules: deque[Namespace] = deque(maxlen=64)
         self.loading: dict[int, CodeType] = {}
         """The code of each module that is being imported, by the id of its namespace."""
+        self.undo: list[Any] = []
+        """Functions that remove the callbacks which the probe has given to libraries."""
         tried = [old for old, _ in config["tries"]]
         roles = ((Role.CYCLE, config["cycles"]), (Role.NAMED, config["spans"] + tried), (Role.INTERNAL, CARRIERS))
         for role, names in roles:
@@ -83,7 +85,7 @@ class Installer:
         if hook is not None and self._config["find"]:
             self._time_callees(hook.function, args)
         if "gevent" in sys.modules and not self._recorder.begun:
-            carry_greenlets(sys.modules["gevent"], self._recorder)
+            self.undo.append(carry_greenlets(sys.modules["gevent"], self._recorder))
 
     # Functions that are requested by name
 

@@ -22,7 +22,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     exit
 
 The probe receives one JSON object per line, whose `type` is `switches` (mask), `sample` (seconds, extend),
-`time` (names seen in samples, role) or `untime` (names, reason).
+`time` (names seen in samples, role), `untime` (names, reason) or, if it is attached, `leave`.
 """
 
 from __future__ import annotations

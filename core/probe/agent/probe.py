@@ -35,6 +35,7 @@ RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
 COMPUTING_WAKES = 4
 """The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes."""
+FORK_WARNING = r"This process \(pid=\d+\) is multi-threaded"
 FREE_THREADED = (
     "the program was not started: its stacks cannot be sampled safely without the interpreter lock; "
     "use a regular build of Python, or set PYTHON_GIL=1"
@@ -120,7 +121,7 @@ class Probe:
         if sys.version_info >= (3, 12) and self.recorder.pid and not self.recorder.is_dormant and _thread._count() <= 1:
             import warnings
 
-            warnings.filterwarnings("ignore", r"This process \(pid=\d+\) is multi-threaded", DeprecationWarning)
+            warnings.filterwarnings("ignore", FORK_WARNING, DeprecationWarning)
 
     def after_fork(self) -> None:
         """A child that is forked before the first cycle may be the bot itself. Any later one is only a worker."""
@@ -293,9 +294,13 @@ class _Importer:
             vars(module).update(cycle=marks.cycle, span=marks.span, switch=marks.switch)
 
 
-def _start(is_child: bool, main_module: str) -> None:
+def read_config() -> Any:
     with open(os.path.join(FOLDER, "probe.json"), encoding="utf-8") as file:
-        Probe(marks.recorder, json.load(file)).start(is_child, main_module)
+        return json.load(file)
+
+
+def _start(is_child: bool, main_module: str) -> None:
+    Probe(marks.recorder, read_config()).start(is_child, main_module)
 
 
 def _prepare_imports() -> None:

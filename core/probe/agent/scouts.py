@@ -114,3 +114,7 @@ class Scouts:
     def remove(self) -> None:
         for scout in list(self._scouts.values()):
             scout.exchange(False)
+
+    def release(self) -> None:
+        for scout in list(self._scouts.values()):
+            scout.rewritten = None

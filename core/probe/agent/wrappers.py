@@ -348,8 +348,8 @@ def with_probe(env: Any) -> dict[str, str]:
     return {**env, "PYTHONPATH": os.pathsep.join(filter(None, [FOLDER, env.get("PYTHONPATH")]))}
 
 
-def carry_greenlets(gevent: Any, recorder: Recorder) -> None:
-    """Record the spans of each greenlet that a cycle starts under the current node of the call tree."""
+def carry_greenlets(gevent: Any, recorder: Recorder) -> Function:
+    """Record the spans of each greenlet that a cycle starts under the current node. Return a function to end that."""
 
     def on_start(greenlet: Any) -> None:
         inside = get_call()
@@ -359,12 +359,16 @@ def carry_greenlets(gevent: Any, recorder: Recorder) -> None:
             greenlet.gr_context = context
 
     gevent.Greenlet.add_spawn_callback(on_start)
+    return partial(gevent.Greenlet.remove_spawn_callback, on_start)
 
 
+PROCESS_CARRIERS = {
+    "subprocess:Popen._execute_child": _carrying_popen,
+    "multiprocessing.util:spawnv_passfds": _carrying_spawn,
+}
 CARRIERS = {
     "concurrent.futures.thread:ThreadPoolExecutor.submit": _carrying_submit,
     "threading:Thread.start": _carrying_start,
-    "subprocess:Popen._execute_child": _carrying_popen,
-    "multiprocessing.util:spawnv_passfds": _carrying_spawn,
+    **PROCESS_CARRIERS,
 }
 """The wrappers for the functions that hand a cycle's work to other threads, or start a process that may run cycles."""

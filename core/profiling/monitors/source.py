@@ -49,6 +49,7 @@ class ProgramSource:
         self._traced: tuple[TracedCycle, ...] = ()
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Push]] = {}
+        self.is_attached = False
         self._changing = asyncio.Lock()
         self._latest: Update
         self._snapshot: SwarmSnapshot
@@ -59,7 +60,9 @@ class ProgramSource:
         """Connect to the session's collector and wait for its first update. Raises SessionError."""
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                reader, self._writer = await asyncio.open_unix_connection(ProgramFile.read(self.session).socket)
+                file = ProgramFile.read(self.session)
+                self.is_attached = file.is_attached
+                reader, self._writer = await asyncio.open_unix_connection(file.socket)
                 self._take(await receive(reader, Push))
         except OSError as error:
             reason = error.strerror or str(error) or "it does not respond"
@@ -70,7 +73,7 @@ class ProgramSource:
         with contextlib.suppress(OSError):
             while True:
                 self._take(await receive(reader, Push))
-        if self.program.state is not ProgramState.ENDED:
+        if not self.program.is_over:
             lost = replace(self.program, state=ProgramState.LOST, open_spans=(), warnings=(LOST,))
             self._update(replace(self._latest, program=lost, toggles=Toggles(), cycles=[]))
         for number in list(self._waiting):
@@ -128,6 +131,10 @@ class ProgramSource:
 
     @property
     def may_stop(self) -> bool:
+        return self.may_control and not self.is_attached
+
+    @property
+    def may_control(self) -> bool:
         return not self.read_only and self.program.state in (ProgramState.STARTING, ProgramState.RUNNING)
 
     def snapshot(self) -> SwarmSnapshot:
@@ -160,7 +167,7 @@ class ProgramSource:
         The export has no stack samples if this monitor is read-only or the program has ended.
         """
         before = self.snapshot()
-        files: dict[str, bytes] = await self._request(Action.SAMPLE, seconds=seconds) if self.may_stop else {}
+        files: dict[str, bytes] = await self._request(Action.SAMPLE, seconds=seconds) if self.may_control else {}
         if not self._listening.done():
             trace, seen = await self.trace(), self._latest
             while self._latest is seen and not self._listening.done():  # The trace may name spans of the next update.
@@ -176,9 +183,9 @@ class ProgramSource:
         return read_experiments(self.session.experiments_file)[0]
 
     async def stop_swarm(self) -> None:
-        """Interrupt the program as Ctrl-C would, and wait for its end. Raises SessionError if it keeps running."""
+        """Interrupt the program as Ctrl-C would, or detach from it, and wait for that. Raises SessionError."""
         await self._request(Action.STOP)
-        while self.may_stop:  # The update with the exit code may follow the response.
+        while self.may_control:  # The update with the exit code may follow the response.
             await asyncio.sleep(0.02)
 
     async def close(self) -> None:

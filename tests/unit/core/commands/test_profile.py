@@ -46,6 +46,9 @@ def test_recipes_apply_unless_the_user_names_cycle_or_stages():
     ("words", "message"),
     [
         ((), "needs a command"),
+        (("--pid", "0"), "at least 1"),
+        (("--pid", "0", "--", "true"), "cannot be used with a command"),
+        (("--pid", "0", "--try", "a:f=b:f"), "cannot be used with --try"),
         (("--cycle", "bot.step", "--", "true"), "expected MODULE:FUNCTION"),
         (("--span", "bot:", "--", "true"), "expected MODULE:FUNCTION"),
         (("--try", "bot:f", "--", "true"), "expected OLD=NEW"),
