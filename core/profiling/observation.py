@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections import deque
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -53,6 +53,8 @@ class _Process:
     sampled_ns: int = 0
     progress: tuple[OpenSpan, ...] = ()
     dropped: int = 0
+    background_ns: Counter[int] = field(default_factory=Counter)
+    """By span, the time outside cycles that is kept until this process has reported its first cycle."""
 
 
 @dataclass(slots=True)
@@ -232,10 +234,15 @@ class Observation:
             process.progress = tuple(OpenSpan(name, now_ns - min(max(ns, 0), now_ns)) for name, ns in ordered)
         else:
             process.progress = ()
-        if self._builder is not None and process is self._main:
-            for span, _, time_ns in progress.background:
-                if spans[span].role != Role.CANDIDATE:
-                    self._builder.add_background(spans[span], time_ns)
+        for span, _, time_ns in progress.background:
+            if spans[span].role != Role.CANDIDATE:
+                process.background_ns[span] += time_ns
+        self._take_background(process)
+
+    def _take_background(self, process: _Process) -> None:
+        while self._builder is not None and process is self._main and process.background_ns:
+            span, time_ns = process.background_ns.popitem()
+            self._builder.add_background(process.program.spans[span], time_ns)
 
     def _take_cycles(self, process: _Process, cycles: messages.Cycles) -> list[CycleRecord]:
         spans = process.program.spans
@@ -272,6 +279,7 @@ class Observation:
         self._main, self._earlier_cycles = process, self._ended
         for span in sorted(process.program.spans.values(), key=lambda span: span.first_cycle):
             self._take_span(span)
+        self._take_background(process)
 
     def _add(self, builder: CycleBuilder, cycle: messages.Cycle, spans: dict[int, messages.Span]) -> CycleRecord:
         record, calls = builder.build(cycle, spans, self._earlier_cycles + cycle.number)

@@ -25,6 +25,12 @@ def profile(capfd, monkeypatch, tmp_path):
     return lambda *words: said(capfd, monkeypatch, "profile", "--json", "result.json", *words)
 
 
+def test_a_call_long_before_the_first_cycle_counts_as_background(profile, tmp_path):
+    bot = write_bot(tmp_path, "fetch(); __import__('time').sleep(0.5); run(2)")
+    assert profile(*CYCLE, "--span", "bot:fetch", "--", *bot)[0] == 0
+    assert result_in(tmp_path)["spans"]["bot:fetch"]["background_ms"] > 0
+
+
 def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(profile, tmp_path):
     bot = write_bot(tmp_path, "fetch(); run(5); print('out'); print('err', file=sys.stderr); sys.exit(3)")
     spans = ("--span", "bot:fetch", "--span", "bot:score", "--span", "bot:unused")
