@@ -26,7 +26,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from core.gateway.books import SwarmBooks, is_rounding
@@ -128,12 +128,18 @@ class Reconciler:
         self._left, self._was_busy = None, False
         await self._run(under_way)
         if self.books is not None:
-            self.books.compared(self._left, time.monotonic())
+            left = self._left
+            if left is not None and left.cash_quanta:  # Growing fees in a third asset must not hide a lasting amount.
+                left = replace(left, cash_quanta=left.cash_quanta - self._fees_unbooked_quanta())
+            self.books.compared(left, time.monotonic())
+
+    def _fees_unbooked_quanta(self) -> int:
+        return self._ledger.paid_aside_quanta - self._paid_aside_quanta
 
     @property
     def retry_s(self) -> float:
         """How soon a comparison can settle the difference that the last one left open; 0 if it left none."""
-        return HISTORY_LAG_MS_MAX / 1e3 if self._suspected is not None else _BUSY_RETRY_S * self._was_busy
+        return _BUSY_RETRY_S if self._was_busy else HISTORY_LAG_MS_MAX / 1e3 * (self._suspected is not None)
 
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
@@ -416,6 +422,8 @@ class Reconciler:
                 self._follow_account()
                 return
             quiet = quiet and not reports and not (under_way and under_way())
+            if quiet and self._lags:
+                break  # The next try may meet an order, and a second reading must confirm this one anyway.
             await asyncio.sleep(0)
         if self._watched():
             self._suspected = None
@@ -423,7 +431,7 @@ class Reconciler:
             self._suspected = None
             self._adopt(venue)
         elif not quiet:
-            self._suspected, self._was_busy = None, True
+            self._was_busy = True
 
     def _is_confirmed(self, found: Balances, asked_s: float) -> bool:
         """Return whether earlier checks found the same `found`, for long enough to rule out lagging venue balances.
@@ -458,8 +466,7 @@ class Reconciler:
             return
         booked, gap = self.books.balances(), self._correction(self.books, self._expected())
         rows = list(zip(self._subjects(), _columns(booked), _columns(gap), strict=True))
-        paid_quanta, self._paid_aside_quanta = self._paid_aside_quanta, self._ledger.paid_aside_quanta
-        is_routine = is_rounding(gap.cash_quanta - (self._paid_aside_quanta - paid_quanta), booked.cash_quanta)
+        is_routine = is_rounding(gap.cash_quanta - self._fees_unbooked_quanta(), booked.cash_quanta)
         for subject, ours, change in rows[is_routine:]:
             if change:
                 self._tell(Difference("balance", subject, str(ours), str(ours + change), "booked as a transfer"))
@@ -480,7 +487,7 @@ class Reconciler:
             if lots or (gap.cash_quanta and at == payer):
                 self._ledger.transfer(at, lots, gap.cash_quanta if at == payer else 0)
         self._commit()
-        self._left = _minus(gap, gap)
+        self._left, self._paid_aside_quanta = _minus(gap, gap), self._ledger.paid_aside_quanta
         if self.books is not None:
             self.books.note_surplus(self._ledger.reported(self._expected()))
 

@@ -176,3 +176,19 @@ def test_a_comparison_that_orders_in_flight_spoilt_is_repeated_soon(tmp_path: Pa
         busy_s = reconciler.retry_s
         asyncio.run(reconciler.run(frozenset))
         assert 0 < busy_s < 1 < reconciler.retry_s
+
+
+def test_a_difference_is_shown_although_fees_in_a_third_asset_keep_adding_to_it(tmp_path: Path, monkeypatch) -> None:
+    log = books_of(1_000, 500)
+    with closing(OrderJournal(tmp_path, "NORMAL")) as journal:
+        account, ledger = Account(1_000, 500), OrderLedger(journal)
+        reconciler = Reconciler(account, ledger, journal, SCALE.instruments, print, ledger.commit, lambda: 0)
+        reconciler.books = books = SwarmBooks(lambda: log, SCALE, SETTINGS)
+        asyncio.run(reconciler.run())
+        account.cash += 70
+        for now_s in (0.0, 6.0):
+            monkeypatch.setattr("core.gateway.reconcile.time.monotonic", lambda now_s=now_s: now_s)
+            ledger.paid_aside_quanta += 3
+            log.transfer(0, 0, -3, 1)
+            asyncio.run(reconciler.run(lambda: frozenset({"tt-a"})))
+    assert books.check == BooksCheck(BooksState.DIFFERENT, ("0.35 cash more",))
