@@ -95,7 +95,7 @@ class WaterfallPanel(TablePanel):
     a row. Of a cycle without a trace, it shows only how long each stage took."""
 
     COMPONENT_CLASSES = STYLE_CLASSES
-    SAVED_NAMES: ClassVar[dict[str, str]] = {"name": "what"}
+    SAVED_NAMES: ClassVar[dict[str, str]] = {"name": "what", "ms": "busy ms"}
 
     def __init__(self, *, id: str | None = None, classes: str | None = None) -> None:
         super().__init__(id=id, classes=classes)
