@@ -128,10 +128,13 @@ class Reconciler:
         self._left, self._was_busy = None, False
         await self._run(under_way)
         if self.books is not None:
-            left = self._left
-            if left is not None and left.cash_quanta:  # Growing fees in a third asset must not hide a lasting amount.
-                left = replace(left, cash_quanta=left.cash_quanta - self._fees_unbooked_quanta())
-            self.books.compared(left, time.monotonic())
+            self.books.compared(self._left_without_fees(), time.monotonic())
+
+    def _left_without_fees(self) -> Balances | None:
+        """Return the unbooked difference without fees in a third asset, whose growth would hide a lasting amount."""
+        if self._left is None or not self._left.cash_quanta:
+            return self._left
+        return replace(self._left, cash_quanta=self._left.cash_quanta - self._fees_unbooked_quanta())
 
     def _fees_unbooked_quanta(self) -> int:
         return self._ledger.paid_aside_quanta - self._paid_aside_quanta
