@@ -167,7 +167,7 @@ def disturb(program: FakeProgram, monkey: random.Random) -> None:
     unknown = replace(EQUAL_TRY, calls=0, equal=None, ratio=None, ratio_lo=None, ratio_hi=None)
     tries = (EQUAL_TRY, DIFFERING_TRY, unknown, replace(unknown, error="no such name", key=""))
     opened = tuple(OpenSpan(name, program.now_ns - 5 * 10**9) for name in names[: monkey.randint(0, 3)])
-    state = monkey.choices(list(ProgramState), (1, 20, 1, 1))[0]
+    state = monkey.choices(list(ProgramState), (1, 20, 1, 1, 1))[0]
     program.change(tries=tuple(monkey.sample(tries, monkey.randint(0, 2))), open_spans=opened, state=state)
     program.advance(monkey.randint(0, 20))
 
