@@ -58,6 +58,8 @@ class Span(msgspec.Struct, frozen=True):
     """The first cycle in which every call was timed."""
     never_imported: bool = False
     """Whether the span is missing because the program ended without importing its module."""
+    base: str = ""
+    """The method of a recipe's `cycle_overrides` that this function overrides."""
 
     def is_timed_as(self, role: Role) -> bool:
         return self.role == role and self.state == State.TIMED

@@ -264,9 +264,11 @@ class Observation:
         return [self._add(self._builder, cycle, spans) for cycle in wanted]
 
     def _first_builder(self, entry: messages.Span) -> CycleBuilder:
-        recipe = next((recipe for recipe in recipes() if entry.name in recipe.cycles), None)
+        recipe = next(
+            (each for each in recipes() if entry.name in each.cycles or entry.base in each.cycle_overrides), None
+        )
         self._name = recipe.name if recipe else self._name
-        if recipe and len(recipe.cycles) > 1 and not self._plan.cycle:
+        if recipe and (len(recipe.cycles) > 1 or recipe.cycle_overrides) and not self._plan.cycle:
             return CycleBuilder(Span(ANY_CYCLE, meaning=f"one pass of {recipe.name}'s loop"))
         if self._plan.more_cycles:
             return CycleBuilder(Span(ANY_CYCLE, meaning="one call of any function named with --cycle"))

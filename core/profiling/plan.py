@@ -22,11 +22,13 @@ class Recipe:
     """Names the cycle and stage functions of a known program. Functions that its version lacks are ignored."""
 
     name: str
-    cycles: tuple[str, ...]
+    cycles: tuple[str, ...] = ()
     """A call of any of these functions is one cycle."""
     spans: tuple[str, ...] = ()
     overrides: tuple[str, ...] = ()
     """Methods that are timed in every subclass that overrides them."""
+    cycle_overrides: tuple[str, ...] = ()
+    """Methods whose overrides are cycles, for a framework whose own loop is compiled."""
 
 
 @functools.cache
@@ -89,4 +91,5 @@ class Plan:
             find=not self.spans,
             try_calls=self.try_calls,
             limits_delay=self.limits_delay,
+            cycle_overrides=() if self.cycle else tuple(name for recipe in used for name in recipe.cycle_overrides),
         )

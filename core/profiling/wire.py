@@ -52,6 +52,8 @@ class Config:
     """Number of initial calls that each `--try` compares in full, before it starts sampling calls."""
     limits_delay: bool = True
     """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
+    cycle_overrides: tuple[str, ...] = ()
+    """Methods whose overrides begin a cycle."""
 
 
 class Program(Decoder):

@@ -96,19 +96,22 @@ class Installer:
     def resolve_all(self) -> None:
         for span in self._requested:
             self.resolve(span)
+        self.time_cycle_overrides()
         for name in self._config["overrides"]:
-            module, _, path = name.partition(":")
-            owner, _, method = path.rpartition(".")
-            classes = [vars_of(sys.modules.get(module)).get(owner)]
-            for each in classes if isinstance(classes[0], type) else ():
-                classes += type.__subclasses__(each)
-                if each is not classes[0] and layers_of(vars_of(each).get(method)):
-                    self.time(vars_of(each)[method], Role.NAMED)
+            for target in lookup.overrides_of(name):
+                self.time(target, Role.NAMED)
+
+    def time_cycle_overrides(self) -> None:
+        for name in self._config["cycle_overrides"]:
+            for target in lookup.overrides_of(name):
+                if span := self.time(target, Role.CYCLE):
+                    span.base = name
 
     def resolve_waiting(self) -> None:
         for span in self._requested:
             if span.state in (State.WAITING, State.MISSING, State.REFUSED):
                 self.resolve(span)
+        self.time_cycle_overrides()
         if now_ns() > self._patient_until:
             self.give_up_waiting()
 
@@ -236,15 +239,16 @@ class Installer:
         """False once PyTorch's compiler is loaded, which reads the code of running frames instead of `__code__`."""
         return "torch._dynamo" not in sys.modules
 
-    def time(self, target: Any, role: Role) -> None:
+    def time(self, target: Any, role: Role) -> Span | None:
         """Start timing the function `target`, unless it is already timed or was dropped as a stage earlier."""
         layers, hooks = layers_of(target), self._recorder.hooks
         if any(hooks[layer].span.state is State.TIMED for layer in layers if layer in hooks):
-            return
+            return None
         span = self._recorder.span(name_of(layers[-1]), role)
         if span is not None and (span.state is not State.REMOVED or span.role is Role.CANDIDATE):
             span.role = role if span.role is Role.CANDIDATE else span.role
             self._install(span, target)
+        return span
 
     def _time_callees(self, function: FunctionType, args: tuple[Any, ...]) -> None:
         """Guess from its code which functions the cycle calls, and time them, so that the first cycle has stages."""

@@ -4,7 +4,7 @@ The probe sends frames: two little-endian uint32 lengths, a JSON object, and an 
 not fit into the socket at exit go to the file `unsent-PID` in the probe's folder. The object's `type` is one of:
 
     hello     version, pid, argv, python
-    span      id, name, role, state, file, line, reason, never_imported, known (names to suggest), first_cycle
+    span      id, name, role, state, file, line, reason, never_imported, known (names to suggest), first_cycle, base
     nodes     nodes: [parent node, span] for each new position in the call tree; node 0 is the cycle
     switches  names: switch i is bit i of a mask
     cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock).
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 VERSION = 1
 UNSENT_BYTES_MAX = 16 << 20
 RUN_INTERVAL_NS = 500_000_000
-_SPAN_FIELDS = ("name", "role", "state", "file", "line", "reason", "never_imported", "known", "first_cycle")
+_SPAN_FIELDS = ("name", "role", "state", "file", "line", "reason", "never_imported", "known", "first_cycle", "base")
 
 
 class Link:
@@ -189,7 +189,7 @@ class Reporter:
 
     def _put_spans(self, spans: list[Span]) -> None:
         for span in spans:
-            facts = (span.state, span.role, span.line, span.reason)
+            facts = (span.state, span.role, span.line, span.reason, span.base)
             if self._spans.get(span.index) != facts:
                 self._spans[span.index] = facts
                 self.link.put("span", None, id=span.index, **{name: getattr(span, name) for name in _SPAN_FIELDS})

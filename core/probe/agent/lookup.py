@@ -144,6 +144,17 @@ def members_of(namespace: Namespace, prefix: str = "") -> Iterator[tuple[str, An
             yield from members_of(vars_of(value), f"{prefix}{name}.")
 
 
+def overrides_of(name: str) -> Iterator[Any]:
+    """Yield the Python functions that override the method `MODULE:Class.method` in subclasses."""
+    module, _, path = name.partition(":")
+    owner, _, method = path.rpartition(".")
+    classes = [vars_of(sys.modules.get(module)).get(owner)]
+    for each in classes if isinstance(classes[0], type) else ():
+        classes += type.__subclasses__(each)
+        if each is not classes[0] and layers_of(vars_of(each).get(method)):
+            yield vars_of(each)[method]
+
+
 def defined_in(code: CodeType, prefix: str = "") -> Iterator[str]:
     """Yield the dotted names of the functions and methods that a module's code defines, without running it."""
     for inner in code.co_consts:

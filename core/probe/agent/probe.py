@@ -209,6 +209,8 @@ class Probe:
                     recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
                 if now - sent_at >= SEND_NS:
                     sent_at = now
+                    if not recorder.begun:
+                        recorder.guarded(self.installer.time_cycle_overrides)
                     recorder.guarded(self.send)
                 recorder.end_overdue_rest(now)
                 if recorder.active:

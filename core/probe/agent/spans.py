@@ -47,6 +47,7 @@ class Span:
         self.line = 0
         self.reason = ""
         self.never_imported = False
+        self.base = ""
         self.first_cycle = 1
         self.known: list[str] = []
         """For a missing span, the names that the user may have meant."""
