@@ -1,4 +1,4 @@
-"""Runs `workload.py` without a tracer, under the probe and with OpenTelemetry's SDK, in alternating processes.
+"""Runs `workload.py` without a tracer, under the probe and under other profilers, in alternating processes.
 
 The probe is connected to a real listener that decodes everything, so its cost includes sampling and sending. Every
 run is a new process, because two processes with the same code can differ by more than the cost that is measured.
@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
+import signal
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
+from subprocess import PIPE, Popen
 
 from core.bench.harness import Rows, Run, alternate
 from core.bench.probe import workload
@@ -31,8 +35,10 @@ PLAIN = "no probe"
 POLL_S = 0.05
 NAMED = Config(cycles=("workload:step",), spans=("workload:stage",), find=False)
 AWAITED = Config(cycles=("workload:async_step",), spans=("workload:async_stage",), find=False)
-SEARCHING = Config(cycles=("workload:step",), spans=("workload:stage",))
-"""Configuration with the search for stages on: the probe samples at a high rate during its first two seconds."""
+SEARCHING = Config(cycles=("workload:step",), spans=("workload:stage",), chooses=True)
+"""Configuration as from a recipe: the probe searches for stages, and samples at a high rate for `SEARCH_S`."""
+SEARCH_S = 2.0
+CYCLES_PER_TURN = 5
 SPANS_PER_LONG_CYCLE = 4_000
 SPANS_PER_CYCLE = 20
 SPANS_PER_FAST_CYCLE = 4
@@ -65,7 +71,7 @@ def measure(job: Job) -> dict[str, float]:
         listener = Listener(Path(folder), job.config or Config())
         environment = listener.environment(os.environ) if job.config else None
         total, complete = 0, True
-        with subprocess.Popen(argv, env=environment, stdout=subprocess.PIPE, text=True) as process:
+        with Popen(argv, env=environment, stdout=PIPE, text=True) as process:
             try:
                 while process.poll() is None or listener.programs:
                     time.sleep(POLL_S)
@@ -81,7 +87,7 @@ def measure(job: Job) -> dict[str, float]:
     if process.returncode or (job.config and not (complete and total == job.warm_up + job.cycles)):
         raise SessionError(f"the benchmark's program ({job.style}) failed, or the probe did not time all of it")
     wall_s, cpu_s = map(float, output.split())
-    return {"wall_ms": wall_s * 1e3, "wall_us": wall_s * 1e6, "cpu_s": cpu_s}
+    return {"wall_us": wall_s * 1e6, "cpu_s": cpu_s}
 
 
 async def _alternating(jobs: Mapping[str, Job], rounds: int) -> dict[str, list[dict[str, float]]]:
@@ -118,23 +124,65 @@ def _work_for(cycle_s: float, spans: int) -> int:
     return work
 
 
+@contextmanager
+def _taking_turns(name: str, work: int) -> Iterator[Callable[[], float]]:
+    """Start the workload under the profiler `name`. Yield a function that runs one turn and returns ms per cycle."""
+    numbers = map(str, (SPANS_PER_CYCLE, work, CYCLES_PER_TURN, 0))
+    argv = [sys.executable, "-P", workload.__file__, {OTEL: "otel", "pyinstrument": name}.get(name, "functions")]
+    spy = ["py-spy", "record", "--output", os.devnull, "--"] if name == "py-spy" else []
+    with ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tradetui-bench-", dir="/tmp"))
+        listener = stack.enter_context(closing(Listener(Path(folder), SEARCHING)))
+        environment = listener.environment(os.environ) if name == "probe" else None
+        process = Popen([*spy, *argv, *numbers], 0, stdin=PIPE, stdout=PIPE, env=environment)
+        stack.callback(process.communicate)
+        stack.callback(process.send_signal, signal.SIGCONT)
+        timed: list[Cycles] = []
+
+        def turn(request: bytes = b"run\n") -> float:
+            assert process.stdin and process.stdout  # noqa: PT018
+            began_s = time.perf_counter()
+            process.send_signal(signal.SIGCONT)
+            process.stdin.write(request)
+            if b"\0\n" not in process.stdout:  # Skips py-spy's own lines.
+                raise SessionError(f"the benchmark's program failed under {name}")
+            cycle_ms = (time.perf_counter() - began_s) * 1e3 / CYCLES_PER_TURN
+            if not spy:  # The probe's thread must not do its work between turns. py-spy would catch up afterwards.
+                process.send_signal(signal.SIGSTOP)
+            timed.extend(message for _, message in listener.poll() if isinstance(message, Cycles))
+            return cycle_ms
+
+        turn(b"")
+        yield turn
+    if environment and min((len(one.intervals) for each in timed for one in each.cycles), default=0) < SPANS_PER_CYCLE:
+        raise SessionError("the probe did not time all of the benchmark's program")
+
+
 async def cycle_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
-    """Measure a cycle of 10 ms with 20 spans."""
-    shape = (SPANS_PER_CYCLE, _work_for(0.01, SPANS_PER_CYCLE), 3, max(round(100 * seconds), 1))
-    jobs = {
-        PLAIN: Job("functions", *shape),
-        "probe": Job("functions", *shape, NAMED),
-        "searching": Job("functions", *shape[:3], min(shape[3], 150), SEARCHING),
-    } | ({OTEL: Job("otel", *shape)} if otel else {})
-    times = await _alternating(jobs, rounds)
-    wall, pairs = Figure("wall_ms", "ms per cycle"), zip(times["probe"], times[PLAIN], strict=True)
-    added = statistics.median(100 * (ours[wall.key] / plain[wall.key] - 1) for ours, plain in pairs)
-    rows = [
-        wall.row("probe.cycle", times["probe"], PLAIN, times[PLAIN]),
-        Row("probe.cycle.added", "%", added),
-        wall.row("probe.cycle.searching", times["searching"], PLAIN, times[PLAIN]),
-    ]
-    return rows + ([wall.row("probe.cycle.otel", times["probe"], OTEL, times[OTEL])] if otel else [])
+    """Measure a cycle of 10 ms with 20 spans. A round's processes take short turns, because a machine's speed drifts.
+
+    The probe runs for only half of its first two seconds, so what it does once at the start counts double.
+    """
+    work = _work_for(0.01, SPANS_PER_CYCLE)
+    peers = ["pyinstrument"] + ["py-spy"] * bool(shutil.which("py-spy")) + [OTEL] * otel
+    early, later, beside = (defaultdict[str, list[float]](list) for _ in range(3))
+    phases = [(early, [], SEARCH_S), (later, [], 4 * seconds), (beside, peers, 2 * seconds)]
+    for _ in range(rounds):
+        with ExitStack() as stack:
+            turns = {name: stack.enter_context(_taking_turns(name, work)) for name in (*peers, PLAIN, "probe")}
+            for means, others, length_s in phases:
+                names, until_s = ["probe", *(others or [PLAIN])], time.monotonic() + length_s
+                times: list[dict[str, float]] = []
+                while not times or time.monotonic() < until_s:
+                    times.append({name: turns[name]() for name in names})
+                    await asyncio.sleep(0)  # Ctrl+C takes effect here.
+                for name in names:
+                    means[name].append(statistics.mean(each[name] for each in times))
+    added = statistics.median(100 * (a / b - 1) for a, b in zip(later["probe"], later[PLAIN], strict=True))
+    compared = [("", later, PLAIN), (".searching", early, PLAIN)]
+    compared += [(".otel" if peer == OTEL else f".{peer}", beside, peer) for peer in peers]
+    rows = [row_of_pairs(f"probe.cycle{end}", "ms per cycle", ms["probe"], to, ms[to]) for end, ms, to in compared]
+    return [rows[0], Row("probe.cycle.added", "%", added), *rows[1:]]
 
 
 async def fast_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
@@ -152,6 +200,8 @@ async def bench_probe(run: Run, cases: Sequence[str], rounds: int, seconds: floa
     run.settings = {"rounds": rounds, "seconds": seconds}
     if not has_otel():
         run.say("OpenTelemetry's SDK is not measured: install tradetui's extra `peers`")
+    if not shutil.which("py-spy"):
+        run.say("py-spy is not measured: it is not on PATH")
     for case in dict.fromkeys(cases):
         run.say(f"measuring case {case}")
         yield await CASES[case](rounds, seconds, has_otel())

@@ -1,12 +1,13 @@
 """The program that `tradetui bench probe` times: `workload.py STYLE SPANS WORK WARM_UP CYCLES`.
 
 Each cycle has SPANS stages of WORK loop iterations. STYLE is `functions` or `coroutines` (neither is
-instrumented), `marks` (`tradetui.probe`) or `otel`. It prints the wall time and the process's CPU time per cycle, in
-seconds.
+instrumented), `marks` (`tradetui.probe`), `otel` or `pyinstrument`. It prints the wall time and the process's CPU time
+per cycle, in seconds. If CYCLES is 0, it instead runs WARM_UP cycles for each line of input.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Callable
@@ -81,6 +82,15 @@ def main(style: str, spans: int, iterations: int, warm_up: int, cycles: int) -> 
     elif style == "otel":
         start = otel_provider().get_tracer("bench").start_as_current_span
         run = marked(start, start)
+    elif style == "pyinstrument":
+        import_module("pyinstrument").Profiler().start()
+    if not cycles:
+        if hasattr(os, "sched_setaffinity"):  # Cores differ in speed. The probe's thread stays free to move.
+            os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+        while os.write(1, b"\0\n") and sys.stdin.readline():
+            for _ in range(warm_up):
+                run(spans, iterations)
+        return
     for _ in range(warm_up):
         run(spans, iterations)
     time.sleep(SEND_S)

@@ -132,14 +132,14 @@ SECTIONS = (
     Section(
         "The probe",
         "`tradetui bench probe` runs a program in alternating processes: alone, under the probe of `tradetui profile`, "
-        "and with OpenTelemetry's SDK. The cost of a span is CPU time and includes sending it; the SDK's exporter "
+        "and under other profilers. The cost of a span is CPU time and includes sending it; OpenTelemetry's exporter "
         "discards its spans. Cycles are measured in wall time. Against no probe, a loss is the probe's overhead.",
         {
             r"probe\.span\.function": "a timed function",
             r"probe\.span\.coroutine": "a timed coroutine",
             r"probe\.span\.mark": "a `with span` block",
             r"probe\.span\.idle_mark": "a `with span` block, without `tradetui profile`",
-            r"probe\.cycle(?:\.otel)?": "a cycle of 10 ms with 20 spans",
+            r"probe\.cycle(?:\.otel|\.py-spy|\.pyinstrument)?": "a cycle of 10 ms with 20 spans",
             r"probe\.cycle\.added": "time added to that cycle",
             r"probe\.cycle\.searching": "that cycle during a search for stages",
             r"probe\.fast_cycle": "a cycle of 10 µs with 4 spans, timed in bursts",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 
 import pytest
 
@@ -26,8 +27,16 @@ def test_a_run_that_the_probe_did_not_time_is_no_result() -> None:
         cost.measure(cost.Job("coroutines", 20, 10, 1, 5, cost.NAMED))
 
 
-def test_every_row_has_a_place_on_the_benchmark_page() -> None:
-    rows = [row for case in cost.CASES.values() for row in asyncio.run(case(6, 0.1, cost.has_otel()))]
+def test_turns_that_the_probe_did_not_time_are_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cost, "SEARCH_S", 0.0)
+    monkeypatch.setattr(cost, "SEARCHING", cost.AWAITED)
+    with pytest.raises(SessionError, match="did not time all"):
+        asyncio.run(cost.cycle_rows(6, 0.01, False))
+
+
+def test_every_row_has_a_place_on_the_benchmark_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cost, "SEARCH_S", 0.0)
+    rows = [row for case in cost.CASES.values() for row in asyncio.run(case(6, 0.01, cost.has_otel()))]
     (section,) = (section for section in SECTIONS if section.heading == "The probe")
-    assert len(rows) == 8 + cost.has_otel()
+    assert len(rows) == 9 + cost.has_otel() + bool(shutil.which("py-spy"))
     assert [row.name for row in rows if section.title_of(row.name) is None] == []
