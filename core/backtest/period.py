@@ -63,7 +63,8 @@ def _has_no_time(text: str) -> bool:
 def time_text(data: MarketData, row: int) -> str:
     """Return the time of a bar in UTC, in a form that `--from` accepts: only the date for daily bars."""
     time_ns = int(data.ts_ns[row])
-    return market_time(time_ns, daily=data.spec.step_label == "day" and is_date(time_ns))
+    daily = data.spec.step_label == "day" and is_date(time_ns)
+    return market_time(time_ns - data.shift_ns * daily, daily=daily)
 
 
 def choose_period(
@@ -80,8 +81,8 @@ def choose_period(
             f"the data has {rows:,} bars, but the strategy needs {history:,} bars of history and a backtest at least"
             f" {BARS_MIN} more; give a longer file, {remedy}"
         )
-    first = _rows_before(data, parse_time("--from", start)) if start else history
-    stop = _rows_before(data, parse_time("--until", until, end_of_day=True) + 1) if until else rows
+    first = _rows_before(data, start, parse_time("--from", start)) if start else history
+    stop = _rows_before(data, until, parse_time("--until", until, end_of_day=True) + 1) if until else rows
     if first > rows - BARS_MIN:
         raise ConfigError(f"--from {start} leaves no bars to trade: {span}; choose an earlier date")
     if first < history:
@@ -97,6 +98,8 @@ def choose_period(
     return Period(first, stop)
 
 
-def _rows_before(data: MarketData, time_ns: int) -> int:
+def _rows_before(data: MarketData, text: str, time_ns: int) -> int:
+    if _has_no_time(text.strip()):
+        time_ns += data.shift_ns  # a bar that ends at midnight belongs to the day before
     bounds = np.iinfo(np.int64)
     return int(np.searchsorted(data.ts_ns, min(max(time_ns, bounds.min), bounds.max)))

@@ -234,7 +234,8 @@ def check_data(
         try:
             hindsight(mined_library(Path(settings.patterns), settings.window_steps), data)
         except ValueError as error:
-            raise ConfigError(f"--patterns: {error}") from error
+            hint = "" if data.causes is None else ". `tradetui mine` reads the times that gaps=shared would trade"
+            raise ConfigError(f"--patterns: {error}{hint}") from error
     for text in (data.understood, unaffordable(data, settings.starting_cash)):
         if say is not None and text:
             say(f"{settings.data}: {text}")

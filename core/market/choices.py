@@ -20,7 +20,8 @@ EXACT: Final = "exact"
 _CHOICES: Final = {
     "dates": ("day-first", "month-first"),
     "decimal": ("comma", "point"),
-    "gaps": ("shared", "carry"),
+    "gaps": ("absent", "shared", "carry"),
+    "times": ("start", "end"),
     "layout": ("wide", "long"),
 }
 _SPAN: Final = {"from": "start", "until": "stop"}
@@ -34,7 +35,8 @@ class Choices:
     dates: str = ""
     decimal: str = ""
     gaps: str = "shared"
-    """`shared` keeps the times at which every instrument has a price; `carry` keeps all times and forward-fills."""
+    """`shared` keeps the times at which every instrument has a price; `carry` keeps all times and forward-fills;
+    `absent`, the default for trading, keeps all times and marks the missing bars."""
     price: str = ""
     unit: float = 1.0
     """Factor by which prices are multiplied."""
@@ -46,6 +48,10 @@ class Choices:
     """Time zone of timestamps that have neither an offset nor a zone; None means UTC."""
     layout: str = ""
     """Whether columns named like `C` or `LOW` are tickers (`wide`) or a bar's close and low (`long`)."""
+    times: str = ""
+    """Whether a bar's time marks its `start` or its `end`."""
+    as_released: bool = False
+    """A copy of `Wanted.as_released`."""
 
 
 def parse_choices(text: str) -> Choices:
@@ -118,6 +124,13 @@ class Wanted:
     """Use one tick size and one lot size for all instruments, as release 0.1 did."""
     steps_min: int = STEPS_LEAST
     """Minimum number of rows. A backtest accepts fewer than a swarm, because it builds no pattern library."""
+    as_released: bool = False
+    """Read the data exactly as releases with log versions 1 to 3 did, so that their sessions replay."""
+    for_trading: bool = False
+    """Present the data like a live market: keep the times at which some instrument has no bar, and stamp bars with
+    their end."""
+    fine_ticks: bool = False
+    """Make inferred ticks so small that rounding modelled quotes to them adds no cost."""
 
 
 NOTHING_WANTED: Final = Wanted()

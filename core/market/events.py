@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Protocol
 
 import numpy as np
@@ -82,7 +83,8 @@ class PanelEvents:
 class Trades:
     """One instrument's trades in file order.
 
-    `ends[row]` is the cumulative number of trades at the end of the recording's time step `row`; it is at least 1.
+    `ends[row]` is the cumulative number of trades at the end of the recording's time step `row`. Where it is 0, the
+    first trade gives the price.
     """
 
     price: NDArray[np.int64]
@@ -96,7 +98,7 @@ class Trades:
         start = int(self.ends[row - 1]) if row else 0
         stop = int(self.ends[row])
         if start == stop:
-            last = int(self.price[stop - 1])
+            last = int(self.price[max(stop, 1) - 1])
             return last, last, last, last, 0
         prices = self.price[start:stop]
         volume = int(self.lots[start:stop].sum())
@@ -121,7 +123,7 @@ class TickEvents:
     depth: tuple[DepthEvents, ...] = ()
 
     def closes(self, first: int, stop: int) -> NDArray[np.int64]:
-        return np.column_stack([trades.price[trades.ends[first:stop] - 1] for trades in self.trades])
+        return np.column_stack([trades.price.take(trades.ends[first:stop] - 1, mode="clip") for trades in self.trades])
 
     def bars(self, row: int) -> Bars:
         table = np.array([trades.bar(row) for trades in self.trades], dtype=np.int64).T
@@ -165,6 +167,15 @@ class MarketData:
     """One entry for each instrument that has both depth and quotes."""
     understood: str = ""
     """A description, for the user, of how their files were interpreted."""
+    remarks: tuple[str, ...] = ()
+    """The parts of `understood` that can affect a result: what was dropped, changed, guessed or looks wrong."""
+    columns: Mapping[str, NDArray[np.float64]] = field(default_factory=dict)
+    """The user's own numeric columns by name, float64 [steps, instruments], with NaN for a missing value."""
+    causes: NDArray[np.int8] | None = None
+    """The `core.model.instrument_state.Cause` of each missing bar, or 0: int8 [steps, instruments]. None if no bar is
+    missing. A missing bar repeats the last close, or the first close if the instrument is not listed yet."""
+    shift_ns: int = 0
+    """What was added to the file's times, because they mark the start of each bar and not its end."""
 
     def time_ns(self, row: int) -> int:
         """Return the Unix time at which a row is complete. A live market's rows continue past the end of `ts_ns`."""

@@ -18,13 +18,14 @@ from core.market.errors import DamagedMarketDataError, MarketDataError
 from core.market.events import MarketData
 from core.market.files.calendars import named
 from core.market.files.capture import capture_part, load_capture
+from core.market.files.levels import with_column_levels
 from core.market.files.limits import UnpackBudget
 from core.market.files.panel import load_panel, panel_of
 from core.market.files.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
-from core.market.files.recognise import plain_name
+from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recording import Recording
-from core.market.files.sheet import is_recording, open_sheet, stem, with_column_levels, without_notes
-from core.market.files.summary import paragraph
+from core.market.files.sheet import is_recording, open_sheet, stem, without_notes
+from core.market.files.summary import paragraph, remarks
 from core.market.files.table import FORMATS, column_names
 from core.market.files.ticks import load_ticks, ticks_of
 from core.market.shipped import SHIPPED_MARKETS
@@ -63,6 +64,9 @@ def load_market(
     `traded`.
     """
     choices = parse_choices(reading)
+    if wanted.for_trading and not choices.exact:
+        choices = parse_choices(f"gaps=absent,{reading}")
+    choices = replace(choices, as_released=wanted.as_released or (traded is not None and not wanted.for_trading))
     wanted = replace(wanted, traded=traded, together=wanted.together or choices.exact)
     try:
         data = _load(source, wanted, choices)
@@ -87,7 +91,7 @@ def _load(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
         connect(reads=files, scratch=Path(scratch)) as connection,
     ):
         if _is_capture(connection, files, Path(scratch)):
-            return load_capture(connection, files, recording)
+            return load_capture(connection, files, replace(recording, wanted=replace(wanted, fine_ticks=False)))
         if choices.exact:
             return _load_file(connection, _only(path, files), recording)
         return _load_recognised(connection, files, recording, choices, Path(scratch))
@@ -104,7 +108,7 @@ def _load_recognised(
     # No row limit for an existing session: it may be reopened on a machine with less memory, and by a single process.
     rows_most = _rows_that_fit() if traded is None else sys.maxsize
     budget = UnpackBudget(sum(file.stat().st_size for file in files), stored=traded is not None)
-    if traded is not None and not choices.layout and set(traded.symbols) <= set(map(_symbol_of, files)):
+    if choices.as_released and traded and not choices.layout and set(traded.symbols) <= set(map(_symbol_of, files)):
         # Earlier releases read a wide table with the ticker C as one instrument, named after the file.
         choices = replace(choices, layout="long")
     if traded is None:
@@ -115,7 +119,7 @@ def _load_recognised(
     for file in files:
         with tempfile.TemporaryDirectory(dir=scratch) as copies:
             sheet = open_sheet(connection, file, Path(copies), budget)
-            sheet = with_column_levels(sheet) if has_levels else sheet
+            sheet = with_column_levels(sheet, choices) if has_levels and choices.as_released else sheet
             prices = read_prices(sheet, choices, rows_most)
         if prices.instrument is None:
             prices = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
@@ -125,12 +129,12 @@ def _load_recognised(
         if (prices.quantity is None) != (read[0].quantity is None):
             problem = f"the file holds a {prices.kind.value}, but {files[0].name} holds a {read[0].kind.value}"
             raise MarketDataError(file, problem, "Give the path of a single market data file")
-    said: tuple[str, ...] = ()
     if read[0].quantity is not None:
         data = ticks_of(read, recording, choices)
+        said = data.remarks
     else:
         data, said = panel_of(read, recording, choices)
-    return replace(data, understood=paragraph(data, read, said))
+    return replace(data, understood=paragraph(data, read, said), remarks=remarks(data, read, said))
 
 
 def _refuse_mixed_downloads(files: list[Path]) -> None:
@@ -173,6 +177,7 @@ def panel_file(connection: duckdb.DuckDBPyConnection, source: str | Path) -> tup
     time = _time_column(set(sheet.names))
     if (
         sheet.file != files[0]
+        or any(plain_name(name) in SPLITS for name in sheet.names)
         or not is_exact_panel(sheet, time)
         or column_names(connection, files[0]) != list(sheet.names)
     ):

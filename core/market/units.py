@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from fractions import Fraction
 from functools import reduce
@@ -31,6 +31,10 @@ _SHARED_BITS: Final = 30
 """Instruments share a tick size only if every price, in those ticks, fits in this many bits."""
 _TICKS_LEAST: Final = 100
 """Minimum price in ticks, which keeps the tick fine even if an instrument's recorded prices are whole numbers."""
+_FINE_TICKS: Final = 1_000_000
+"""At a price of this many ticks, rounding a quote costs at most a hundredth of a basis point."""
+_FINE_CASH_BITS: Final = 42
+"""Finer ticks must leave the account room to grow a thousandfold below the largest limit, 2^52 quanta."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +117,19 @@ def units_for(
         orders.append(int(lots))
     sizes = tuple(float(quantum / step) for step in steps)
     return Instruments(tuple(symbols), 0.0, 0.0, tuple(ticks), sizes, tuple(orders))
+
+
+def with_fine_ticks(units: Instruments, ranges: Sequence[PriceRange], cash: float) -> Instruments:
+    """Divide all ticks by one power of ten, until rounding to them is negligible or a bound is reached.
+
+    The last decimal of a file's prices says nothing about the spread, but modelled quotes are rounded outward to ticks.
+    """
+    each = list(zip(ranges, units.tick_sizes, strict=True))
+    needed = _FINE_TICKS / min(prices.lowest / tick for prices, tick in each)
+    price_room = (1 << PRICE_BITS) / max(prices.highest / tick for prices, tick in each)
+    cash_room = (1 << _FINE_CASH_BITS) * units.tick_sizes[0] * units.lot_sizes[0] / max(cash, 1.0)
+    places = max(0, min(math.ceil(math.log10(needed)), math.floor(math.log10(min(price_room, cash_room)))))
+    return replace(units, tick_size=0.0, tick_sizes=tuple(float(f"1e-{_places(tick) + places}") for _, tick in each))
 
 
 def chosen_lots(symbols: Sequence[str], wanted: Wanted) -> dict[int, float]:

@@ -30,6 +30,8 @@ RULES_OF_WHOLE_ACCOUNT: Final = 4
 """Sessions that start with this version or a later one book every surplus of the account that is not kept aside."""
 RULES_OF_EXITS: Final = 4
 """The first version in which an operator can close positions, and decisions carry the extremes of missed bars."""
+RULES_OF_WHOLE_DATA: Final = 4
+"""Sessions that start with an earlier version read their recorded prices as earlier releases did."""
 NEWEST_RULES: Final = 4
 """The newest version that this release supports; new sessions start with it."""
 

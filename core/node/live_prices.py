@@ -268,19 +268,6 @@ class LivePrices(Prices):
     def now_ms(self) -> int:
         return self.source.clock.now_ms()
 
-    def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
-        return {at: mask for at, mask in cuts.items() if not self._causes(step)[at]}
-
-    def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
-        causes = self._causes(int(proposals["step"][0]))
-        if not any(causes):
-            return proposals
-        proposals, is_out = proposals.copy(), np.array(causes)[proposals["instrument"]] != 0
-        for name in ("side", "quantity", "reason", "confidence"):
-            proposals[name][is_out] = 0
-        proposals["target"][is_out] = self._state.portfolio.positions[proposals["instrument"][is_out]]
-        return proposals
-
     def missed_extremes(self, step: int, proposals: NDArray[np.void]) -> tuple[int, ...]:
         closes = self._missed_closes
         if not closes or self._leading[0] != step or self._state.rules < RULES_OF_EXITS:

@@ -46,7 +46,7 @@ from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
-from core.node.prices import Prices, RecordedPrices
+from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
@@ -151,6 +151,8 @@ class Node(FormerNodeMethods):
 
     def _open_prices(self, session: Session, settings: Settings, data: MarketData) -> Prices:
         """Return the recording's prices, or set up this node's own feed of live prices from the exchange."""
+        if data.causes is not None:
+            return PricesWithGaps(self._state, self._trader, data, self._event, bool(settings.strategy))
         if not settings.market:
             return RecordedPrices(self._state, self._trader, has_strategy=bool(settings.strategy))
         market, bars = live_market(session), data.events

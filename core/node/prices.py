@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.events import MarketData
+from core.model.instrument_state import Cause
 from core.model.node_status import MarketStatus
+from core.model.records import Severity
 from core.model.rules import RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE
 from core.node.opinions import Opinions
 from core.state.entries import SignedOpinions
@@ -45,8 +48,19 @@ class Prices:
         """Return the step to trade next, once its prices are available."""
         return self._state.cycles_done
 
+    def _causes(self, step: int) -> Sequence[int]:
+        """Return each instrument's `Cause` of not being traded at `step`; may be empty if all are traded."""
+        return ()
+
     def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
         """Return the proposals of one step, with HOLD for each instrument that is not traded at that step."""
+        causes = self._causes(int(proposals["step"][0]))
+        if not any(causes):
+            return proposals
+        proposals, is_out = proposals.copy(), np.array(causes)[proposals["instrument"]] != 0
+        for name in ("side", "quantity", "reason", "confidence"):
+            proposals[name][is_out] = 0
+        proposals["target"][is_out] = self._state.portfolio.positions[proposals["instrument"][is_out]]
         return proposals
 
     def traded_cuts(self, step: int, cuts: dict[int, int]) -> dict[int, int]:
@@ -54,7 +68,8 @@ class Prices:
 
         `cuts` maps each instrument to a bit mask of the reasons why its order was reduced.
         """
-        return cuts
+        causes = self._causes(step)
+        return {at: mask for at, mask in cuts.items() if not causes[at]} if any(causes) else cuts
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void] | None:
         """Return the bars to log with the proposals, one BAR_DTYPE row for each, or None to log no bars."""
@@ -137,3 +152,43 @@ class RecordedPrices(Prices):
 
     def bars_at_hand(self, asked: NDArray[np.void], step: int) -> NDArray[np.void] | None:
         return None if (asked["step"] != step).any() else self._trader.closing_bars(asked)
+
+
+class PricesWithGaps(RecordedPrices):
+    """Prices from a recording that lacks some bars. Every node reads the instruments' states from its file."""
+
+    def __init__(
+        self,
+        state: SwarmState,
+        trader: Trader,
+        data: MarketData,
+        event: Callable[[Severity, str], None],
+        has_strategy: bool,
+    ) -> None:
+        super().__init__(state, trader, has_strategy=has_strategy)
+        self._data = data
+        self._event = event
+        self._reported_step = -1
+        trader.live_states = lambda step: [Cause(cause).state.value for cause in self._recorded(step)]
+
+    def _recorded(self, step: int) -> list[int]:
+        assert self._data.causes is not None
+        causes: list[int] = self._data.causes[self._data.layout.row_of(step)].tolist()
+        return causes
+
+    def _causes(self, step: int) -> Sequence[int]:
+        # A lap's last step closes every position, or the jump back to the first prices would count as profit.
+        return () if self._trader.begins_lap(step + 1) else self._recorded(step)
+
+    def decided(self, leads: bool = False) -> None:
+        """If `leads`, report each instrument that was just delisted, with the value of its position."""
+        step, data = int(self._state.decided_step.max()), self._data
+        is_new, self._reported_step = step > self._reported_step, step
+        if not (leads and is_new):
+            return
+        for at, (before, cause) in enumerate(zip(self._recorded(max(step - 1, 0)), self._recorded(step), strict=True)):
+            if cause == Cause.DELISTED and (before != cause or not step):
+                close = int(data.events.bars(data.layout.row_of(step)).close[at])
+                value = int(self._state.portfolio.positions[at]) * close * data.spec.quantum
+                held = f"; its position stays at the last price until the lap ends, worth {value:,.2f}" if value else ""
+                self._event(Severity.WARNING, f"{data.spec.symbols[at]} is delisted from step {step:,}{held}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from fractions import Fraction
 from typing import Final
 
 import numpy as np
@@ -14,7 +15,7 @@ from core.market.files.limits import check_cells
 from core.market.layout import STEPS_LEAST
 
 _NAMED_MOST: Final = 5
-_SPLITS: Final = np.array([2, 3, 4, 5, 6, 7, 8, 10, 15, 20, 25, 30, 40, 50, 100], dtype=np.float64)
+_SPLITS: Final = np.array([1.5, 2.5, *range(2, 11), 12, 15, 20, 25, 30, 35, 40, 50, 60, 75, 100, 200], dtype=np.float64)
 _SPLIT_TOLERANCE: Final = 0.06
 """Relative tolerance around a split ratio, because the jump also includes that day's return."""
 
@@ -42,7 +43,8 @@ def closes_at(
 ) -> NDArray[np.int64]:
     """Return the closes of `width` instruments at the steps `rows`, int64 [rows, width], forward-filling any gaps.
 
-    `step`, `instrument` and `price` are parallel arrays with one item per recorded price, which must be above 0.
+    `step`, `instrument` and `price` are parallel arrays with one item per recorded price, which must be above 0. An
+    instrument's first price also fills the rows before it.
     """
     close = np.zeros((len(rows), width), np.int64)
     played, row = rows_of_steps(rows, step)
@@ -54,7 +56,7 @@ def closes_at(
         earlier = earlier[step[earlier] == latest[instrument[earlier]]]
         close[0, instrument[earlier]] = price[earlier]
         for column in close.T:
-            column[:] = column[np.maximum.accumulate(np.where(column > 0, np.arange(len(rows)), 0))]
+            column[:] = column[np.maximum.accumulate(np.where(column > 0, np.arange(len(rows)), (column > 0).argmax()))]
     return close
 
 
@@ -89,6 +91,10 @@ def steps_to_play(
     `step` and `instrument` have one item per recorded price. A full table of steps by instruments is avoided, because
     for sparse data it would be far larger than the file.
     """
+    if choices.gaps == "absent":
+        remedy = "Keep only the times that all instruments share with gaps=shared in data_reading"
+        check_cells(source, len(ts_ns), len(symbols), len(step), remedy)
+        return np.arange(len(ts_ns)), ()
     first_of_each = np.full(len(symbols), len(ts_ns) - 1)
     np.minimum.at(first_of_each, instrument, step)
     start = int(first_of_each.max())
@@ -119,20 +125,23 @@ def steps_to_play(
         said.append(f"the last price is carried over gaps in {gaps} steps")
     elif gaps:
         said.append(f"{gaps} steps are left out at which not every instrument has a price (gaps=carry keeps them)")
+    if gaps and rare:
+        said.append(f"the fewest prices are those of {named(rare)}")
     return rows, tuple(said)
 
 
 def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.int64]) -> list[str]:
-    """List the price jumps by a whole factor, which suggest unadjusted splits: `NVDA on 2024-06-10 (1:10)`."""
+    """List the price jumps by a simple ratio, which suggest unadjusted splits: `NVDA on 2024-06-10 (1:10)`."""
     found = []
     for index, symbol in enumerate(symbols):
         prices = close[:, index].astype(np.float64)
         ratios = prices[1:] / prices[:-1]
         factors = np.maximum(ratios, 1.0 / ratios)
-        for row in np.flatnonzero(factors > 1.9):
+        for row in np.flatnonzero(factors > 1.4):
             nearest = _SPLITS[np.abs(_SPLITS / factors[row] - 1.0).argmin()]
-            if abs(nearest / factors[row] - 1.0) < _SPLIT_TOLERANCE:
-                ratio = f"1:{nearest:.0f}" if ratios[row] < 1.0 else f"{nearest:.0f}:1"
+            if abs(nearest / factors[row] - 1.0) < _SPLIT_TOLERANCE * min(1.0, nearest - 1.0):
+                more, fewer = Fraction(nearest).as_integer_ratio()
+                ratio = f"{fewer}:{more}" if ratios[row] < 1.0 else f"{more}:{fewer}"
                 found.append(f"{symbol} on {day(ts_ns[row + 1])} ({ratio})")
     return found
 

@@ -54,6 +54,11 @@ class UnpackBudget:
         self._used_bytes += size_bytes
 
 
+def own_columns_max(rows: int) -> int:
+    """Return how many of the user's own columns are read: at most 200, with 100 million values in all."""
+    return min(200, 100_000_000 // max(rows, 1))
+
+
 def check_cells(source: str, steps: int, instruments: int, rows: int, remedy: str) -> None:
     """Raise MarketDataError if few recorded rows would expand into a huge table of steps by instruments."""
     allowed = max(CELLS_FREE, CELLS_PER_ROW_MAX * rows)

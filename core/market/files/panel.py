@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,8 +13,11 @@ from numpy.typing import NDArray
 
 from core.market.choices import Choices
 from core.market.events import MarketData, PanelEvents
-from core.market.files.calendars import closes_at, rows_of_steps, steps_to_play
+from core.market.files.calendars import closes_at, day, named, rows_of_steps, steps_to_play
+from core.market.files.limits import own_columns_max
+from core.market.files.listings import missing_bars
 from core.market.files.reader import Prices, chosen_symbols
+from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, first_repeat, first_true, read_table
@@ -23,6 +27,8 @@ from core.market.spec import Instruments
 from core.market.units import PriceRange
 
 _BARS: Final = ("open", "high", "low", "volume")
+_OWN: Final = "own "
+"""Prefix that keeps the user's own columns apart from the others in a `Table`."""
 _TICKS_MOST: Final = 1 << 50
 _UNITS_NS: Final = (
     ("day", NS_PER_DAY),
@@ -51,7 +57,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     """Merge unsorted price files into one recording. Also return notices of omitted data. Raises MarketDataError."""
     symbols = chosen_symbols(files, recording.source, choices)
     numbers = {symbol: place for place, symbol in enumerate(symbols)}
-    tables = [_chosen(prices, symbols, numbers) for prices in files]
+    names = list(dict.fromkeys(name for prices in files for name in prices.own))
+    own = names[: own_columns_max(sum(len(prices.table) for prices in files))]
+    tables = [_chosen(prices, symbols, numbers, own) for prices in files]
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
     price = files[0].price
     times, instrument = table["time"], table["instrument"]
@@ -61,6 +69,8 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         starts = np.flatnonzero(np.diff(times, prepend=times[0] - 1))
         steps, row_of_time = times[starts], np.repeat(np.arange(len(starts)), np.diff(starts, append=len(table)))
     _check_unique(table, files[0], row_of_time * len(symbols) + instrument)
+    split_column = next((name for name in own if plain_name(name) in SPLITS), None)
+    adjusted = _adjust_for_splits(table, table[_OWN + split_column], symbols) if split_column else []
     units = _units_of(recording, symbols, table["price"], instrument)
     prices = Table(table.file, {price: table["price"]}, table.rows)
     ticks = prices.units(price, units.tick_size if units.tick_size > 0 else np.array(units.tick_sizes)[instrument])
@@ -70,8 +80,10 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         rows, said = steps_to_play(recording.source, steps, symbols, row_of_time, instrument, choices, steps_min)
     close = closes_at(rows, len(symbols), row_of_time, instrument, ticks)
     rest = None
+    played, row = rows_of_steps(rows, row_of_time)
+    if adjusted:
+        said += (f"earlier prices and volumes are adjusted for the splits in {split_column}: {named(adjusted)}",)
     if _BARS[0] in table.columns:
-        played, row = rows_of_steps(rows, row_of_time)
         bars = Table(table.file, {name: table[name][played] for name in _BARS})
         rest = _rest_of_bars(bars, units, row, instrument[played], close)
         if unusable := len(row) - np.count_nonzero(rest[:, :, 0]):
@@ -83,8 +95,57 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         rest[lacking, :3] = close[lacking, None]
     ts_ns, events = steps[rows].astype(np.int64), PanelEvents(close, rest)
     label, text = step_of(ts_ns)
+    causes = None
+    if choices.gaps == "absent" and len(row) < close.size:
+        has_bar = np.zeros(close.shape, np.bool_)
+        has_bar[row, instrument] = True
+        causes, notices = missing_bars(ts_ns, symbols, has_bar)
+        said += notices
+    columns = {name: np.full(close.shape, np.nan) for name in own[: own_columns_max(close.size)]}
+    for name, column in columns.items():
+        column[row, instrument[played]] = table[_OWN + name][played]
+    if len(columns) < len(names):
+        said += (f"ignored columns, beyond the limit of {len(columns)}: {', '.join(names[len(columns) :])}",)
+    shift_ns = _shift_ns(files[0], table, choices) if recording.wanted.for_trading or choices.times else 0
+    if shift_ns and not choices.times:
+        said += ("each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)",)
+    ts_ns += shift_ns
     data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
-    return data, said
+    return replace(data, columns=columns, causes=causes, shift_ns=shift_ns), said
+
+
+def _shift_ns(prices: Prices, table: Table, choices: Choices) -> int:
+    """Return the length of a bar if the file's times mark the start of each, as those of most vendors do; else 0."""
+    name = plain_name(prices.time)
+    is_start = name == "open_time" or (bool(prices.bars) and name != "ts_ns")
+    ts_ns = np.sort(table["time"][table["instrument"] == np.bincount(table["instrument"]).argmax()])
+    if len(ts_ns) < 2 or not (choices.times == "start" if choices.times else is_start):
+        return 0
+    gaps, counts = np.unique(np.diff(ts_ns), return_counts=True)
+    length_ns = int(gaps[counts.argmax()])
+    # Daily bars keep their date, except those of exchanges that never close, which are also traded live.
+    is_exchange = (prices.has_unix_times or name == "open_time") and counts.max() > 0.9 * counts.sum()
+    return length_ns if choices.times or length_ns < NS_PER_DAY or (length_ns == NS_PER_DAY and is_exchange) else 0
+
+
+def _adjust_for_splits(table: Table, ratios: NDArray[np.float64], symbols: Sequence[str]) -> list[str]:
+    """Adjust the bars before each split, and list those splits. `ratios` holds the new shares per old share.
+
+    A split counts only if the price jumps accordingly: yfinance lists splits beside prices that are already adjusted.
+    """
+    order = np.lexsort((table["time"], table["instrument"]))
+    instrument, price, ratios = table["instrument"][order], table["price"][order], ratios[order]
+    rows = 1 + np.flatnonzero((ratios[1:] > 0) & (instrument[1:] == instrument[:-1]))
+    jumps = np.log(price[rows] / price[rows - 1])
+    rows = rows[2 * np.abs(jumps + np.log(ratios[rows])) < np.abs(jumps)]
+    steps, factors = np.ones(len(order)), np.ones(len(order))
+    steps[rows - 1] = ratios[rows]
+    for at in np.unique(instrument[rows]):
+        part = slice(*np.searchsorted(instrument, [at, at + 1]))
+        factors[order[part]] = np.cumprod(steps[part][::-1])[::-1]
+    for name in {"price", *_BARS} & table.columns.keys():
+        table.columns[name] = table[name] * factors if name == "volume" else table[name] / factors
+    return [f"{symbols[instrument[at]]} on {day(table['time'][order[at]])}" for at in rows]
 
 
 def _rest_of_bars(
@@ -125,8 +186,8 @@ def _check_unique(table: Table, prices: Prices, keys: NDArray[np.int64]) -> None
     table.refuse(later, prices.time, problem, "Add a column instrument, or remove one of the rows")
 
 
-def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) -> Table:
-    """Return a file's `time`, `instrument` (index in `symbols`), `price` and bar columns for the chosen symbols."""
+def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int], own: Sequence[str]) -> Table:
+    """Return a file's `time`, `instrument` (index in `symbols`), `price`, bar and `own` columns for `symbols`."""
     table, rows = prices.table, prices.table.rows
     instrument = prices.numbered(numbers)
     columns: dict[str, NDArray[Any]] = {
@@ -134,13 +195,12 @@ def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int]) 
         "instrument": instrument,
         "price": table[prices.price],
     }
-    kept = np.arange(0)
+    columns |= {name: table[column] for name, column in zip(_BARS, prices.bars, strict=False)}
+    columns |= {_OWN + name: prices.own.get(name, np.full(len(table), np.nan)) for name in own}
     if (instrument < 0).any():
         kept = np.flatnonzero(instrument >= 0)
         columns = {name: column[kept] for name, column in columns.items()}
         rows = kept if rows is None else rows[kept]
-    for name, column in zip(_BARS, prices.bars, strict=False):
-        columns[name] = table[column] if len(columns["time"]) == len(table) else table[column][kept]
     if prices.bars and "volume" not in columns:
         columns["volume"] = np.zeros(len(columns["time"]))
     found = Table(table.file, columns, rows)

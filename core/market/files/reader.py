@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
@@ -14,7 +15,8 @@ from numpy.typing import NDArray
 
 from core.market.choices import Choices
 from core.market.errors import ROW_REMEDY, MarketDataError
-from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments
+from core.market.files.levels import with_column_levels
+from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments, own_columns_max
 from core.market.files.recognise import (
     DUPLICATE_COLUMNS,
     NO_VALUE,
@@ -24,6 +26,7 @@ from core.market.files.recognise import (
     bar_close,
     bar_columns,
     instrument_name,
+    plain_name,
     recognise,
     unit_ns,
 )
@@ -36,6 +39,7 @@ from core.market.sql import index_in, literal
 SPAN_REMEDY: Final = "Read part of the rows, for example with from=2024-01-01,until=2024-02-01 in data_reading"
 _COUNT_BEYOND_ROWS: Final = 1_000_000
 _NOTES_MOST: Final = 20
+_NUMERIC_TYPE: Final = re.compile(r"DOUBLE|FLOAT|BOOLEAN|DECIMAL\([\d,]+\)|[A-Z]*INT(EGER)?")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -60,6 +64,9 @@ class Prices:
     """Whether the times were read as UTC only because neither the file nor the user named a zone."""
     is_mid: bool = False
     """Whether the prices are midpoints of bid and ask."""
+    own: Mapping[str, NDArray[np.float64]] = field(default_factory=dict)
+    """The other numeric columns by name, with a value or NaN for each row of `table`."""
+    has_unix_times: bool = False
 
     def places(self, symbols: Sequence[str]) -> NDArray[np.int32]:
         """Return the index in `symbols` of each row's instrument, or -1 if it is absent."""
@@ -84,6 +91,8 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
 def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) -> Prices:
     """Read a file's rows. Raises MarketDataError if they are invalid, ambiguous or more than `rows_most`."""
     try:
+        if sheet.form is None and (sheet.second_names or not choices.as_released):
+            sheet = with_column_levels(sheet, choices)
         form = sheet.form or recognise(sheet.names, sheet.sample, choices.price, choices.layout)
         return _Reader(sheet, form, choices).read(rows_most)
     except Unrecognised as error:
@@ -156,15 +165,18 @@ class _Reader:
         if form.kind is Kind.WIDE and gaps:
             self._check_empty([place for place, mask in zip(places, masks[1:], strict=True) if mask.any()])
         plain = [np.ma.getdata(column) for column in columns]
-        plain[0] = times.in_utc(times.in_ns(plain[0], rows), None if form.instrument is None else plain[1], rows)
-        if times.has_zones and (outside := times.outside_span(plain[0])).any():
+        instrument = None if form.instrument is None else plain[1]
+        plain[0] = times.as_local_dates(times.in_utc(times.in_ns(plain[0], rows), instrument, rows), instrument, rows)
+        if times.may_move and (outside := times.outside_span(plain[0])).any():
             rows = np.flatnonzero(~outside) if rows is None else rows[~outside]
             plain, masks = [column[~outside] for column in plain], [mask[~outside] for mask in masks]
             self._check_some(len(rows))
         if form.kind is Kind.WIDE:
-            return replace(self._melted(plain, masks, rows), may_be_local=times.may_be_local)
-        named = {names[place]: column for place, column in zip((form.time, *places), plain, strict=True)}
-        return replace(self._long(Table(self._sheet.label, named, rows), comma), may_be_local=times.may_be_local)
+            prices = self._melted(plain, masks, rows, comma)
+        else:
+            named = {names[place]: column for place, column in zip((form.time, *places), plain, strict=True)}
+            prices = self._long(Table(self._sheet.label, named, rows), comma)
+        return replace(prices, may_be_local=times.may_be_local, has_unix_times=times.is_unix)
 
     def _long(self, table: Table, comma: bool | None) -> Prices:
         form, names, rows = self._form, self._sheet.names, table.rows
@@ -178,7 +190,15 @@ class _Reader:
             )
         if self._choices.unit != 1.0:
             table.columns[price] = self._scaled(table[price])
-        bars = self._rest_of_bars(table[price], rows, comma) if form.kind is Kind.PANEL else {}
+
+        def fetch(places: Sequence[int]) -> list[NDArray[np.float64]]:
+            sheet = self._sheet
+            found = sheet.fetch([self._optional(sheet.identifiers[at], sheet.types[at], comma) for at in places])
+            return [_filled(each if rows is None else each[rows]) for each in found]
+
+        used = {form.time, form.clock, form.instrument, form.ask, form.quantity, *form.prices, *form.aside}
+        others = {at: form.kind is Kind.PANEL and self._is_readable(at) for at in range(len(names)) if at not in used}
+        bars, own = self._other_columns(table[price], names, form.prices[0], others, fetch)
         table.columns.update(bars)
         instrument = None if form.instrument is None else names[form.instrument]
         quantity = None if form.quantity is None else names[form.quantity]
@@ -192,31 +212,55 @@ class _Reader:
             *(form.kind, table, names[form.time], instrument, price, quantity, symbols, tuple(self._said)),
             bars=tuple(bars),
             is_mid=form.ask is not None,
+            own=own,
         )
 
-    def _rest_of_bars(
-        self, prices: NDArray[np.float64], rows: NDArray[np.int64] | None, comma: bool | None
-    ) -> dict[str, NDArray[np.float64]]:
-        """Return the open, high, low and (if present) volume columns by name.
+    def _other_columns(
+        self,
+        prices: NDArray[np.float64],
+        names: Sequence[str],
+        chosen: int,
+        others: Mapping[int, bool],
+        fetch: Callable[[Sequence[int]], list[NDArray[np.float64]]],
+    ) -> tuple[dict[str, NDArray[np.float64]], dict[str, NDArray[np.float64]]]:
+        """Return the open, high, low and (if present) volume columns, and the user's own numeric columns, by name.
 
-        If the closes in `prices` are adjusted or rescaled, the same factor is applied to open, high and low.
+        `prices` come from the column `chosen`. If they are adjusted or rescaled, so are open, high and low. `others`
+        tells for each unused column whether it can be read.
         """
-        names, chosen = self._sheet.names, self._form.prices[0]
-        places, close = bar_columns(names, chosen), bar_close(names, chosen)
-        if close is None or not places:
-            return {}
-        fetched = self._sheet.fetch([self._value(place, comma) for place in places + (close,) * (close != chosen)])
-        columns = [np.ma.filled(each.astype(np.float64), np.nan) for each in fetched]
-        if rows is not None:
-            columns = [each[rows] for each in columns]
-        if close != chosen:
+        places = bar_columns(names, chosen) if self._form.kind in (Kind.PANEL, Kind.WIDE) else ()
+        close = bar_close(names, chosen)
+        raw = [close] if places and close is not None and close != chosen else []
+        extra = [at for at in others if at not in (*places, *raw) and names[at].strip()]
+        wanted = [at for at in extra if others[at] and not re.fullmatch(r"other_\d+", names[at])]
+        wanted = [] if self._choices.as_released else wanted[: own_columns_max(len(prices))]
+        found = dict(zip((*places, *raw, *wanted), fetch((*places, *raw, *wanted)), strict=True))
+        for at in places[:3]:
             with np.errstate(all="ignore"):
-                factor = prices / columns.pop()
-                columns[:3] = [each * factor for each in columns[:3]]
+                found[at] = found[at] * (prices / found[raw[0]]) if raw else self._scaled(found[at])
+        if raw:
             self._said.append("open, high and low are adjusted by the same factor")
-        elif self._choices.unit != 1.0:
-            columns[:3] = map(self._scaled, columns[:3])
-        return {names[place]: column for place, column in zip(places, columns, strict=True)}
+        own: dict[str, NDArray[np.float64]] = {}
+        for at in (*places[3:], *wanted):
+            name, wrong = names[at].strip(), np.isinf(found[at])
+            if at in wanted and name not in own and np.isfinite(found[at]).sum() > wrong.sum():
+                own[name] = np.where(wrong, np.nan, found[at])
+                extra.remove(at)
+            if at not in extra and wrong.any():
+                self._said.append(f"values of {name} that are not numbers count as missing: {wrong.sum()}")
+        if extra:
+            self._said.append(f"ignored columns: {', '.join(names[at].strip() for at in extra)}")
+        return {names[at]: found[at] for at in places}, own
+
+    def _is_readable(self, place: int) -> bool:
+        return self._sheet.is_text or bool(_NUMERIC_TYPE.fullmatch(self._sheet.types[place]))
+
+    def _optional(self, column: str, kind: str, comma: bool | None) -> str:
+        """Return SQL for a number that may be missing. True and false give 1 and 0, and other text gives infinity."""
+        if kind != "VARCHAR" or self._choices.as_released:
+            return _number(column, comma if kind == "VARCHAR" else None)
+        flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
+        return f"coalesce({_number(column, bool(comma))}, CASE WHEN {_has_value(column)} THEN {flag} END)"
 
     def _check_some(self, rows: int) -> None:
         if not rows:
@@ -310,7 +354,11 @@ class _Reader:
         return prices / round(1.0 / unit) if unit < 1.0 else prices * unit
 
     def _melted(
-        self, columns: list[NDArray[Any]], masks: list[NDArray[np.bool_]], rows: NDArray[np.int64] | None
+        self,
+        columns: list[NDArray[Any]],
+        masks: list[NDArray[np.bool_]],
+        rows: NDArray[np.int64] | None,
+        comma: bool | None,
     ) -> Prices:
         """Convert a table with a column per instrument to rows of time, instrument and price, skipping empty cells."""
         times, closes = columns[0], np.column_stack(columns[1:])
@@ -324,8 +372,30 @@ class _Reader:
         self._check_letters(symbols)
         time = self._sheet.names[self._form.time]
         found = {time: times[step], "instrument": place, "close": self._scaled(closes[there])}
-        table = Table(self._sheet.label, found, step if rows is None else rows[step])
-        return Prices(Kind.WIDE, table, time, "instrument", "close", None, symbols, tuple(self._said))
+        row, fields = step if rows is None else rows[step], self._form.fields
+        if empty := [self._sheet.names[at] for at in np.array(self._form.prices)[~named]]:
+            self._said.append(f"left out, because they have no prices: {', '.join(empty)}")
+        if blank := np.count_nonzero(~there.any(axis=1)):
+            self._said.append(f"rows without a price: {blank}")
+
+        def values(at: int) -> NDArray[np.float64]:
+            present = {k: each for k, each in enumerate(fields[at][1]) if each is not None and self._is_readable(each)}
+            if not present:
+                return np.full(len(row), np.nan)
+            value = self._optional("cell", "VARCHAR" if self._sheet.is_text else "DOUBLE", comma)
+            cells = self._sheet.fetch([value], self._cells(list(present.values())))[0].reshape(-1, len(present))
+            index = np.full(len(named), -1)
+            index[list(present)] = np.arange(len(present))
+            column = index[named][place]
+            return np.where(column < 0, np.nan, _filled(cells[row, column]))
+
+        names = ["close"] if self._choices.as_released or not fields else [name for name, _ in fields]
+        if plain_name(names[0]) != "close":
+            self._said.append(f"prices are {names[0]}")
+        others = dict.fromkeys(range(1, len(names)), True)
+        bars, own = self._other_columns(found["close"], names, 0, others, lambda places: list(map(values, places)))
+        table, said = Table(self._sheet.label, found | bars, row), tuple(self._said)
+        return Prices(Kind.WIDE, table, time, "instrument", "close", None, symbols, said, tuple(bars), own=own)
 
     def _columns(self, time: str, places: Sequence[int], comma: bool | None) -> list[Any]:
         if self._form.kind is not Kind.WIDE:
@@ -443,6 +513,10 @@ class _Reader:
         if found is not None:
             problem = f"the row has more values than the header's {len(self._sheet.names)} columns"
             raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=found + 1)
+
+
+def _filled(column: Any) -> NDArray[np.float64]:
+    return np.asarray(np.ma.filled(column.astype(np.float64), np.nan))
 
 
 def _too_long(column: str | None) -> Unrecognised:

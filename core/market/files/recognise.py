@@ -26,6 +26,7 @@ ADJUSTED: Final = ("adj_close", "adjusted_close", "adjclose", "close_adj", "clos
 CLOSES: Final = ("close", "closing_price", "close_price", "close_last", "c")
 PRICES: Final = ("price", "px", "trade_price", "last_price", "last")
 QUANTITIES: Final = ("quantity", "qty", "size", "amount", "volume", "vol", "trade_size", "last_size")
+SPLITS: Final = ("stock_splits", "splits", "split", "split_ratio", "split_factor", "splitfactor", "split_coefficient")
 _BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
 _ASKS: Final = ("ask", "ask_price", "askprice", "best_ask", "best_ask_price", "ask_px", "ask_px_00", "offer")
 _BARS: Final = ("open", "high", "low")
@@ -91,6 +92,8 @@ class Form:
     """The ask column in a file of quotes; `prices` then holds the bid column."""
     notice: str = ""
     """Describes a guess that should be reported to the user."""
+    fields: tuple[tuple[str, tuple[int | None, ...]], ...] = ()
+    """If columns have two levels: each field's name, and its column for each instrument. The prices come first."""
 
 
 def plain_name(name: str) -> str:

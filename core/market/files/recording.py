@@ -15,7 +15,7 @@ from core.market.events import Events, MarketData, QuoteAgreement
 from core.market.files.limits import check_instruments
 from core.market.layout import STEPS_LEAST, layout_of
 from core.market.spec import Instrument, Instruments, MarketSpec, tick_size_of_parts
-from core.market.units import PriceRange, tick_sizes_for, units_for
+from core.market.units import PriceRange, tick_sizes_for, units_for, with_fine_ticks
 
 _NS_PER_YEAR: Final = 365.25 * 86_400e9
 
@@ -58,9 +58,10 @@ class Recording:
         if self.lot_size:
             wanted = replace(wanted, lots={"": self.lot_size} | dict(wanted.lots or {}))
         try:
-            return units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
+            units = units_for(names, ticks, [found.highest for found in ranges], lots, wanted)
         except ValueError as error:
             raise MarketDataError(self.source, str(error), "See lot_sizes in docs/markets.md") from error
+        return with_fine_ticks(units, ranges, wanted.cash) if wanted.fine_ticks and not self.tick_size else units
 
 
 def finish(

@@ -20,9 +20,9 @@ import duckdb
 from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
-    NO_VALUE,
+    CLOSES,
+    TIMES,
     Form,
-    Kind,
     Unrecognised,
     is_date,
     is_value,
@@ -77,6 +77,8 @@ class Sheet:
     """Whether the encoding is known. If not, non-ASCII characters are a guess."""
     size_bytes: int = 0
     """Unpacked size of a text file."""
+    second_names: tuple[str, ...] = ()
+    """The second row of a header with two levels; see `core.market.files.levels`."""
 
     @property
     def is_text(self) -> bool:
@@ -352,7 +354,7 @@ def _separated(
             "the file has no columns of prices", "Give a file with columns such as date,instrument,close"
         )
     check_columns(path, len(header))
-    form, names, first = None, header, top + 1
+    names, second, first = header, list[str](), top + 1
     if any(header) and (is_value(header[0]) or is_date(header[1].strip())):
         found = names_without_header(rows[top:])
         if found is None:
@@ -361,7 +363,7 @@ def _separated(
             )
         names, first = found, top
     elif (stacked := _stacked(rows[top:])) is not None:
-        form, names, first = *stacked[:2], top + stacked[2]
+        names, second, first = *stacked[:2], top + stacked[2]
     identifiers = tuple(f"c{place}" for place in range(len(names) + 1))
     scan = (
         f"read_csv(?, columns = {_text_columns(identifiers)}, auto_detect = false, header = false, skip = {first}, "
@@ -373,7 +375,7 @@ def _separated(
         *(connection, str(path), file, scan, tuple(names), identifiers[:-1], types, sample),
         beyond=identifiers[-1],
         separator=separator,
-        form=form,
+        second_names=tuple(second),
     )
 
 
@@ -399,62 +401,41 @@ def _top(rows: Sequence[Sequence[str]], start: int) -> int:
     widths = Counter(len(row) for row in rows[start:] if any(row))
     width = max(widths, key=lambda width: widths[width], default=0)
     for place, row in enumerate(rows[start:], start):
-        if len(row) >= max(2, width - 1) and sum(map(bool, row)) >= min(2, width) and not row[0].startswith("#"):
+        is_wide = len(row) >= max(2, width - 1) and sum(map(bool, row)) >= min(2, width)
+        if is_wide and not row[0].startswith("#") and not _is_title(row, rows[place + 1 : place + 20]):
             return place
     return start
 
 
-def _stacked(rows: Sequence[Sequence[str]]) -> tuple[Form, list[str], int] | None:
+def _is_title(row: Sequence[str], later: Sequence[Sequence[str]]) -> bool:
+    """Return whether a row such as `Details,Values,,,,` stands above a fuller row that names the columns."""
+    if "close" in map(plain_name, row) or (later and [row[0], *later[0][:1]] == ["Ticker", "Price"]):
+        return False
+    return any(
+        sum(map(bool, other[1:])) > sum(map(bool, row[1:]))
+        and not any(map(is_value, other))
+        and any(plain_name(cell) in (*TIMES, *CLOSES) for cell in other if cell.strip())
+        for other in later
+    )
+
+
+def _stacked(rows: Sequence[Sequence[str]]) -> tuple[list[str], list[str], int] | None:
     """Parse yfinance's header: a row of fields and a row of tickers, in either order, and an optional `Date` row.
 
-    Return the form, the column names and the number of header rows, or None for any other header.
+    Return the first two rows and the height of the header, or None for any other header.
     """
-    if len(rows) < 3 or is_value(rows[1][0] if rows[1] else "0") or len(rows[0]) != len(rows[1]):
+    filled = [place for place, row in enumerate(rows) if any(row)]
+    if len(filled) < 3 or len(rows[filled[0]]) != len(rows[filled[1]]):
         return None
-    first, second = rows[0][1:], rows[1][1:]
-    height = 3 if rows[2] and not is_value(rows[2][0]) and not any(rows[2][1:]) else 2
-    found = _two_levels(first, second, [row[1:] for row in rows[height:]])
-    if found is None:
+    # pandas may have written row numbers before the dates.
+    time = int(plain_name(rows[filled[0]][1]) in ("date", "datetime") or rows[filled[1]][0] == "0")
+    first, second, third = (rows[place][time:] for place in filled[:3])
+    if any(map(is_value, second)) or {cell.strip() for cell in second[1:]} <= {"-", ""}:
         return None
-    names, places, notice = found
-    return Form(Kind.WIDE, 0, prices=tuple(place + 1 for place in places), notice=notice), ["Date", *names], height
-
-
-def with_column_levels(sheet: Sheet) -> Sheet:
-    """Recognise yfinance's table in Parquet, where pandas writes two column levels as names like `('Close', 'KO')`."""
-    pairs = [re.fullmatch(r"\('([^']*)', '([^']+)'\)", name) for name in sheet.names]
-    levels = {place: pair for place, pair in enumerate(pairs) if pair is not None}
-    if sheet.form is not None or not levels or len(levels) != len(pairs) - 1:
-        return sheet
-    time = pairs.index(None)
-    first, second = ([pair[level] for pair in levels.values()] for level in (1, 2))
-    found = _two_levels(first, second, [(*row[:time], *row[time + 1 :]) for row in sheet.sample])
-    if found is None:
-        return sheet
-    names, places, notice = found
-    form = Form(Kind.WIDE, time, prices=tuple(place + (place >= time) for place in places), notice=notice)
-    return replace(sheet, names=(*names[:time], sheet.names[time], *names[time:]), form=form)
-
-
-def _two_levels(
-    first: Sequence[str], second: Sequence[str], sample: Sequence[Sequence[str | None]]
-) -> tuple[list[str], list[int], str] | None:
-    """Parse a two-row header in which one row names the fields (such as Close) and the other the tickers.
-
-    Return the column names, the indices of the close columns and a notice for the user, or None for another header.
-    """
-    fields, tickers = (first, second) if "close" in map(plain_name, first) else (second, first)
-    plain = [plain_name(field) for field in fields]
-    wanted, notice = "adj_close" if "adj_close" in plain else "close", ""
-    if wanted not in plain or not all(tickers) or any(map(is_value, tickers)) or set(tickers) == {"-"}:
+    if not {"close", "adj_close"} & set(map(plain_name, (*first, *second))):
         return None
-    filled = {
-        field
-        for row in sample
-        for field, cell in zip(plain, row, strict=False)
-        if (cell or "").strip().lower() not in NO_VALUE
-    }
-    if wanted not in filled and "close" in filled:
-        wanted, notice = "close", "the adjusted closes are empty in the first rows, so prices are not adjusted"
-    names = [ticker if field == wanted else f"{field} {ticker}" for field, ticker in zip(plain, tickers, strict=True)]
-    return names, [place for place, field in enumerate(plain) if field == wanted], notice
+    names_time = not any(map(is_value, third)) and not any(map(str.strip, third[1:]))
+    height = filled[1 + names_time] + 1
+    if {"close", "adj_close", "open"} & {plain_name(first[0]), plain_name(second[0])}:
+        return list(first), list(second), height  # saved without dates
+    return [""] * time + ["Date", *first[1:]], [""] * (time + 1) + list(second[1:]), height

@@ -44,11 +44,17 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
     sentences = [
         f"{count}{first.kind.value} of {named(spec.symbols)}{column}",
         f"{spec.steps_total} steps, {step} per step, from {span.replace('T', ' ')} UTC",
-        *dict.fromkeys(text for prices in files for text in prices.said),
-        *said,
+        *([f"read into market.columns: {', '.join(data.columns)}"] if data.columns else []),
+        *remarks(data, files, said),
     ]
+    return ". ".join(sentence[0].upper() + sentence[1:] for sentence in sentences) + "."
+
+
+def remarks(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> tuple[str, ...]:
+    """List what was dropped, changed or guessed while reading the files, and what looks wrong in them."""
+    spec, sentences = data.spec, [*dict.fromkeys(text for prices in files for text in prices.said), *said]
     if isinstance(data.events, PanelEvents):
-        jumps = splits(data.ts_ns, spec.symbols, data.events.close)
+        jumps = splits(data.ts_ns - data.shift_ns, spec.symbols, data.events.close)
         if jumps:
             sentences.append(
                 f"these jumps look like splits: {named(jumps)}; choose a column of adjusted prices with price="
@@ -56,4 +62,4 @@ def paragraph(data: MarketData, files: Sequence[Prices], said: Sequence[str]) ->
     closes = data.closes(0, min(spec.steps_total, 1000))
     if min(spec.tick_sizes) >= 1.0 and closes.min() >= _FIXED_POINT_LEAST:
         sentences.append("prices this large look like units of a billionth; set unit=1e-9 to convert them")
-    return ". ".join(sentence[0].upper() + sentence[1:] for sentence in sentences) + "."
+    return tuple(sentences)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import reduce
 from pathlib import Path
 from typing import Any, Final
@@ -15,10 +16,12 @@ from numpy.typing import NDArray
 from core.market.choices import Choices
 from core.market.events import MarketData, TickEvents, Trades
 from core.market.files.limits import check_cells
+from core.market.files.listings import missing_bars
 from core.market.files.reader import Prices, chosen_symbols
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, read_table
+from core.market.files.zones import NS_PER_DAY
 from core.market.spec import lot_size_for
 from core.market.units import PriceRange
 
@@ -46,7 +49,18 @@ def ticks_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
             if len(table):
                 found[symbol].append(table)
     tables = {symbol: _in_order(recording.source, found.pop(symbol)) for symbol in symbols}
-    return _played(recording, tables)
+    data = _played(recording, tables, keeps_all=choices.gaps == "absent")
+    if choices.gaps != "absent" or len(symbols) == 1:
+        return data
+    listed = np.column_stack([_is_listed(table["time"], data.ts_ns) for table in tables.values()])
+    causes, remarks = missing_bars(data.ts_ns, symbols, listed)
+    return replace(data, causes=causes, remarks=remarks)
+
+
+def _is_listed(trades_ns: NDArray[np.int64], ts_ns: NDArray[np.int64]) -> NDArray[np.bool_]:
+    """Mark the steps from an instrument's first trade on, until a final silence longer than a day and any before."""
+    is_gone = ts_ns[-1] - trades_ns[-1] > np.diff(trades_ns).max(initial=NS_PER_DAY)
+    return np.asarray((ts_ns > trades_ns[0]) & ~(is_gone & (ts_ns > trades_ns[-1] + NS_PER_SECOND)))
 
 
 def _by_instrument(prices: Prices, symbols: Sequence[str]) -> list[Table]:
@@ -85,7 +99,7 @@ def _in_order(source: str, tables: list[Table]) -> Table:
     return Table(table.file, {name: np.ascontiguousarray(column[order]) for name, column in table.columns.items()})
 
 
-def _played(recording: Recording, tables: dict[str, Table]) -> MarketData:
+def _played(recording: Recording, tables: dict[str, Table], *, keeps_all: bool) -> MarketData:
     several = list(tables.values())
     units = recording.units(
         list(tables),
@@ -97,10 +111,10 @@ def _played(recording: Recording, tables: dict[str, Table]) -> MarketData:
         seconds, ends = seconds_with_events(several[0]["time"])
         every = [ends]
     else:
-        # Start at the first second by which every instrument has a price.
+        # The first second by which every instrument has a price.
         first = max(int(table["time"][0]) for table in several) // NS_PER_SECOND
         seconds = np.unique(np.concatenate([np.unique(table["time"] // NS_PER_SECOND) for table in several]))
-        seconds = seconds[seconds >= first]
+        seconds = seconds if keeps_all else seconds[seconds >= first]
         remedy = "Leave out rarely traded instruments with without= in data_reading, or give bars instead of trades"
         check_cells(recording.source, len(seconds), len(several), sum(map(len, several)), remedy)
         every = [np.searchsorted(table["time"], (seconds + 1) * NS_PER_SECOND).astype(np.int64) for table in several]

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, tzinfo
 from functools import cached_property
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.market.choices import Choices
+from core.market.choices import Choices, zone_named
 from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.calendars import day
 from core.market.files.recognise import (
@@ -26,7 +26,7 @@ from core.market.files.recognise import (
     unit_ns,
 )
 from core.market.files.sheet import Sheet
-from core.market.files.table import Table, first_true
+from core.market.files.table import Table, first_repeat, first_true
 from core.market.files.values import (
     OFFSET_SUFFIX,
     USUAL_DATE,
@@ -38,11 +38,13 @@ from core.market.files.values import (
     zone_text,
 )
 from core.market.files.zones import NS_PER_DAY, may_be_clock_change, offsets_ns, second_pass, zone_of_suffix
-from core.market.sql import index_in
+from core.market.sql import file_pattern, index_in
 
 TIMEZONE_REMEDY: Final = "Name the time zone of the file, as with timezone=America/New_York in data_reading"
 _ZONES_MAX: Final = 100
 _HAS_OFFSET: Final = re.compile(OFFSET_SUFFIX)
+_OFFSET: Final = r"(:\d\d(\.\d+)?) ?(GMT|UTC)?[+-]\d\d(:?\d\d)?\s*$"
+_ZONE_IGNORED: Final = "timezone= is ignored: the times are plain dates or absolute times"
 _NS_PER_YEAR: Final = 31_557_600_000_000_000
 _SHEET_DAYS: Final = (29_221, 73_051)
 """The years 1980 and 2100 as spreadsheet serial day numbers."""
@@ -87,7 +89,7 @@ class TimeColumn:
         for word, sign, bound in (("from", ">=", start), ("until", "<", stop)):
             if bound is not None:
                 # Local times get a day's margin here, and are filtered exactly after conversion to UTC.
-                margin = (NS_PER_DAY if sign == "<" else -NS_PER_DAY) if self.has_zones else 0
+                margin = (NS_PER_DAY if sign == "<" else -NS_PER_DAY) if self.may_move else 0
                 tests.append(f"{column} {sign} {(_ns(bound) + margin) // unit}")
                 label += f" {word} {bound:%Y-%m-%d %H:%M:%S}".removesuffix(" 00:00:00")
         # Keep rows without a time: they are later refused, or recognised as notes.
@@ -139,7 +141,7 @@ class TimeColumn:
     ) -> NDArray[np.int64]:
         if not self.has_zones:
             if self._choices.timezone is not None:
-                self._said.append("timezone= is ignored: the times are plain dates or absolute times")
+                self._said.append(_ZONE_IGNORED)
             elif self.may_be_local and self._form.kind in (Kind.TICKS, Kind.QUOTES):
                 self._report_clock_change(times)
             return times
@@ -175,6 +177,59 @@ class TimeColumn:
                 self._said.append(f"times in an hour that repeats are told apart by the order of rows: {len(repeated)}")
             utc[at] = local - before
         return utc
+
+    def as_local_dates(
+        self, utc: NDArray[np.int64], instrument: NDArray[Any] | None, rows: NDArray[np.int64] | None
+    ) -> NDArray[np.int64]:
+        """Return daily bars' local dates as midnight UTC, so that Tokyo's Monday does not become a Sunday.
+
+        Other times are returned unchanged, as is a time of day such as 16:00 whose date is the same in UTC.
+        """
+        count = 1 if instrument is None else int(instrument.max()) + 1
+        is_intraday = len(utc) > count * (np.ptp(utc) // NS_PER_DAY + 2)
+        if not self._may_be_dated or is_intraday or not (utc % NS_PER_DAY).any():
+            return utc
+        local, texts = utc, self._sheet.texts(self._form.time)
+        if self._is_wall_clock and any(map(is_date, texts)):
+            text = f"regexp_replace({without_zone(self._time_text)}, '{_OFFSET}', '\\1')"
+            local = np.ma.getdata(self._sheet.fetch([date_text(text, self._shape(texts, text))])[0])
+            local = local if rows is None else local[rows]
+        zone = self._choices.timezone or self._stored_zone()
+        if zone is not None and (local == utc).all():
+            local = utc + offsets_ns(utc + offsets_ns(utc, zone, 0), zone, 0)
+        days, clock = np.divmod(local, NS_PER_DAY)
+        if first_repeat(days * count + (0 if instrument is None else instrument)) is not None:
+            return utc
+        if clock.any() and (days == utc // NS_PER_DAY).all():
+            if zone is None and (local == utc).all() and clock.min() > NS_PER_DAY // 3:
+                self._said.append("daily bars have their UTC date; timezone= in data_reading gives the local date")
+            return utc
+        self._said[:] = [text for text in self._said if text != _ZONE_IGNORED]
+        return np.asarray(days * NS_PER_DAY)
+
+    def _stored_zone(self) -> tzinfo | None:
+        """Return the time zone that pandas noted in a Parquet file, whose own times are all in UTC."""
+        if self._sheet.is_text:
+            return None
+        sql = "SELECT value FROM parquet_kv_metadata(?) WHERE key = 'pandas'"
+        notes = self._sheet.connection.execute(sql, [file_pattern(self._sheet.file)]).fetchone()
+        found = re.search(rb'"timezone": "(\w+/[\w/+-]+)"', notes[0]) if notes else None
+        return zone_named(found[1].decode()) if found else None
+
+    @cached_property
+    def _may_be_dated(self) -> bool:
+        if self._choices.as_released or self._form.kind not in (Kind.PANEL, Kind.WIDE):
+            return False
+        return not (self.may_be_local or has_only_days(self._sheet.texts(self._form.time)))
+
+    @property
+    def may_move(self) -> bool:
+        """Whether the times may still change by some hours after SQL has parsed them."""
+        return self.has_zones or self._may_be_dated
+
+    @property
+    def is_unix(self) -> bool:
+        return not (self._has_sheet_days or any(map(is_date, self._sheet.texts(self._form.time))))
 
     @cached_property
     def _time_text(self) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
 
+from core.market.choices import Wanted
 from core.market.errors import MarketDataError
 from core.market.events import MarketData
 from core.market.live.live_market import LiveMarket
@@ -47,7 +48,8 @@ def market_data(session: Session, settings: Settings, *, with_steps: bool = Fals
     if session.directory in _shared:
         return _shared[session.directory]
     if not settings.market:
-        return load_market(settings.data, session.instruments(), settings.data_reading)
+        wanted = Wanted(as_released=True) if settings.wanted_units.as_released else settings.wanted_units
+        return load_market(settings.data, session.instruments(), settings.data_reading, wanted)
     market = live_market(session)
     since = read_steps(session.directory / NAME, market) if with_steps else None
     return market.data(session.market_folder, since)

@@ -10,7 +10,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from core.market.choices import EXACT, Wanted, parse_lots
 from core.market.shipped import SHIPPED_MARKETS
-from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
+from core.model.rules import NEWEST_RULES, RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_WHOLE_DATA
 from core.model.toggles import parse_toggles, with_keys
 from core.runtime.masking import mask_url
 from core.runtime.settings.values import as_text, is_webhook, parse_alert_target, parse_holdings, parsers
@@ -372,9 +372,16 @@ class Settings(BaseSettings):
 
     @property
     def wanted_units(self) -> Wanted:
-        """The inputs that determine the tick and lot sizes of a new session."""
+        """The inputs that determine how a recording is read, and the tick and lot sizes of a new session."""
         held = sum(amount * price for _, amount, price in parse_holdings(self.starting_holdings))
-        return Wanted(self.starting_cash + held, parse_lots(self.lot_sizes), together=self.rules < RULES_OF_OWN_UNITS)
+        is_current = self.rules >= RULES_OF_WHOLE_DATA
+        return Wanted(
+            *(self.starting_cash + held, parse_lots(self.lot_sizes)),
+            together=self.rules < RULES_OF_OWN_UNITS,
+            as_released=not is_current,
+            for_trading=is_current,
+            fine_ticks=is_current and not self.venue_address,
+        )
 
     def open_market(self) -> OpenedMarket:
         """Fetch the instruments and history of `market` from its exchange. Raises MarketDataError."""

@@ -30,7 +30,7 @@ from core.market.shipped import SHIPPED_MARKETS
 from core.market.sql import connect
 
 UNUSED_DAYS_MAX: Final = 7
-_FORMAT: Final = 5
+_FORMAT: Final = 6
 
 
 def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.float64]:
