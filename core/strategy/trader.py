@@ -495,9 +495,9 @@ class Trader:
 
     def _grids(self) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
-        exposure."""
+        exposure, except at a lap's last step, which closes every position."""
         grids, states = self._state.venue_rules.grids, self.live_states(self.step) if self.live_states else ()
-        if all(state == InstrumentState.TRADING for state in states):
+        if self.begins_lap(self.step + 1) or all(state == InstrumentState.TRADING for state in states):
             return grids
         each = zip(grids or map(OrderGrid, self._feed.data.spec.order_lots), states, strict=True)
         return [grid if state == InstrumentState.TRADING else grid._replace(is_stopped=True) for grid, state in each]
@@ -540,7 +540,7 @@ class Trader:
         assert self._step is not None
         if len(passed) and in_lockstep:
             planner, times_ns = self._planner, self._times_ns()
-            planner.grids = state.venue_rules.grids
+            planner.grids = self._grids()
             terms = self._opening_books(), said, state.limits, closes, times_ns
             vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=self._step.last_of_lap)
         elif len(passed):
