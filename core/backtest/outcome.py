@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.equity import buy_and_hold, largest_drawdown
+from core.backtest.levels import Levels
 from core.backtest.period import Period, time_text
 from core.market.events import MarketData, PanelEvents
 from core.market.spec import scaled
@@ -65,6 +66,7 @@ class BacktestOutcome:
     winning_round_trips: int
     changes: tuple[ChangeCount, ...]
     warnings: tuple[str, ...]
+    levels: Levels = field(default_factory=Levels)
 
     @property
     def dates(self) -> tuple[str, str]:
