@@ -425,17 +425,23 @@ def _stacked(rows: Sequence[Sequence[str]]) -> tuple[list[str], list[str], int] 
     Return the first two rows and the height of the header, or None for any other header.
     """
     filled = [place for place, row in enumerate(rows) if any(row)]
-    if len(filled) < 3 or len(rows[filled[0]]) != len(rows[filled[1]]):
+    if len(filled) < 2 or len(rows[filled[0]]) != len(rows[filled[1]]):
         return None
-    # pandas may have written row numbers before the dates.
-    time = int(plain_name(rows[filled[0]][1]) in ("date", "datetime") or rows[filled[1]][0] == "0")
-    first, second, third = (rows[place][time:] for place in filled[:3])
-    if any(map(is_value, second)) or {cell.strip() for cell in second[1:]} <= {"-", ""}:
+    filled.append(filled[-1])  # a failed download has only two rows
+    first, second, third = (list(rows[place]) for place in filled[:3])
+    labels = [{plain_name(upper), plain_name(lower)} for upper, lower in zip(first, second, strict=True)]
+    dated = [
+        at
+        for label in ({"date", ""}, {"datetime", ""}, {"price", "ticker"})
+        for at, own in enumerate(labels)
+        if own == label
+    ]
+    time = dated[0] if dated else 0
+    if time and (0 in dated or not first[0]):
+        first[0] = second[0] = third[0] = ""  # pandas' row numbers
+    if any(map(is_value, second)) or not any(label & {"close", "adj_close"} for label in labels):
         return None
-    if not {"close", "adj_close"} & set(map(plain_name, (*first, *second))):
-        return None
-    names_time = not any(map(is_value, third)) and not any(map(str.strip, third[1:]))
-    height = filled[1 + names_time] + 1
-    if {"close", "adj_close", "open"} & {plain_name(first[0]), plain_name(second[0])}:
-        return list(first), list(second), height  # saved without dates
-    return [""] * time + ["Date", *first[1:]], [""] * (time + 1) + list(second[1:]), height
+    if not labels[time] & {"close", "adj_close", "open"}:  # otherwise it was saved without dates
+        first[time], second[time] = "Date", ""
+    names_time = not any(map(is_value, third)) and sum(bool(cell.strip()) for cell in third) == 1
+    return (first, second, filled[1 + names_time] + 1) if set(map(str.strip, second)) - {"-", ""} else None

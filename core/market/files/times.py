@@ -201,7 +201,7 @@ class TimeColumn:
         if first_repeat(days * count + (0 if instrument is None else instrument)) is not None:
             return utc
         if clock.any() and (days == utc // NS_PER_DAY).all():
-            if zone is None and (local == utc).all() and clock.min() > NS_PER_DAY // 3:
+            if zone is None and not self.has_zones and clock.min() > NS_PER_DAY // 3:
                 self._said.append("daily bars have their UTC date; timezone= in data_reading gives the local date")
             return utc
         self._said[:] = [text for text in self._said if text != _ZONE_IGNORED]

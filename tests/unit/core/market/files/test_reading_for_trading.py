@@ -1,0 +1,174 @@
+"""What backtests and new sessions get from a price file, and what sessions of earlier releases still get."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import duckdb
+import numpy as np
+import pytest
+
+from core.backtest.period import Period, choose_period, time_text
+from core.market.errors import MarketDataError
+from core.market.events import MarketData
+from core.market.load import load_market
+from core.model.instrument_state import Cause
+from core.runtime.session import create_session
+from core.runtime.session.market import market_data
+from core.runtime.settings import load_settings
+from core.venue.liquidity import LiquiditySettings, ladder
+
+pytestmark = pytest.mark.slow
+
+START = datetime(2024, 1, 1, tzinfo=UTC)
+START_MS = round(START.timestamp()) * 1000
+BARS = "open,high,low,close,volume"
+FIELDS = "Close,Close,High,High,Low,Low,Open,Open,Volume,Volume"
+TICKERS = ",".join(["C,KO"] * 5)
+PAIRS = list(zip(FIELDS.split(","), TICKERS.split(","), strict=True))
+VALUES = "10,20,12,22,8,18,9.5,19.5,100,200"
+
+
+def day(row: int) -> str:
+    return f"{START + timedelta(row):%Y-%m-%d}"
+
+
+def write(folder: Path, header: str, line: Callable[[int], str]) -> Path:
+    path = folder / "prices.csv"
+    path.write_text("\n".join([header, *map(line, range(200))]) + "\n", encoding="utf-8")
+    return path
+
+
+def read(path: Path, reading: str = "", **settings: Any) -> MarketData:
+    return load_market(path, None, reading, load_settings(**settings).wanted_units)
+
+
+def bar(data: MarketData, row: int, at: int = 0) -> list[float]:
+    bars, spec = data.events.bars(row), data.spec
+    return [
+        *(spec.price(each)[at] for each in (bars.open, bars.high, bars.low, bars.close)),
+        spec.quantity(bars.volume)[at],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("header", "line"),
+    [
+        (f"Price,{FIELDS}\nTicker,{TICKERS}\nDate,,,,,,,,,,", "{day},{values}"),
+        (f"Ticker,{TICKERS}\nPrice,{FIELDS}\nDate,,,,,,,,,,", "{day},{values}"),
+        (f"Price,Date,{FIELDS}\nTicker,,{TICKERS}", "{row},{day},{values}"),
+        (f"{FIELDS},Price\n{TICKERS},Ticker\n,,,,,,,,,,Date", "{values},{day}"),
+        (f"Price,Close,Close.1,High,High.1,Low,,Open,,Volume,\nTicker,{TICKERS}", "{day},{values}"),
+        ("Date," + ",".join(map("_".join, PAIRS)), "{day},{values}"),
+        ("Date," + ",".join(f'"{pair}"' for pair in PAIRS), "{day},{values}"),
+    ],
+    ids=["download", "by ticker", "reset index", "dates last", "saved again", "flattened", "tuples"],
+)
+def test_yfinance_keeps_whole_bars(tmp_path: Path, header: str, line: str) -> None:
+    data = read(write(tmp_path, header, lambda row: line.format(row=row, day=day(row), values=VALUES)))
+    assert (data.spec.symbols, time_text(data, 0), data.remarks) == (("C", "KO"), day(0), ())
+    assert [bar(data, 0, at) for at in (0, 1)] == [[9.5, 12, 8, 10, 100], [19.5, 22, 18, 20, 200]]
+
+
+def test_yfinance_with_a_failed_ticker_and_added_columns(tmp_path: Path) -> None:
+    header = f"Price,Adj Close,Close,{FIELDS},up,rate\nTicker,BAD,BAD,{TICKERS},KO,"
+    data = read(write(tmp_path, header, lambda row: f"{day(row)},,,{VALUES},True,{row}"))
+    assert "left out, because they have no prices: BAD" in data.remarks
+    np.testing.assert_array_equal([data.columns["up"][7], data.columns["rate"][7]], [[np.nan, 1], [7, 7]])
+
+
+@pytest.mark.parametrize(("line", "problem"), [(VALUES, "no column of dates"), ("", "failed download")])
+def test_yfinance_without_dates_or_rows_is_refused(tmp_path: Path, line: str, problem: str) -> None:
+    with pytest.raises(MarketDataError, match=problem):
+        read(write(tmp_path, f"{FIELDS}\n{TICKERS}", lambda _: line))
+
+
+@pytest.mark.parametrize("title", ["Details,Values,,,,", "Ticker,KO,,,,\nDate,2024-01-01,,,,\n,,,,,"])
+def test_titles_with_several_cells_are_skipped(tmp_path: Path, title: str) -> None:
+    data = read(write(tmp_path, f"{title}\ndate,{BARS}", lambda row: f"{day(row)},9,12,8,10,100"))
+    assert (len(data.ts_ns), bar(data, 0)) == (200, [9, 12, 8, 10, 100])
+
+
+def test_every_extra_column_is_read_or_named_as_ignored(tmp_path: Path) -> None:
+    odd = {199: "", 198: "#DIV/0!"}
+    data = read(write(tmp_path, "date,close,forecast,note", lambda row: f"{day(199 - row)},10,{odd.get(row, row)},x"))
+    np.testing.assert_array_equal(data.columns["forecast"][:4, 0], [np.nan, np.nan, 197, 196])
+    assert "market.columns: forecast." in data.understood
+    assert data.remarks == ("values of forecast that are not numbers count as missing: 1", "ignored columns: note")
+
+
+@pytest.mark.parametrize(("step_ms", "period"), [(3_600_000, Period(24, 72)), (86_400_000, Period(1, 3))])
+def test_klines_are_stamped_with_their_end_and_chosen_by_their_day(
+    tmp_path: Path, step_ms: int, period: Period
+) -> None:
+    path = write(tmp_path, "", lambda row: f"{START_MS + row * step_ms},9,12,8,10,100")
+    data = read(path)
+    assert data.ts_ns[0] == (START_MS + step_ms) * 10**6
+    assert choose_period(data, 1, day(1), day(2)) == period
+    assert read(path, "times=end").ts_ns[0] == read(path, rules=3).ts_ns[0] == START_MS * 10**6
+
+
+@pytest.mark.parametrize("clock", ["00:00:00+09:00", "00:00:00-05:00", "10:00:00+11:00", "00:00:00 Asia/Tokyo"])
+def test_daily_bars_keep_their_local_date(tmp_path: Path, clock: str) -> None:
+    data = read(write(tmp_path, f"date,{BARS}", lambda row: f"{day(row)} {clock},9,12,8,10,{row}"), f"from={day(5)}")
+    assert (time_text(data, 0), bar(data, 0)[4]) == (day(5), 5)
+    assert choose_period(data, 1, day(10), day(20)) == Period(5, 16)
+
+
+def test_the_zone_of_daily_bars_in_utc_comes_from_the_user_or_from_pandas(tmp_path: Path) -> None:
+    path, parquet = write(tmp_path, "date,close", lambda row: f"{day(row)} 15:00:00+00:00,10"), tmp_path / "a.parquet"
+    duckdb.sql(f"""COPY (FROM '{path}') TO '{parquet}' (KV_METADATA {{pandas: '{{"timezone": "Asia/Tokyo"}}'}})""")
+    assert "timezone=" in read(path).remarks[0]
+    assert time_text(read(path, "timezone=Asia/Tokyo"), 0) == time_text(read(parquet), 0) == day(1)
+
+
+def test_only_new_sessions_keep_the_times_at_which_an_instrument_has_no_bar(tmp_path: Path) -> None:
+    listed = set(range(10, 190)) - {50}
+    path = write(tmp_path, "date,AAA,BBB", lambda row: f"{day(row)},10,{100 + row if row in listed else ''}")
+    sessions = [create_session(load_settings(data=str(path), rules=rules), tmp_path / str(rules)) for rules in (3, 4)]
+    old, new = (market_data(session, session.settings()) for session in sessions)
+    assert (len(old.ts_ns), old.causes, old.spec.tick_size) == (len(listed), None, 1.0)
+    rows = [9, 10, 50, 189, 190]
+    assert new.causes is not None
+    assert new.causes[rows].T.tolist() == [[0] * 5, [Cause.INACTIVE, 0, Cause.NO_BAR, 0, Cause.DELISTED]]
+    assert new.closes(0, 200)[1, rows].tolist() == [110, 110, 149, 289, 289]
+    assert [text.rpartition(": ")[2] for text in new.remarks] == [f"BBB on {day(10)}", f"BBB on {day(189)}", "BBB 1"]
+    assert len(read(path, "gaps=shared").ts_ns) == len(listed)
+
+
+def test_instruments_come_and_go_in_a_file_of_trades(tmp_path: Path) -> None:
+    def trade(row: int) -> str:
+        return f"{START_MS + row * 3_600_000},{'BBB' if row in (50, 52) else 'AAA'},{100 + row},1"
+
+    data = read(write(tmp_path, "time,symbol,price,size", trade))
+    assert data.causes is not None
+    assert data.causes[49:54].T.tolist() == [[0] * 5, [Cause.INACTIVE, 0, 0, 0, Cause.DELISTED]]
+    assert (bar(data, 0, 1), data.closes(0, 1)[1, 0]) == ([150, 150, 150, 150, 0], 150)
+
+
+@pytest.mark.parametrize(("before", "remarks"), [("36,48,32,40,25", 1), ("9,12,8,10,100", 0)])
+def test_a_split_column_adjusts_only_unadjusted_prices(tmp_path: Path, before: str, remarks: int) -> None:
+    def line(row: int) -> str:
+        return f"{day(row)},{before if row < 50 else '9,12,8,10,100'},{4 * (row == 50)}"
+
+    data = read(write(tmp_path, f"date,{BARS},Stock Splits", line))
+    assert bar(data, 0) == bar(data, 49) == bar(data, 50) == [9, 12, 8, 10, 100]
+    assert len(data.remarks) == remarks
+
+
+def test_a_three_for_two_split_is_reported(tmp_path: Path) -> None:
+    data = read(write(tmp_path, "date,close", lambda row: f"{day(row)},{150 if row < 50 else 101}"))
+    assert f"splits: PRICES on {day(50)} (2:3)" in data.remarks[0]
+
+
+@pytest.mark.parametrize("price", [1.5, 100.01, 43_210])
+def test_an_inferred_tick_does_not_widen_the_spread(tmp_path: Path, price: float) -> None:
+    path = write(tmp_path, "date,close", lambda row: f"{day(row)},{price}")
+    data = read(path)
+    close = int(data.events.bars(0).close[0])
+    bids, asks = ladder(close, data.spec.quantum, LiquiditySettings(spread_bps=2))
+    assert (asks[0][0] - bids[0][0]) / close * 1e4 == pytest.approx(2, abs=0.02)
+    assert data.spec.lot_sizes == read(path, rules=3).spec.lot_sizes
