@@ -97,6 +97,7 @@ _KEYS: Final[dict[str, tuple[Key, ...]]] = {
         Key("q", "quit", "leave the monitor; asks whether the program should keep running", "leave"),
     ),
     "Act": (
+        Key("L", "choose the cycle", "time another function or loop as the cycle", "choose_cycle"),
         Key("e", "profile snapshot", "write a profile, the stages and a screenshot to a folder under `profiles`",
             "profile"),
     ),

@@ -59,6 +59,7 @@ BINDINGS: Final = (
     Binding("plus,equals_sign", "zoom_chart(-1)", "fewer steps on the chart", show=False, id="fewer_steps"),
     Binding("right_curly_bracket", "slow_cycle(1)", "next slow cycle", show=False, id="next_slow_cycle"),
     Binding("left_curly_bracket", "slow_cycle(-1)", "previous slow cycle", show=False, id="previous_slow_cycle"),
+    Binding("L", "choose_cycle", "choose the cycle", show=False, id="choose_cycle"),
     Binding("W", "slowest", "slowest cycle", show=False, id="slowest_cycle"),
     Binding("question_mark", "help", "help", show=False, id="help"),
     Binding("e", "export", "profile snapshot", show=False, id="profile"),
@@ -237,6 +238,8 @@ class KeyHints(MonitorBase):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Disable swarm-only actions while monitoring a profiled program. Also disable the action that closes
         notifications while none is shown, so that its key, escape, reaches other bindings."""
+        if action == "choose_cycle":
+            return not self.is_swarm
         if not self.is_swarm:
             if action == "press":
                 return parameters[0] in self._client.snapshot().loop.keys

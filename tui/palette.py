@@ -54,6 +54,7 @@ def palette_commands(app: MonitorBase, snapshot: SwarmSnapshot, is_frozen: bool)
         ("Guided tour", "guide", "T", "a minute through the optimisations and the loss of the leader"),
         ("Unfold or fold the stages", "unfold", "U", "show every span of the cycle"),
         ("Slowest cycle", "slowest", "W", "show why it was slow"),
+        ("Choose the cycle", "choose_cycle", "L", "time another function or loop"),
         ("Control", "control", "C", "take or release control of the swarm"),
         ("Inject a fault", "fault", "f", "kill, pause, isolate or slow a node, or make it lie"),
         ("Denied decisions", "denied", "D", "the reasons, and which nodes voted no"),

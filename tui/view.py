@@ -221,7 +221,7 @@ class ViewBuilder:
             distributions.update(snapshot, fresh, with_percentiles, heat_of)
             self._detect_experiment(snapshot, fresh, is_own)
         else:  # its table has exact percentiles, and on a slow loop a person's keys would look like an experiment
-            self._keep_slowest(fresh)
+            self._keep_slowest(fresh, program.former_cycles)
         drift = self._drift.update(snapshot.cycles) if program is None else None  # a program's work varies by itself
         if drift is not None and self._overload_share is not None:
             drift = replace(drift, moved=())  # the CPU queue is to blame, and no stage
@@ -278,7 +278,8 @@ class ViewBuilder:
             others = newer_than(snapshot.cycles, self._own_until)
             self._is_experiment_elsewhere = not is_own and is_switched_in_turn(others)
 
-    def _keep_slowest(self, fresh: Sequence[CycleRecord]) -> None:
+    def _keep_slowest(self, fresh: Sequence[CycleRecord], former_cycles: int) -> None:
+        self._slowest = {key: kept for key, kept in self._slowest.items() if kept[0].cycle > former_cycles}
         for toggles, records in by_toggles(fresh).items():
             self._slowest[toggles] = slowest_cycles((*self._slowest.get(toggles, ()), *records), SLOWEST_KEPT)
 

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import math
 import os
+import re
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -75,8 +76,9 @@ def add_profile_command(
         "--cycle",
         action="append",
         metavar="MODULE:FUNCTION",
-        help="the function that runs one pass of the loop, such as bot:Bot.step; may be repeated; default: the "
-        "cycle of freqtrade or backtrader, or the program's own marks; if there is none, candidates are suggested",
+        help="the function that runs one pass of the loop, such as bot:Bot.step, which may be repeated, or one loop by "
+        "its line, such as bot:main@12; default: the cycle of a known framework or of the program's own marks, or else "
+        "the function or loop that repeats and does the most work",
     )
     profile.add_argument(
         "--span",
@@ -137,7 +139,12 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
     tries = tuple(dict.fromkeys(map(_pair, arguments.tries)))
     if len(tries) > len(SWITCH_OF_KEY):
         raise ConfigError(f"--try can be given at most {len(SWITCH_OF_KEY)} times, one for each key from t to w")
-    cycle, *more_cycles = dict.fromkeys(_function("--cycle", name) for name in arguments.cycle or ()) or [""]
+    loop = next((name for name in arguments.cycle or () if "@" in name), "")
+    if loop and (len(arguments.cycle) > 1 or not re.fullmatch(r"[^:/]+:\S+@\d+", loop)):
+        raise ConfigError(f"--cycle {loop}: expected MODULE:FUNCTION@LINE, such as bot:main@12, and no other --cycle")
+    cycle, *more_cycles = dict.fromkeys(_function("--cycle", name) for name in arguments.cycle or () if not loop) or [
+        ""
+    ]
     if len(arguments.span) + len(more_cycles) > SPANS_MAX:
         raise ConfigError(f"--span and further --cycle can be given at most {SPANS_MAX} times")
     for flag, value in (("--tolerance", arguments.tolerance), ("--try-calls", arguments.try_calls)):
@@ -161,6 +168,7 @@ def plan_of(arguments: argparse.Namespace) -> Plan:
         limits_delay=arguments.try_calls is None,
         more_cycles=tuple(more_cycles),
         pid=arguments.pid or 0,
+        loop=loop,
     )
     if command and (problem := why_unfit(command)):
         raise ConfigError(problem)
@@ -263,12 +271,20 @@ async def _collect(
     seen, status = collector.observation, collector.status()
     summary, tries = seen.summary(), seen.tries()
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
-    figures = {"cycles": seen.cycles_total, "untimed_ms": summary.untimed_ms, "spans": summary.spans, "tries": results}
-    figures |= {"slow_cycles": slow_cycles_json(seen.tracer.traced), "notes": result_notes(summary, tries)}
+    figures = {
+        "cycles": seen.cycles_counted,
+        "untimed_ms": summary.untimed_ms,
+        "spans": summary.spans,
+        "tries": results,
+    }
+    figures |= {
+        "slow_cycles": slow_cycles_json(seen.tracer.traced),
+        "notes": [*status.choice_notes, *result_notes(summary, tries)],
+    }
     write_json(file, figures | {"run": list(map(asdict, status.run)), "sampled_lines": list(map(asdict, status.lines))})
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
-            _print_stages(summary, seen.cycles_total, console)
+            _print_stages(summary, seen.cycles_counted, console)
             if status.untimed_note:
                 console.print(status.untimed_note, highlight=False, markup=False)
             _print_run(status.run, console)
@@ -341,7 +357,7 @@ def print_findings(program: ProgramStatus, console: Console) -> None:
     from core.model.tries import NOT_A_SANDBOX
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]
-    lines = [(note, "") for note in program.notes]
+    lines = [(note, "") for note in (*program.notes, *program.choice_notes)]
     for each in (each for each in tries if not each.error):
         lines += [
             (f"{each.old} → {each.new}", "bold"),

@@ -35,6 +35,8 @@ class RunKind(StrEnum):
     HANDLER = "handler"
     """A function that runs outside cycles in their thread, as a callback, task or greenlet."""
     THREAD = "thread"
+    WORKERS = "workers"
+    """The processes that the measured one has started. Their processor time is `overlapping_ms`."""
     IDLE = "idle"
     OTHER = "other"
     """Small functions, and time that no sample has seen."""
@@ -88,6 +90,16 @@ class SampledLine:
 
 
 @dataclass(frozen=True, slots=True)
+class CycleCandidate:
+    """A function, or a loop named `MODULE:FUNCTION@LINE`, that could be the cycle."""
+
+    name: str
+    share: float
+    """Its sampled share of the run, without the pauses of loops."""
+    repeats: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ProgramStatus:
     """Everything about a program that is not in its cycle records."""
 
@@ -117,6 +129,29 @@ class ProgramStatus:
     """The parts of the whole run, the largest first; empty before the first cycle."""
     lines: tuple[SampledLine, ...] = ()
     """The lines with the most time in the whole run, the largest first."""
+    candidates: tuple[CycleCandidate, ...] = ()
+    chosen: str = ""
+    """The candidate that is timed as the cycle; empty if a recipe, a mark or a flag has named a function."""
+    is_guess: bool = False
+    """Whether `chosen` was chosen automatically."""
+    former_cycles: int = 0
+    """The number of cycles from before the cycle last changed. The figures leave them out."""
+
+    @property
+    def choice_notes(self) -> list[str]:
+        """Sentences that say which cycle was chosen, and what that leaves out."""
+        notes = []
+        if self.chosen:
+            function, _, line = self.chosen.partition("@")
+            what = f"one pass of the loop on line {line} of {function}" if line else f"one call of {function}"
+            how = "It was chosen automatically" if self.is_guess else "It was chosen"
+            notes.append(f"A cycle is {what}. {how} during the run, so earlier passes count as start-up.")
+        others = [each.name for each in self.candidates if each.repeats and each.name != self.chosen]
+        if self.is_guess and others:
+            notes.append(f"Other candidates for --cycle: {', '.join(others[:3])}.")
+        if self.former_cycles:
+            notes.append(f"The figures leave out {self.former_cycles:,} cycles of an earlier choice.")
+        return notes
 
     @property
     def busiest_outside(self) -> tuple[str, float] | None:

@@ -62,7 +62,7 @@ class AttachedCollector(Collector):
         return 0
 
     def _end_at_limit(self) -> None:
-        if 0 < self.plan.cycles <= self.observation.cycles_total or (self._leaving and self._leaving.is_set()):
+        if 0 < self.plan.cycles <= self.observation.cycles_counted or (self._leaving and self._leaving.is_set()):
             self.detach()
 
     def status(self) -> ProgramStatus:

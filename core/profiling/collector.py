@@ -24,6 +24,7 @@ import psutil
 
 from core.client.pushes import EVENTS_KEPT
 from core.client.source import program_snapshot
+from core.model.loop import span_name
 from core.model.program import ProgramState, ProgramStatus, RunPart, SampledLine
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
 from core.model.toggles import Toggles
@@ -36,6 +37,7 @@ from core.profiling.observation import Observation
 from core.profiling.plan import Plan
 from core.profiling.samples import profile_files
 from core.profiling.session import ProgramFile, log_file
+from core.profiling.workers import Workers
 from core.recorder.process import RecordingKeeper
 from core.runtime.masking import mask_command, mask_text
 from core.runtime.session import Session, SessionError, SupervisorStatus
@@ -71,9 +73,10 @@ class Collector:
         self.notes: list[str] = []
         self.delays: list[str] = []
         """The `warnings` about a late attach, and names that may be mistyped or whose module is yet to be imported."""
-        self._untimed_note = ""
+        self._untimed_note = self._choice_told = ""
         self._run_parts: tuple[RunPart, ...] = ()
         self._lines: tuple[SampledLine, ...] = ()
+        self._workers = Workers()
         self._recording_mb_max = recording_mb_max
         self._file = ProgramFile(mask_command(plan.command))
         self._is_detached = self._is_finished = False
@@ -235,6 +238,8 @@ class Collector:
         waiting = [f"Waiting for the first call of {named}."] * (is_named and not has_ended)
         self.notes = waiting or (seen.suggestions() if is_due and not errors and not is_named else [])
         self._run_parts = seen.run_parts()
+        if self._run_parts and not self.plan.tries:  # The copies of `--try` would count as workers.
+            self._run_parts += self._workers.parts(seen.pid)
         self._explain_stages()
         errors, warnings = list(map(mask_text, errors)), list(map(mask_text, warnings))
         for severity, texts in ((Severity.ERROR, errors), (Severity.WARNING, warnings)):
@@ -245,6 +250,9 @@ class Collector:
         for text in list(seen.removed.values())[self._removals_told :]:
             self._tell(Severity.INFO, text)
         self._removals_told = len(seen.removed)
+        if seen.chosen != self._choice_told:
+            self._choice_told = seen.chosen
+            self._tell(Severity.INFO, " ".join(self.status().choice_notes))
 
     def _explain_stages(self) -> None:
         seen = self.observation
@@ -258,7 +266,7 @@ class Collector:
 
     def _end_at_limit(self) -> None:
         """Interrupt the program once it has run `--cycles`; terminate it if that does not end it."""
-        if not self.plan.cycles or self.observation.cycles_total < self.plan.cycles or self.child_pid is None:
+        if not self.plan.cycles or self.observation.cycles_counted < self.plan.cycles or self.child_pid is None:
             return
         if self._interrupted_s is None:
             self._interrupted_s = time.monotonic()
@@ -308,6 +316,10 @@ class Collector:
             self._untimed_note,
             self._run_parts,
             self._lines,
+            seen.chooser.listed(),
+            seen.chosen and span_name(seen.chosen),
+            seen.is_guess,
+            seen.former_cycles,
         )
 
     def snapshot(self) -> SwarmSnapshot:
@@ -319,7 +331,8 @@ class Collector:
             toggles=seen.toggles,
             cycles=tuple(seen.cycles),
             cycles_total=seen.cycles_total,
-            captions=("only bursts of cycles timed",) if seen.has_bursts else (),
+            captions=("an automatically chosen cycle",) * seen.is_guess
+            + ("only bursts of cycles timed",) * seen.has_bursts,
         )
         return replace(snapshot, traced=seen.tracer.traced)
 
@@ -328,6 +341,11 @@ class Collector:
             raise SessionError("the program is not running" if self.exit_code is not None else self._no_probe)
         self.observation.set_toggles(toggles)
         return f"from the next cycle on: {self.observation.loop.in_words(self.observation.toggles)}"
+
+    def choose_cycle(self, name: str) -> None:
+        if self.exit_code is not None:
+            raise SessionError("the program is not running")
+        self.observation.chooser.wanted = name
 
     def release_switches(self) -> None:
         if self.observation.toggles != Toggles():

@@ -27,6 +27,7 @@ MEANING_OF_ROLE: Final = {
     Role.NAMED: "a function named by a flag or a recipe",
     Role.FOUND: "a function that was found automatically",
     Role.MARKED: "a block that the program marks with span()",
+    Role.JOB: "a job for a pool's worker process, from its submission until its result",
 }
 
 _TOGGLES: Final = tuple(
@@ -72,6 +73,15 @@ class CycleBuilder:
                 entry = Span(OTHERS, self.tree.root, f"all stages beyond the first {SPANS_MAX - 2}")
             self.tree = self.tree if name in self.tree else self.tree.with_span(entry)
         return self.tree.index[name]
+
+    def rename_root(self, root: Span) -> None:
+        """Give the root another name. The tree keeps its other spans, because the recording refers to them."""
+        old, stages = self.tree.root, self.tree.spans[1:]
+        if root.name not in self.tree:
+            self.tree = SpanTree(
+                (root, *(replace(each, parent=root.name) if each.parent == old else each for each in stages))
+            )
+        self.forget_callers()
 
     def forget_callers(self) -> None:
         """Forget the known callers, so that spans can move in the tree after the set of timed functions changed."""

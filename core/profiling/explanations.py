@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+from core.model.program import CycleCandidate
 from core.probe.agent.spans import State
 from core.profiling import messages, wire
-from core.profiling.finder import Candidate
 from core.profiling.plan import Plan
 from core.runtime.masking import mask_command
 from core.runtime.plain_text import plain
@@ -99,26 +99,11 @@ def untimed_sentence(parts_ns: Counter[str], total_ns: int) -> str:
     return one_sentence(f"Samples of the untimed time: {'; '.join(parts)}.")
 
 
-def candidate_lines(candidates: Sequence[Candidate]) -> list[str]:
-    """Return the lines that suggest values for `--cycle`."""
+def candidate_lines(candidates: Sequence[CycleCandidate]) -> list[str]:
+    """Return the lines that suggest values for `--cycle` while no cycle has run."""
     if not candidates:
         return ["No cycle has run, and no function stands out; name your loop's body with --cycle MODULE:FUNCTION."]
-    lines = ["No cycle has run. To time one of these functions as the cycle, start again with its flag:"]
-    for each in candidates[:CANDIDATES_MAX]:
-        calls = f", {each.calls:,} calls of {each.mean_ms:,.3g} ms" if each.calls and each.mean_ms else ""
-        place = f"{Path(each.file).name}:{each.line}"
-        lines.append(one_sentence(f"  --cycle {each.name}   ({100 * each.share:.0f} % of the time{calls}; {place})"))
-    best = candidates[0]
-    peers = [
-        each.name
-        for each in candidates
-        if each.caller == best.caller and best.calls <= 2 * each.calls <= 4 * best.calls
+    return [
+        "No cycle has run. A function or loop is chosen once it repeats; a flag times a function from its first call:",
+        *(f"  --cycle {each.name}   ({100 * each.share:.0f} % of the time)" for each in candidates[:CANDIDATES_MAX]),
     ]
-    if best.calls > 1 and len(peers) > 1:
-        lines.append(
-            one_sentence(
-                f"{best.caller or 'The script'} calls {', '.join(peers)} in turn. If together they are one pass, move "
-                "them into a function, or put `with cycle():` from tradetui.probe around them."
-            )
-        )
-    return lines

@@ -1,7 +1,6 @@
 """Decides which of a program's functions are timed as stages. It does no I/O.
 
-Samples only nominate a function; its times then come from the probe's exact measurement. Until a cycle has run, the
-finder instead times the functions that appear most in samples, to learn which of them are called repeatedly.
+Samples only nominate a function; its times then come from the probe's exact measurement.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from core.probe.agent.spans import Role
-from core.profiling.messages import Command, Cycle, Cycles, Decoder, Frame, Message, Progress, Samples, Stack
+from core.profiling.messages import Command, Cycle, Cycles, Decoder, Frame, Message, Samples, Stack
 
 DECIDE_S = 0.1
 SHARE_MIN = 0.01
@@ -20,7 +19,6 @@ SHARE_MIN = 0.01
 
 Stages of 5 % must be found, and the margin is needed because a busy machine undersamples CPU-bound code.
 """
-CANDIDATE_SHARE_MIN = 0.02
 FOREIGN_SHARE_MIN = 0.05
 FOREIGN_SAMPLES_MIN = 20
 """Minimum samples for a function that the user did not write. It is high, as a framework has hundreds of functions."""
@@ -38,24 +36,6 @@ FINE_PAUSE_S = (2.0, 120.0)
 """First and longest pause between rounds of high-rate sampling. The pause doubles after each round."""
 CALL_COST_NS = 1_500
 COST_SHARE_MAX = 0.02
-CANDIDATES_MAX = 12
-CANDIDATES_AFTER_S = 0.2
-
-
-@dataclass(frozen=True, slots=True)
-class Candidate:
-    """A function that could be the cycle."""
-
-    name: str
-    file: str
-    line: int
-    share: float
-    """The fraction of the sampled time in which the function was on the stack."""
-    calls: int
-    """Number of calls that began and ended while the function was timed."""
-    mean_ms: float | None
-    caller: str = ""
-    """The function that called it in most samples; empty for a module's top level."""
 
 
 @dataclass(slots=True)
@@ -106,17 +86,10 @@ def _stage_path(stack: Stack) -> list[Frame]:
     return path
 
 
-def _candidate_path(stack: Stack) -> list[Frame]:
-    """Return the functions of a stack that could be the cycle, excluding library code that runs during an import."""
-    is_import = any(frame.name.endswith(":_find_and_load") for frame in stack.frames)
-    origins = ("own",) if is_import else ("own", "framework", "library")
-    return [frame for frame in stack.frames if frame.timeable and frame.origin in origins]
-
-
 class Finder:
     """Chooses the functions to time from a program's messages, and produces the commands for its probe.
 
-    If `stages` is false, it only ranks the functions that could be the cycle.
+    If `stages` is false, it only asks for more samples while the cycle is unknown.
     """
 
     def __init__(self, program: Decoder, stages: bool = True) -> None:
@@ -126,11 +99,9 @@ class Finder:
         self._sampled_ns = 0.0
         self._has_cycled = False
         self._asked: set[str] = set()
-        self._candidates: dict[str, Frame] = {}
         self._calls: defaultdict[int, list[int]] = defaultdict(lambda: [0, 0])
-        """Call count and ns by span id: within recent cycles, or in the whole program before the first cycle."""
+        """Call count and ns by span id, within recent cycles."""
         self._wall_ns = self._untimed_ns = self._cycles = 0
-        self._started_s: float | None = None
         self._decide_at_s = self._fine_at_s = 0.0
         self._fine_pause_s = FINE_PAUSE_S[0]
 
@@ -138,27 +109,17 @@ class Finder:
         if isinstance(message, Samples):
             self._take_samples(message)
         elif isinstance(message, Cycles):
-            self._begin_cycles()
+            self._has_cycled = True
             for cycle in message.cycles[-20:]:
                 self._take_cycle(cycle)
-        elif isinstance(message, Progress) and not self._has_cycled:
-            for span, count, ns in message.background:
-                self._calls[span][0] += count
-                self._calls[span][1] += ns
-
-    def _begin_cycles(self) -> None:
-        if not self._has_cycled:
-            self._has_cycled, self._sampled_ns = True, 0.0
-            self._stacks.clear()
-            self._calls.clear()
 
     def _take_samples(self, samples: Samples) -> None:
-        if any(stack.inside for stack in samples.stacks):
-            self._begin_cycles()
+        self._has_cycled |= any(stack.inside for stack in samples.stacks)
+        if not self._has_cycled:
+            return
         self._sampled_ns += samples.ns
         for stack in samples.stacks:
-            path = _stage_path(stack) if self._has_cycled else _candidate_path(stack)
-            totals = self._stacks.setdefault(tuple(dict.fromkeys(path)), [0.0, 0.0])
+            totals = self._stacks.setdefault(tuple(dict.fromkeys(_stage_path(stack))), [0.0, 0.0])
             totals[0] += stack.count
             totals[1] += stack.seen_ns
         if self._sampled_ns > 2e9 * HALF_LIFE_S or len(self._stacks) > STACKS_MAX:
@@ -181,17 +142,12 @@ class Finder:
 
     def commands(self, now_s: float) -> list[Command]:
         """Return the commands to send to the probe now. `now_s` may come from any monotonic clock."""
-        if self._started_s is None:
-            self._started_s = self._fine_at_s = now_s
         if now_s < self._decide_at_s:
             return []
         self._decide_at_s = now_s + DECIDE_S
         spans = self._program.spans.values()
         if not self._has_cycled:
-            if any(span.is_timed_as(Role.CYCLE) for span in spans):
-                return []
-            waited = now_s - self._started_s >= CANDIDATES_AFTER_S
-            return self._sample_finely(now_s) + (self._time_candidates() if waited else [])
+            return [] if any(span.is_timed_as(Role.CYCLE) for span in spans) else self._sample_finely(now_s)
         if not self._finds_stages or any(span.role == Role.MARKED for span in spans):
             return []  # A program that marks its own stages needs no others.
         seen = self._seen()
@@ -234,14 +190,14 @@ class Finder:
         return [{"type": "untime", "names": names, "reason": reason}] if names else []
 
     def _time_stages(self, seen: dict[str, _Seen]) -> list[Command]:
-        spans = [span for span in self._program.spans.values() if span.role != Role.CANDIDATE]
+        spans = self._program.spans.values()
         known = self._asked | {span.name for span in spans}
         room = STAGES_MAX - len(known - {span.name for span in spans if not span.is_timed_as(Role.FOUND)})
         ranked = sorted(seen.values(), key=lambda each: (each.depth > 1, -each.ns))
         names = [each.frame.name for each in ranked if each.frame.name not in known and self._is_stage(each, seen)]
         names = names[: max(room, 0)]
         self._asked.update(names)
-        return [{"type": "time", "names": names, "role": Role.FOUND}] if names else []
+        return [{"type": "time", "names": names}] if names else []
 
     def _is_stage(self, function: _Seen, seen: dict[str, _Seen]) -> bool:
         frame, share = function.frame, function.ns / max(self._sampled_ns, 1)
@@ -274,40 +230,3 @@ class Finder:
                 del self._calls[index]
         reason = "its calls are too short and too many to time"
         return [{"type": "untime", "names": names, "reason": reason}] if names else []
-
-    def _time_candidates(self) -> list[Command]:
-        ranked = sorted(self._seen().values(), key=lambda each: (each.frame.origin != "own", -each.ns, each.depth))
-        frequent = [
-            each for each in ranked if each.count >= SAMPLES_MIN and each.ns >= CANDIDATE_SHARE_MIN * self._sampled_ns
-        ]
-        new = [each.frame for each in frequent[:CANDIDATES_MAX] if each.frame.name not in self._candidates]
-        new = new[: max(STAGES_MAX - len(self._candidates), 0)]
-        self._candidates |= {frame.name: frame for frame in new}
-        return [{"type": "time", "names": [frame.name for frame in new], "role": Role.CANDIDATE}] if new else []
-
-    def candidates(self) -> list[Candidate]:
-        """Return the functions that could be the cycle, most likely first; nothing once a cycle has run.
-
-        A cycle is called repeatedly and contains most of the work. So functions that were seen to return come first,
-        then those with the largest share, the program's own before a library's, and the outermost.
-        """
-        if self._has_cycled:
-            return []
-        seen = self._seen()
-        calls = {self._program.spans[index].name: totals for index, totals in self._calls.items()}
-        ranked = []
-        for name, each in seen.items():
-            count, ns = calls.get(name, (0, 0))
-            share = min(each.ns / max(self._sampled_ns, 1), 1.0)
-            if share < CANDIDATE_SHARE_MIN and count < 2:
-                continue
-            # Without counted calls, a function that never left the stack and calls little else is the loop itself.
-            only_forwards = max(each.callees.values(), default=0) >= FORWARDS * each.ns
-            key = (count < 2, each.frame.origin != "own", count < 2 and only_forwards, -round(share, 2), each.depth)
-            frame = each.frame
-            mean_ms, caller = (
-                ns / count / 1e6 if count else None,
-                max(each.callers, key=each.callers.__getitem__, default=""),
-            )
-            ranked.append((key, Candidate(name, frame.file, frame.line, share, count, mean_ms, caller)))
-        return [candidate for _, candidate in sorted(ranked, key=lambda pair: pair[0])[:CANDIDATES_MAX]]

@@ -16,6 +16,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from core.probe.agent.candidates import CANDIDATES_SENT
 from core.probe.agent.link import VERSION
 from core.probe.agent.outside import ROWS_SENT, Activity
 from core.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
@@ -184,6 +185,30 @@ class Run(msgspec.Struct, frozen=True):
     """The sum of `ns` over all rows, including the small ones that are not sent."""
 
 
+class Candidate(msgspec.Struct, array_like=True):
+    """A function, or a loop named `MODULE:FUNCTION@LINE`, that could be the cycle. The figures are totals."""
+
+    name: str
+    is_own: bool
+    work_ns: Count
+    """The sampled time in which it ran, without the pauses of loops."""
+    weight: Count
+    """The same time, in which waiting counts less than computing."""
+    calls: Count
+    """A lower bound of the calls or passes that have begun; 0 if it cannot be timed."""
+    above: tuple[str, ...] = ()
+    """The candidates in which it last ran."""
+    drives: str = ""
+    """For a loop that does little but call one function, that function."""
+
+
+class Candidates(msgspec.Struct, frozen=True):
+    rows: Annotated[tuple[Candidate, ...], msgspec.Meta(max_length=CANDIDATES_SENT)]
+    sampled_ns: Count
+    has_marks: bool = False
+    """Whether the program has imported the marks, and so may be about to mark its cycle."""
+
+
 class WatchedCycle(msgspec.Struct, frozen=True, array_like=True):
     """A finished cycle on the probe's clock. One between two bursts is not timed, and is reported only if long."""
 
@@ -223,7 +248,7 @@ class Closed(msgspec.Struct, frozen=True):
     """False if the process was killed or replaced; then its last 50 ms of cycles may be lost."""
 
 
-Message = Hello | Span | Switches | Cycles | Progress | Samples | Run | Evidence | Try | Notice | Closed
+Message = Hello | Span | Switches | Cycles | Progress | Samples | Run | Candidates | Evidence | Try | Notice | Closed
 
 
 class _Totals(msgspec.Struct):
@@ -322,6 +347,8 @@ class Decoder:
                 return self._samples(msgspec.convert(head, _Samples))
             case "run":
                 return msgspec.convert(head, Run)
+            case "candidates":
+                return msgspec.convert(head, Candidates)
             case "evidence":
                 return msgspec.convert(head, Evidence)
             case "try":

@@ -22,8 +22,10 @@ from core.model.program import OpenSpan, RunPart
 from core.model.records import CycleRecord
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.model.tries import TryResult
+from core.probe.agent.recording import FIRST_CYCLES
 from core.probe.agent.spans import Role, State
 from core.profiling import messages, wire
+from core.profiling.choice import Chooser
 from core.profiling.cycles import CycleBuilder, described, mask_of, timeline, toggles_of
 from core.profiling.explanations import candidate_lines, name_errors, one_sentence
 from core.profiling.finder import Finder
@@ -38,6 +40,10 @@ NOTICES_MAX: Final = 50
 RUNS_MAX: Final = 100
 LARGE_SHARE: Final = 0.025
 LATER_CALLS_MIN: Final = 100
+KNOWN_WAIT_S: Final = 15.0
+"""How long a recipe's or a marked cycle may take to begin before another is chosen meanwhile."""
+GUESS_MS_MIN: Final = 0.01
+"""A chosen cycle whose calls are shorter is given up after `FIRST_CYCLES`, because timing would slow it too much."""
 ANY_CYCLE: Final = "cycle"
 """The root's name while no cycle function is known, or if there are several."""
 
@@ -53,6 +59,9 @@ class _Process:
     sampled_ns: int = 0
     progress: tuple[OpenSpan, ...] = ()
     dropped: int = 0
+    ended: int = 0
+    choices: set[str] = field(default_factory=set)
+    """The candidates that this process has been told to time as its cycle."""
     background_ns: Counter[int] = field(default_factory=Counter)
     """By span, the time outside cycles that is kept until this process has reported its first cycle."""
 
@@ -126,7 +135,7 @@ class Observation:
         ]
         self._traced: deque[_Traced] = deque(maxlen=cycle_trace.CYCLES_KEPT)
         self._slowest: _Traced | None = None
-        self._earlier_cycles = self._ended = 0
+        self._earlier_cycles = self._measured_from = self._ended = 0
         self._late: dict[str, _LateStage] = {}
         self._changes: set[int] = set()
         """The numbers of the cycles at which timing of a large, newly found stage began."""
@@ -141,6 +150,12 @@ class Observation:
         self.notices: list[str] = []
         self.removed: dict[str, str] = {}
         """For each automatically chosen stage that is no longer timed, a sentence with the reason."""
+        self.chooser: Chooser[wire.Program] = Chooser(plan.loop)
+        self.chosen = ""
+        """The candidate whose cycles are being measured; empty for a named or marked cycle."""
+        self.former_cycles = 0
+        self._known_since_s: float | None = None
+        """Since when a recipe's cycle or the marks have been loaded."""
 
     # Input
 
@@ -162,28 +177,48 @@ class Observation:
                 self._take_progress(process, message)
             case messages.Samples():
                 self._take_samples(process, message)
+            case messages.Candidates():
+                self.chooser.take(program, message, time.monotonic())
+                cycles = {span.name for span in program.spans.values() if span.is_timed_as(Role.CYCLE)}
+                if message.has_marks or cycles - process.choices:
+                    self._known_since_s = self._known_since_s or time.monotonic()
             case messages.Run() if process is self._main:
                 self._runs[program] = message
                 if len(self._runs) > RUNS_MAX:
                     del self._runs[next(iter(self._runs))]
                     self._notice(f"the whole run covers only the last {RUNS_MAX} processes")
             case messages.Evidence() if process is self._main:
-                self.tracer.take(message, self._earlier_cycles, self._plan.cycles or sys.maxsize)
+                self.tracer.take(message, self._earlier_cycles, self._last_cycle)
             case messages.Try() if message.index < len(self._trials):
                 self._trials[message.index].tally.add(message.report)
             case messages.Notice():
                 self._notice(message.text)
             case messages.Closed():
                 process.progress = ()
+                self.chooser.close(program)
                 del self._processes[program]
         return []
 
     def steer(self, now_s: float) -> None:
         """Send each probe its pending commands, which say which functions to start or stop timing."""
+        if self.chooser.wanted or self._may_guess(now_s):
+            previous, best = self.chooser.current, self.chooser.decide(now_s)
+            if best is not None:
+                if previous is not None and previous.process is not best.process:
+                    previous.process.set_cycle("")
+                best.process.set_cycle(best.row.name, is_only=bool(self.chooser.wanted))
+                self._processes[best.process].choices.add(best.row.name)
         for process in self._processes.values():
             if not self.cycles or process is self._main:
                 for command in process.finder.commands(now_s):
                     process.program.send(command)
+
+    def _may_guess(self, now_s: float) -> bool:
+        has_known_cycle = (self.cycles or self.open_spans) and self.chooser.current is None
+        if has_known_cycle or self._ended >= self._last_cycle:
+            return False
+        # `--cycles` would interrupt the program before its real cycle has begun.
+        return self._known_since_s is None or (not self._plan.cycles and now_s > self._known_since_s + KNOWN_WAIT_S)
 
     def set_toggles(self, toggles: Toggles) -> None:
         """Make the measured process use these switches from its next cycle on."""
@@ -214,7 +249,7 @@ class Observation:
         if span.role != Role.FOUND:
             return
         name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
-        if span.state == State.TIMED and span.first_cycle > 1:
+        if span.state == State.TIMED and first_cycle > self._measured_from + 1:
             self._late[name] = _LateStage(first_cycle)
             self._totals.split(first_cycle)
         elif span.state == State.REMOVED and name in self.tree:
@@ -235,8 +270,7 @@ class Observation:
         else:
             process.progress = ()
         for span, _, time_ns in progress.background:
-            if spans[span].role != Role.CANDIDATE:
-                process.background_ns[span] += time_ns
+            process.background_ns[span] += time_ns
         self._take_background(process)
 
     def _take_background(self, process: _Process) -> None:
@@ -245,12 +279,20 @@ class Observation:
             self._builder.add_background(process.program.spans[span], time_ns)
 
     def _take_cycles(self, process: _Process, cycles: messages.Cycles) -> list[CycleRecord]:
-        spans = process.program.spans
-        if self._builder is None:
-            if not cycles.cycles:
-                return []
-            self._builder = self._first_builder(spans[cycles.cycles[0].span])
-            self._measure(process)
+        spans, ended, process.ended = process.program.spans, process.ended, cycles.total
+        timed = [each for each in cycles.cycles if self._is_wanted(process, spans[each.span].name)]
+        if timed:
+            entry = spans[timed[-1].span]
+            chosen = entry.name if entry.name in process.choices else ""
+            timed = [each for each in timed if chosen or spans[each.span].name not in process.choices]
+            ended = timed[0].number - 1 if process.choices else 0
+        elif self._builder is None or (process.choices and process is not self._main):
+            return []
+        if self._builder is None or (timed and chosen != self.chosen):
+            self._start_over(entry, chosen)
+            self._measure(process, ended)
+        elif process is not self._main and process.choices:
+            self._measure(process, ended)
         elif process is not self._main:
             if self._main is not None and not self._main.program.closed:
                 self._notice(f"process {process.program.pid} runs cycles too, but only {self.pid} is measured")
@@ -259,9 +301,55 @@ class Observation:
         self._ended = self._earlier_cycles + cycles.total
         self.dropped, process.dropped = self.dropped + max(cycles.dropped - process.dropped, 0), cycles.dropped
         self.has_bursts |= cycles.skipped > 0
-        limit = self._plan.cycles
-        wanted = (each for each in cycles.cycles if not limit or self._earlier_cycles + each.number <= limit)
-        return [self._add(self._builder, cycle, spans) for cycle in wanted]
+        assert self._builder is not None
+        wanted = (each for each in timed if self._earlier_cycles + each.number <= self._last_cycle)
+        records = [self._add(self._builder, cycle, spans) for cycle in wanted]
+        if records and self.is_guess and self.cycles_counted >= FIRST_CYCLES and not self._plan.cycles:
+            self._give_up_if_short(process)
+        return records
+
+    def _is_wanted(self, process: _Process, name: str) -> bool:
+        """Return whether a cycle of `name` counts. A recipe's or a marked cycle ends any automatic choice."""
+        chooser, current = self.chooser, self.chooser.current
+        if current is None:
+            return name not in process.choices
+        if (current.process, current.row.name) == (process.program, name):
+            current.note_activity(time.monotonic())
+            return True
+        if chooser.wanted or name in process.choices:
+            return False
+        if current.process is not process.program:
+            current.process.set_cycle("")
+        chooser.current = None
+        return True
+
+    def _give_up_if_short(self, process: _Process) -> None:
+        first, last = self.cycles[0], self.cycles[-1]
+        is_short = last.started_ns - first.started_ns < 10e6 * GUESS_MS_MIN * (last.cycle - first.cycle)
+        is_short = is_short and sum(each.wall_ms < GUESS_MS_MIN for each in self.cycles) > 0.95 * len(self.cycles)
+        if is_short and self.chosen not in self.chooser.refused:
+            self.chooser.refused.add(self.chosen)
+            process.program.set_cycle("")
+            self._notice(
+                f"{self.chosen} repeats so fast that timing slows it, so only its first cycles were measured; "
+                "name it with --cycle to time all of them"
+            )
+
+    def _start_over(self, entry: messages.Span, chosen: str) -> None:
+        """Begin the figures, for the first cycle or for one that replaces it."""
+        self.chosen, self.former_cycles = chosen, self._ended
+        if self._builder is None:
+            self._builder = self._first_builder(entry)
+            return
+        self._builder.rename_root(Span(ANY_CYCLE, meaning="one pass of the function or loop that was chosen last"))
+        self.former_cycles = self._ended = max(self._ended, self.cycles[-1].cycle if self.cycles else 0)
+        self._totals, self.samples, self.tracer = Totals(), SampleTotals(), ProgramTracer()
+        self._slowest, self._late, self._changes, self._runs = None, {}, {self._ended + 1}, {}
+        self._trials, self.has_bursts = [_Trial(each.tally) for each in self._trials], False
+        self._traced.clear()
+        self.cycles.clear()
+        for process in self._processes.values():
+            process.finder = Finder(process.program, stages=not self._plan.spans)
 
     def _first_builder(self, entry: messages.Span) -> CycleBuilder:
         recipe = next(
@@ -274,11 +362,12 @@ class Observation:
             return CycleBuilder(Span(ANY_CYCLE, meaning="one call of any function named with --cycle"))
         return CycleBuilder(described(entry))
 
-    def _measure(self, process: _Process) -> None:
+    def _measure(self, process: _Process, ignored_cycles: int = 0) -> None:
         if process is not self._main or self.cycles:
             self.toggles = Toggles()
             self.tracer.start_over()
-        self._main, self._earlier_cycles = process, self._ended
+        self._main, self._earlier_cycles = process, self._ended - ignored_cycles
+        self._measured_from = self._ended
         for span in sorted(process.program.spans.values(), key=lambda span: span.first_cycle):
             self._take_span(span)
         self._take_background(process)
@@ -313,7 +402,20 @@ class Observation:
     @property
     def cycles_total(self) -> int:
         """The number of cycles that have ended, timed or not."""
-        return min(self._ended, self._plan.cycles or self._ended)
+        return min(self._ended, self._last_cycle)
+
+    @property
+    def cycles_counted(self) -> int:
+        """The part of `cycles_total` since the cycle last changed."""
+        return self.cycles_total - self.former_cycles
+
+    @property
+    def _last_cycle(self) -> int:
+        return self.former_cycles + self._plan.cycles if self._plan.cycles else sys.maxsize
+
+    @property
+    def is_guess(self) -> bool:
+        return bool(self.chosen) and self.chosen != self.chooser.wanted
 
     @property
     def counted_from_cycle(self) -> int:
@@ -352,13 +454,16 @@ class Observation:
         # While the command runs, a process that exited without a cycle may have been only a helper.
         counts = program is not None and (has_ended or bool(self.cycles) or not program.closed)
         errors = name_errors(self._plan, program.spans.values()) if program is not None and counts else []
+        if has_ended and self._plan.loop and not self.cycles:
+            found = ", ".join(each.name for each in self.chooser.listed() if each.repeats) or "none"
+            errors.append(one_sentence(f"--cycle {self._plan.loop}: no pass was timed; the candidates were: {found}"))
         return errors + [f"--try {each.old}={each.new}: {each.error}" for each in self.tries() if each.error]
 
     def suggestions(self) -> list[str]:
         """Return lines with candidates for `--cycle`; none once a cycle has begun."""
         if self.cycles or self.open_spans or self._main is None:
             return []
-        return candidate_lines(self._main.finder.candidates())
+        return candidate_lines(self.chooser.listed())
 
     def trace(self) -> cycle_trace.SwarmTrace:
         """Return the timelines of the slowest cycle and the latest ones."""
@@ -374,4 +479,8 @@ class Observation:
             if span.name in flags and span.state == State.TIMED:
                 self._builder.index_of(span)
         self._totals.add_background(self._builder.take_background_ms())
-        return self._totals.summary(self._builder.tree, self._changes)
+        summary = self._totals.summary(self._builder.tree, self._changes)
+        for name in [name for name, span in summary.spans.items() if self.former_cycles and not span["count"]]:
+            if name not in flags:
+                del summary.spans[name]
+        return summary

@@ -45,7 +45,7 @@ class Plan:
 
     command: tuple[str, ...]
     cycle: str = ""
-    """The function whose call is one cycle; empty to rely on recipes and the program's own marks."""
+    """The function whose call is one cycle; empty to rely on recipes, marks or an automatic choice."""
     spans: tuple[str, ...] = ()
     tries: tuple[tuple[str, str], ...] = ()
     tolerance: float = 0.0
@@ -59,6 +59,8 @@ class Plan:
     """Further functions whose call is a cycle too."""
     pid: int = 0
     """The running process to attach to, whose command line is `command`; 0 to start `command`."""
+    loop: str = ""
+    """The loop whose pass is one cycle, as `MODULE:FUNCTION@LINE`."""
 
     @property
     def cycle_names(self) -> tuple[str, ...]:
@@ -81,6 +83,7 @@ class Plan:
     def probe_config(self) -> Config:
         """Return the probe's configuration. If `spans` names no stages, they come from recipes and stack sampling."""
         used = [recipe for recipe in recipes() if not self.cycle or set(self.cycle_names) & set(recipe.cycles)]
+        used = [] if self.loop else used
         cycles = self.cycle_names or tuple(name for recipe in used for name in recipe.cycles)
         return Config(
             cycles=cycles,
@@ -88,6 +91,7 @@ class Plan:
             overrides=() if self.spans else tuple(name for recipe in used for name in recipe.overrides),
             tries=self.tries,
             tolerance=self.tolerance,
+            chooses=not self.cycle,
             find=not self.spans,
             try_calls=self.try_calls,
             limits_delay=self.limits_delay,

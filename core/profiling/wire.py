@@ -54,6 +54,8 @@ class Config:
     """Whether to cut the `try_calls` comparisons short if they delay the program too much."""
     cycle_overrides: tuple[str, ...] = ()
     """Methods whose overrides begin a cycle."""
+    chooses: bool = False
+    """Whether to report candidates, one of which the collector may choose as the cycle."""
 
 
 class Program(Decoder):
@@ -68,6 +70,10 @@ class Program(Decoder):
     def set_switches(self, mask: int) -> None:
         """Turn switch i on where bit i is set, from the next cycle on."""
         self.send({"type": "switches", "mask": mask})
+
+    def set_cycle(self, name: str, *, is_only: bool = False) -> None:
+        """Time the candidate `name` as the cycle, or none if it is empty. `is_only` also overrides a recipe."""
+        self.send({"type": "cycle", "name": name, "is_only": is_only})
 
     def sample_finely(self, seconds: float) -> None:
         """Sample stacks 400 times per second for `seconds`."""

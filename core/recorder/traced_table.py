@@ -114,6 +114,7 @@ class TracedReader:
     def __init__(self, query: Callable[..., list[Any]]) -> None:
         """`query(sql, *parameters)` returns the rows of a query on the recording."""
         self._query = query
+        self._counted = TRACED_TABLE
         self._decoded: dict[int, TracedCycle | None] = {}
         """The result of the last `read`, because a replay reads nearly the same cycles ten times per second."""
 
@@ -133,17 +134,21 @@ class TracedReader:
         self._decoded = {cycle: self._decoded.get(cycle) for cycle in cycles}
         return dict(self._decoded)
 
+    def count_after(self, cycle: int) -> None:
+        """Leave the cycles up to `cycle` out of the totals and causes."""
+        self._counted = f"(FROM {TRACED_TABLE} WHERE cycle > {cycle:d})"
+
     def totals(self) -> tuple[int, int, int]:
         """Return the first traced cycle (0 if none), the number of stored slow cycles, and of skipped ones."""
         columns = ("min(cycle)", "count(cause)", "sum(skipped)")
         sums = ", ".join(f"coalesce({column}, 0)::BIGINT" for column in columns)
-        ((first, slow, skipped),) = self._query(f"SELECT {sums} FROM {TRACED_TABLE}")
+        ((first, slow, skipped),) = self._query(f"SELECT {sums} FROM {self._counted}")
         return first, slow, skipped
 
     def excess_ms(self) -> dict[CycleCause, float]:
         """Return, by cause, the total time by which the slow cycles exceeded usual ones."""
         sums = ", ".join(f"coalesce(sum({cause}_excess_ms), 0)::DOUBLE" for cause in CycleCause)
-        return dict(zip(CycleCause, self._query(f"SELECT {sums} FROM {TRACED_TABLE}")[0], strict=True))
+        return dict(zip(CycleCause, self._query(f"SELECT {sums} FROM {self._counted}")[0], strict=True))
 
     def main_causes(self) -> dict[str, tuple[int, int, str, str]]:
         """Return, by cause, four facts about the cycles that it slowed the most.
@@ -154,7 +159,7 @@ class TracedReader:
         rows = self._query(
             f"""SELECT cause, count(*), arg_max(cycle, ms)::BIGINT, any_value(commonest)::VARCHAR,
                 coalesce(mode("where") FILTER (process = commonest), '')::VARCHAR
-            FROM {TRACED_TABLE} JOIN (SELECT cause, mode(process) AS commonest FROM {TRACED_TABLE} GROUP BY cause)
+            FROM {self._counted} JOIN (SELECT cause, mode(process) AS commonest FROM {self._counted} GROUP BY cause)
             USING (cause) GROUP BY cause"""
         )
         return {cause: (count, slowest or 0, process or "", where) for cause, count, slowest, process, where in rows}

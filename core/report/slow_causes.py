@@ -86,12 +86,13 @@ class SlowCauses:
     """The causes, largest share first."""
 
 
-def read_slow_causes(session: Session) -> SlowCauses | None:
+def read_slow_causes(session: Session, after_cycle: int = 0) -> SlowCauses | None:
     """Rank the causes in a session's recording; return None if it predates tracing. Raises RecordingError."""
     with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         table, remedies = recording.traced, _SWARM_REMEDIES if recording.tree.is_swarm else _REMEDIES
         if not table.exists():
             return None
+        table.count_after(after_cycle)
         totals, excess, main = table.totals(), table.excess_ms(), table.main_causes()
         traces = table.read([slowest for _, slowest, _, _ in main.values()])
     excess = {cause: ms for cause, ms in excess.items() if ms > 0}

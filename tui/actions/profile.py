@@ -1,10 +1,10 @@
-"""`e`: takes a profile snapshot of the leader, under the current toggles or under both settings of an experiment."""
+"""What is profiled: `e` takes a profile snapshot, and `L` chooses a profiled program's cycle."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +14,9 @@ from textual.widgets import Input
 from core.client.profile_snapshot import INDEX_FILE, PairDiff
 from core.client.slow_cycle_trace import SLOW_CYCLES_FILE
 from core.model.toggles import OwnSwitch, Toggles, in_words
+from core.runtime.session import SessionError
 from core.tracing.stacks import flame
+from tui.dialogs.cycle import CycleDialog
 from tui.flame_graph import flame_graph
 from tui.messages import ProfileFailed, ProfileWritten
 from tui.monitor_base import MonitorBase, said_of
@@ -25,6 +27,30 @@ PROFILE_S = 2.0
 
 
 class ProfileActions(MonitorBase):
+    def action_choose_cycle(self) -> None:
+        from core.profiling.monitors.source import ProgramSource
+
+        source = self._client
+        if not isinstance(source, ProgramSource) or not source.may_control:
+            self._say("the cycle can be chosen only while the program runs, and not in a read-only monitor")
+        elif self._experiments.running is not None:
+            self._say("cannot change the cycle during an experiment: press a to stop it")
+        elif not any(each.repeats for each in source.program.candidates):
+            self._say("no candidates: --cycle has named the cycle, or nothing has repeated yet")
+        else:
+            self._choose_cycle(CycleDialog(source.program), source.choose_cycle)
+
+    @work(group="cycle", exit_on_error=False)
+    async def _choose_cycle(self, dialog: CycleDialog, choose: Callable[[str], Awaitable[None]]) -> None:
+        name = await self.push_screen_wait(dialog)
+        if name is not None:
+            try:
+                await choose(name)
+            except SessionError as error:
+                self._say(f"the cycle was not changed: {error}")
+            else:
+                self._say(f"{name} is the cycle from its next pass on")
+
     def action_export(self) -> None:
         if not self._live.started:
             self._say("nothing to profile: no cycle has run yet")

@@ -116,7 +116,7 @@ def _say_goodbye(session: Session, last: tuple[SwarmSnapshot, bool], console: Co
     snapshot, was_stopped = last
     program = snapshot.program
     assert program is not None
-    was_interrupted = was_stopped or 0 < cycles_max <= snapshot.cycles_total
+    was_interrupted = was_stopped or 0 < cycles_max <= snapshot.cycles_total - program.former_cycles
     code = final_code(program.exit_code or 0, was_interrupted=was_interrupted, errors=program.errors)
     with contextlib.suppress(OSError):  # The terminal may be closed.
         has_failed = bool(program.exit_code) and not was_interrupted

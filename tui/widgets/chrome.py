@@ -295,6 +295,8 @@ class KeyBar(Panel):
             keys += self._cycle_keys()
         elif mode.started and not mode.read_only and view.snapshot.program is None:
             keys.append(("T", "tour", "app.guide"))
+        elif not mode.read_only and view.snapshot.program is not None and view.snapshot.program.chosen:
+            keys.append(("L", "other cycle", "app.choose_cycle"))
         if mode.next_tab:
             keys.append(("tab", mode.next_tab, "app.next_tab"))
         has_room = mode.screen != "cycle" or width >= WIDE_CELLS

@@ -98,7 +98,7 @@ def _report_on_program(session: Session, arguments: argparse.Namespace, console:
     report = make_program_report(session, toggles_of(arguments.toggles))
     about = f"{len(report.cycles):,} cycles of {report.session}"
     plots = partial(draw_program, report, short_names(report))
-    slow = read_slow_causes(session)
+    slow = read_slow_causes(session, report.run.program.former_cycles)
     document = with_slow_causes(document_of(report), slow)
     return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
 

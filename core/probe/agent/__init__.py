@@ -7,14 +7,20 @@ first line runs. While nobody listens, all code is restored and the probe retrie
 `spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
 `lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `outside`,
 `overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/probe/entry.py` loads
-`attached` instead.
+`attached` instead. Without a named cycle, `candidates` and `loops` find what could be one, and `chosen` times it.
+`carriers` follows work to other threads and processes.
 `watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`
 and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.
 """
 
-# Programs hold copies of `core/probe/probe.py` from any release, which take these names from `_tradetui_probe`.
-from .marks import cycle, span, switch
+from . import marks
 
-__all__ = ["cycle", "span", "switch"]
+
+def __getattr__(name: str) -> object:
+    """Supply the marks. Programs hold copies of `core/probe/probe.py` from any release, which take them from here."""
+    if name not in ("cycle", "span", "switch"):
+        raise AttributeError(name)
+    marks.imported.add(name)
+    return getattr(marks, name)

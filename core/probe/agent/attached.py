@@ -7,10 +7,10 @@ import os
 import sys
 from functools import partial
 
+from .carriers import CARRIERS, PROCESS_CARRIERS
 from .hooks import end_exchanges, hide_exchanges
 from .probe import FORK_WARNING, Probe, read_config
 from .recording import Recorder
-from .wrappers import CARRIERS, PROCESS_CARRIERS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class AttachedProbe(Probe):
         for hook in list(recorder.hooks.values()):
             hook.release()
         recorder.points.taken.clear()
-        recorder.on_first_cycle, recorder.watch = lambda hook, args: None, Recorder().watch
+        recorder.on_first_cycle, recorder.watch = lambda *_: None, Recorder().watch
 
     def apply(self, command: dict[str, Any]) -> None:
         if self.reporter is not None and command["type"] == "leave":

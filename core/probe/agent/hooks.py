@@ -160,14 +160,16 @@ class Hook:
         """A copy of the function that always has the original code."""
         self.clone.__kwdefaults__, self.clone.__qualname__ = function.__kwdefaults__, function.__qualname__
         self.call: Callable[..., Any] = self.clone
+        self.template: CodeType | None = None
+        """The code with a block; None if the hook uses a stub."""
 
     def use_block(self, template: CodeType, block: object) -> None:
         """`template` is the result of `with_block` for the function's code."""
-        self._replacement = with_object(template, BLOCK, block, self.code)
+        self.template, self._replacement = template, with_object(template, BLOCK, block, self.code)
 
     def use_stub(self, call: Callable[..., Any]) -> None:
         """A stub needs no source and can call another function instead, but it adds frames to the stack."""
-        self.call, self._replacement = call, _stub_code(self.code, self)
+        self.template, self.call, self._replacement = None, call, _stub_code(self.code, self)
 
     def release(self) -> None:
         self._replacement = self.code

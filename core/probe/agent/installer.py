@@ -10,15 +10,17 @@ from time import perf_counter_ns as now_ns
 from types import CodeType, FrameType, FunctionType
 
 from . import lookup
-from .hooks import COROUTINE, FOLDER, Hook, hide_frames
+from .carriers import CARRIERS, carry_greenlets
+from .hooks import FOLDER, Hook, hide_frames
 from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder
 from .rewriting import with_block
 from .spans import Role, Span, State
-from .wrappers import CARRIERS, StageBlock, carry_greenlets, wrapper_for
+from .wrappers import StageBlock, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
     from .lookup import Namespace
@@ -34,6 +36,7 @@ class Installer:
     def __init__(self, recorder: Recorder, config: dict[str, Any]) -> None:
         self._recorder = recorder
         self._config = config
+        self.finds_stages: bool = config["find"]
         self._frameworks: set[str] = set()
         self._patient_until = now_ns() + IMPORT_WAIT_NS[0]
         self.names_by_code: dict[int, str] = {}
@@ -75,14 +78,11 @@ class Installer:
 
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
         self._patient_until = now_ns() + IMPORT_WAIT_NS[1]
-        for span in list(self._recorder.spans.values()):
-            if span.role is Role.CANDIDATE:
-                self._recorder.untime(span, "a cycle has begun")
         self.resolve_all()
         watcher = getattr(sys.gettrace(), "__self__", None)
         if isinstance(watcher, _Watcher):
             watcher.stop()
-        if hook is not None and self._config["find"]:
+        if hook is not None and self.finds_stages:
             self._time_callees(hook.function, args)
         if "gevent" in sys.modules and not self._recorder.begun:
             self.undo.append(carry_greenlets(sys.modules["gevent"], self._recorder))
@@ -185,16 +185,15 @@ class Installer:
             if span.state is not State.TIMED:
                 span.reason, span.state = refusal, State.REFUSED
             return
-        # A plain decorator of a coroutine function returns at once, so the time is spent further inside.
-        function = next((layer for layer in layers if layer.__code__.co_flags & COROUTINE), layers[0])
+        function = lookup.timed_layer(layers)
         hook = recorder.hooks.get(function)
         if hook is None:
             inner = layers[-1].__code__
             hook = Hook(function, span)
             is_stage = span.role not in (Role.CYCLE, Role.INTERNAL) and not span.trials
-            if template := is_stage and self.may_rewrite and with_block(hook.code):
+            if template := is_stage and self.may_rewrite and with_block(hook.code, self.is_own(function)):
                 hook.use_block(template, StageBlock(hook, recorder))
-            elif span.role in (Role.FOUND, Role.CANDIDATE):  # Nobody has asked for the frames of a stub.
+            elif span.role is Role.FOUND:  # Nobody has asked for the frames of a stub.
                 span.reason, span.state = "it cannot be compiled again from its source", State.REMOVED
                 return
             else:
@@ -204,7 +203,7 @@ class Installer:
             span.file, span.line = inner.co_filename, inner.co_firstlineno
             self._forget_old_hooks(span)
             if span.role is Role.CYCLE:
-                self._note_framework(span)
+                self.note_framework(span)
         elif hook.span is not span:
             if not set(span.trials) <= set(hook.span.trials):
                 hook.span.trials += span.trials
@@ -218,7 +217,7 @@ class Installer:
         elif not span.recursion:
             hook.exchange(recorder.wants(span))
 
-    def _note_framework(self, cycle: Span) -> None:
+    def note_framework(self, cycle: Span) -> None:
         """Mark the cycle function's package as a framework if it is an installed package, or has configured stages."""
         package = cycle.name.partition(":")[0].partition(".")[0]
         named = self._config["spans"] + self._config["overrides"]
@@ -245,10 +244,25 @@ class Installer:
         if any(hooks[layer].span.state is State.TIMED for layer in layers if layer in hooks):
             return None
         span = self._recorder.span(name_of(layers[-1]), role)
-        if span is not None and (span.state is not State.REMOVED or span.role is Role.CANDIDATE):
-            span.role = role if span.role is Role.CANDIDATE else span.role
+        if span is not None and span.state is not State.REMOVED:
             self._install(span, target)
         return span
+
+    def pin(self, target: Any, block: Callable[[Hook, Recorder], StageBlock] | None) -> Hook | None:
+        """Give a function another block, which stays in place between bursts; None restores the block of a stage."""
+        if block is not None:
+            self.time(target, Role.FOUND)
+        hook = self._recorder.hooks.get(lookup.timed_layer(layers_of(target)))
+        if hook is not None and hook.template is not None:
+            hook.exchange(False)
+            hook.span.is_pinned = block is not None
+            hook.use_block(hook.template, (block or StageBlock)(hook, self._recorder))
+            hook.exchange(self._recorder.wants(hook.span))
+        return hook
+
+    def is_own(self, target: Any) -> bool:
+        function = layers_of(target)[-1]
+        return self.origin(function.__code__.co_filename, function.__globals__) == "own"
 
     def _time_callees(self, function: FunctionType, args: tuple[Any, ...]) -> None:
         """Guess from its code which functions the cycle calls, and time them, so that the first cycle has stages."""
@@ -258,7 +272,7 @@ class Installer:
             for target, owner in lookup.callees_of(inner, arguments):
                 layers = layers_of(target)
                 last = layers[-1]
-                is_own = self.origin(last.__code__.co_filename, last.__globals__) == "own" and last is not inner
+                is_own = self.is_own(target) and last is not inner
                 is_plain = "<" not in last.__qualname__ and not last.__name__.endswith("__")
                 if is_own and is_plain and not refusal_of(target, layers):
                     found[name_of(last)] = (target, owner)

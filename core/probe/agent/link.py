@@ -16,13 +16,15 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
               stacks: [inside a cycle, frames from the outermost, count, seen_ns, weight_ns];
               spots: [ns, innermost timed frame, its line or 0, the frame that it calls, if any]
     run       run_ns, start_up_ns, cycles_ns, rows, sampled_ns: see `core.profiling.messages.Run`
+    candidates  rows, sampled_ns, has_marks: see `core.profiling.messages.Candidates`
     evidence  cycles, readings, intervals, clock_ns: see `core.profiling.messages.Evidence`
     try       index, report
     notice    text
     exit
 
 The probe receives one JSON object per line, whose `type` is `switches` (mask), `sample` (seconds, extend),
-`time` (names seen in samples, role), `untime` (names, reason) or, if it is attached, `leave`.
+`time` (names seen in samples), `untime` (names, reason), `cycle` (a candidate's name or "", is_only) or,
+if it is attached, `leave`.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ from _struct import pack
 from time import perf_counter_ns as now_ns
 from time import time_ns
 
+from . import marks
 from .recording import Recorder
 from .sampler import Sampler
 from .spans import OUTSIDE, Cycle, Role, Span
@@ -129,7 +132,7 @@ class Reporter:
         self._switches = 0
         self._totals: tuple[int, ...] = ()
         self._was_open = False
-        self._run_due_ns = 0
+        self._run_due_ns = self._candidates_due_ns = 0
 
     def report(self, last: bool = False) -> None:
         """Queue everything that has not been sent yet.
@@ -173,6 +176,9 @@ class Reporter:
             self._frames, sampler.stacks, sampler.count, sampler.ns = len(sampler.rows), {}, 0, 0
         if recorder.clock.first_cycle_ns and (last or now > self._run_due_ns):
             self._put_run()
+        if sampler.candidates and (not recorder.begun or now > self._candidates_due_ns):
+            link.put("candidates", None, has_marks=bool(marks.imported), **sampler.candidates.report())
+            self._candidates_due_ns = now + RUN_INTERVAL_NS
         for index, trial in enumerate(recorder.trials):
             for report in trial.poll():
                 link.put("try", index=index, report=report)

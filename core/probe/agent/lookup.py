@@ -7,7 +7,7 @@ import sys
 from functools import lru_cache
 from types import CodeType, FunctionType, MethodType, ModuleType
 
-from .hooks import GENERATORS
+from .hooks import COROUTINE, GENERATORS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -67,6 +67,11 @@ def layers_of(target: Any) -> list[FunctionType]:
         else:
             break
     return layers
+
+
+def timed_layer(layers: list[FunctionType]) -> FunctionType:
+    """Return the layer to time. A plain decorator of a coroutine function returns at once, so it is passed over."""
+    return next((layer for layer in layers if layer.__code__.co_flags & COROUTINE), layers[0])
 
 
 def _cells(function: FunctionType) -> Namespace:

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 recorder = Recorder()
 """The process's recorder. It is global because the marks take no recorder argument; other modules are passed it."""
+imported: set[str] = set()
+"""The marks that the program has imported."""
 
 
 class Mark:
@@ -109,11 +111,12 @@ class _CycleMark(Mark):
     def __enter__(self) -> None:
         if not recorder.active and not recorder.is_dormant:
             return
-        if recorder.in_cycle():
+        if recorder.in_cycle() or self._span.role is not Role.CYCLE:
             self._enter_again()
         else:
             frame = sys._getframe(1)
-            recorder.begin(self._span, bool(frame.f_code.co_flags & (COROUTINE | ASYNC_GENERATOR))).cycle.frame = frame
+            call = recorder.begin(self._span, bool(frame.f_code.co_flags & (COROUTINE | ASYNC_GENERATOR)))
+            call.cycle.frame_id = id(frame)
 
 
 class Switch:

@@ -35,7 +35,10 @@ class Outside:
         self._totals: dict[tuple[Activity, str, str], list[float]] = {}
         self._read_ns = 0
         self._cpu_ns: dict[int, int] = {}
-        self._shares: dict[int, float] = {}
+        self.shares: dict[int, float] = {}
+
+    def start_over(self) -> None:
+        self.loop, self._totals = set(), {}
 
     def read_clocks(self, threads: Iterable[int], logs: dict[int, ThreadLog]) -> None:
         """Note the share of a processor that each thread has used since the last call. Only Linux reports it."""
@@ -43,7 +46,7 @@ class Outside:
         natives = {key: getattr(logs.get(key) or known.get(key), "native_id", None) for key in threads}
         self._read_ns, self._cpu_ns = now_ns(), {key: _cpu_ns(native) for key, native in natives.items() if native}
         used = {key: ns - before[key] for key, ns in self._cpu_ns.items() if 0 <= before.get(key, -1) <= ns}
-        self._shares = {key: min(ns / (self._read_ns - start), 1.0) for key, ns in used.items()}
+        self.shares = {key: min(ns / (self._read_ns - start), 1.0) for key, ns in used.items()}
 
     def add(self, stacks: dict[int, tuple[int, ...]], thread: int, is_running: bool, in_cycle: bool, ns: int) -> None:
         """Count one sample, with the `stacks` that work for no cycle.
@@ -51,7 +54,7 @@ class Outside:
         `thread` runs the cycles, and `is_running` says that it was interrupted while it computed.
         """
         free_ns, stack = 0.0 if in_cycle else ns, stacks.get(thread, ())
-        share = self._shares.get(thread, float(is_running))
+        share = self.shares.get(thread, float(is_running))
         is_own, names = self._names(stack)
         # Without a function of its own, the loop computes only if it was interrupted or is inside a library.
         is_library = bool(stack) and self._frames[stack[-1]][3] in ("library", "framework")
@@ -59,7 +62,7 @@ class Outside:
             self._count(Activity.HANDLER, names, free_ns, ns - free_ns, ns * (is_running or share))
             free_ns = 0
         for other, stack in stacks.items():
-            if other != thread and (busy_ns := ns * self._shares.get(other, 0.0)) and not self.loop.issuperset(stack):
+            if other != thread and (busy_ns := ns * self.shares.get(other, 0.0)) and not self.loop.issuperset(stack):
                 alone_ns = min(busy_ns, free_ns)
                 self._count(Activity.THREAD, self._names(stack)[1], alone_ns, busy_ns - alone_ns, busy_ns)
                 free_ns -= alone_ns

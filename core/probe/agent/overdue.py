@@ -61,11 +61,11 @@ class OverdueSampler:
                 for each in [each for each in list(recorder.open) if each.thread == log.id][:CYCLES_MAX]:
                     self._sample_task(log, top, each)
             elif top is not None:
-                watch.sample(log, callers(top, cycle.frame if cycle is not None else None))
+                watch.sample(log, callers(top, cycle.frame_id if cycle is not None else 0))
 
     def _sample_task(self, log: ThreadLog, top: FrameType | None, cycle: Cycle) -> None:
         """Sample a cycle that is a coroutine. A task belongs to the cycle only if the cycle awaits it."""
-        tasks, frames = awaited_tasks(cycle.task), callers(top, cycle.frame)
+        tasks, frames = awaited_tasks(cycle.task), callers(top, cycle.frame_id)
         running = sys.modules["asyncio"].current_task(cycle.task.get_loop())
         if running in tasks:
             self._watch.sample(log, frames, None, "", cycle.number)

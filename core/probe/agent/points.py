@@ -17,28 +17,33 @@ from .stacks import stack_from
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
-    from types import FrameType
+    from types import CodeType, FrameType
+    from typing import Any
+
+    Place = tuple[CodeType, dict[str, Any], int]
 
 NEVER_NS = 1 << 62
 
-Chain = namedtuple("Chain", "places spans is_inside")
+Chain = namedtuple("Chain", "places spans is_inside whole awaits_work", defaults=[False])
 """The stack of a thread or task. It holds no frame, which would keep the program's variables alive.
 
 `places` are the code, globals and line of each frame, outermost first. If the stack works for a cycle (`is_inside`), it
-begins at the cycle's frame, or continues `spans`: the cycle and the stages that handed the work over.
+begins at the cycle's frame, or continues `spans`: the cycle and the stages that handed the work over. `whole` has
+the places of all frames. A task `awaits_work` if it waits for other tasks or for a thread.
 """
 
 
 def chain_of(frames: list[FrameType], cycles: Collection[Cycle], call: Call | None) -> Chain:
     """Describe `frames`, outermost first. `call` is the call for which they work, if they are not the cycle's own."""
-    marked = [cycle.frame for cycle in cycles]
+    marked = {cycle.frame_id: cycle.stand_in for cycle in cycles}
     places = [(frame.f_code, frame.f_globals, frame.f_lineno or 0) for frame in frames]
     for index, frame in enumerate(frames):
-        if frame in marked or places[index][0].co_name == "whole_cycle":
-            return Chain(places[index:], (), True)
+        if id(frame) in marked or places[index][0].co_name == "whole_cycle":
+            code, namespace, line = places[index]
+            return Chain([(marked.get(id(frame)) or code, namespace, line), *places[index + 1 :]], (), True, places)
     if call is not None and call.cycle.is_open:
-        return Chain(places, (call.cycle.span, *call.node.path), True)
-    return Chain(places, (), False)
+        return Chain(places, (call.cycle.span, *call.node.path), True, places[:])
+    return Chain(places, (), False, places[:])
 
 
 class Points:
@@ -68,12 +73,12 @@ class Points:
             self.due_ns = self.next_ns
         return claimed_ns
 
-    def take(self, depth: int) -> None:
+    def take(self, depth: int, knows_line: bool = False) -> None:
         """Sample the calling thread's stack without its innermost `depth` frames, not counting this method's."""
         frames = stack_from(sys._getframe(1))[depth:]
         chain = chain_of(frames[::-1], list(self._cycles), get_call())
-        # The sample fell due on some earlier line of the innermost function.
-        chain.places[-1:] = [(code, namespace, 0) for code, namespace, _ in chain.places[-1:]]
+        if not knows_line:  # The sample fell due on some earlier line of the innermost function.
+            chain.places[-1:] = [(code, namespace, 0) for code, namespace, _ in chain.places[-1:]]
         self.add(chain)
 
     def add(self, chain: Chain) -> None:

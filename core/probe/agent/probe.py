@@ -13,6 +13,9 @@ from time import sleep, thread_time_ns
 from types import ModuleType
 
 from . import marks
+from .candidates import Candidates
+from .carriers import CHILD_VARIABLE, with_probe
+from .chosen import ChosenCycle
 from .hooks import FOLDER, Hook, hide_exchanges
 from .installer import Installer
 from .link import Link, Reporter
@@ -21,10 +24,9 @@ from .points import NEVER_NS
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
-from .spans import Role
-from .stacks import stack_from
+from .spans import Role, Span
+from .stacks import stack_from, top_frames
 from .watch import TICK_S
-from .wrappers import CHILD_VARIABLE, with_probe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,6 +37,9 @@ RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
 COMPUTING_WAKES = 4
 """The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes."""
+CHILD_WAIT_S = 0.3
+"""Without a named cycle, a child that has lived this long may be the bot, unless its stack has one of `_HELPERS`."""
+_HELPERS = {"multiprocessing.pool", "concurrent.futures.process", "subprocess"}
 FORK_WARNING = r"This process \(pid=\d+\) is multi-threaded"
 FREE_THREADED = (
     "the program was not started: its stacks cannot be sampled safely without the interpreter lock; "
@@ -51,6 +56,7 @@ class Probe:
         self.sampler = Sampler(recorder, self.installer)
         self.overdue = OverdueSampler(recorder, self.installer)
         self.scouts = Scouts(recorder, self.installer)
+        self.chosen = ChosenCycle(recorder, self.installer)
         self.forced_wakes = 0
         self.reporter: Reporter | None = None
         self.lock = _thread.allocate_lock()
@@ -71,25 +77,61 @@ class Probe:
         self.recorder.is_dormant = is_child
         if not is_child:
             self.wake()
+        self.wake_child_later()
         self.installer.resolve_all()
         self.installer.watch_imports(main_module)
         self.watch_exits()
 
+    def wake_child_later(self) -> None:
+        def wait(thread: int) -> None:
+            _block_signals()
+            while self.recorder.is_dormant:
+                sleep(CHILD_WAIT_S)
+                stack = [
+                    (each.f_globals.get("__name__"), each.f_code.co_name)
+                    for each in stack_from(top_frames().get(thread))
+                ]
+                is_server = ("multiprocessing.forkserver", "main") in stack and (
+                    "multiprocessing.spawn",
+                    "_main",
+                ) not in stack
+                if is_server or _HELPERS & dict(stack).keys():
+                    return
+                # A spawned process shows only after its imports whether it is a pool's worker.
+                if "multiprocessing.spawn" not in dict(stack) or "multiprocessing.process" in dict(stack):
+                    self.wake_if_dormant()
+
+        modules = {each.f_globals.get("__name__") for each in stack_from(sys._getframe())}
+        if self.recorder.is_dormant and self.config["chooses"] and not _HELPERS & modules:
+            self.recorder.watch.thread()
+            _thread.start_new_thread(self.recorder.guarded, (wait, _thread.get_ident()))
+
+    def wake_if_dormant(self) -> None:
+        was_dormant, self.recorder.is_dormant = self.recorder.is_dormant, False
+        if was_dormant and self.recorder.pid:
+            self.wake()
+
     def wake(self) -> None:
-        self.recorder.is_dormant = False
+        self.recorder.watch.thread()  # Samples need the thread's clock, even if `threading` is never imported.
         if self.config["tries"] and self.trial_module is None:
             self.trial_module = _load_package("_tradetui_trial", self.config["trial_file"])
         self.connect()
         _thread.start_new_thread(self.run, ())
 
-    def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
-        if self.recorder.is_dormant:
-            self.wake()
-        if hook is not None and self.config["find"]:
+    def before_first_cycle(self, span: Span, hook: Hook | None, args: tuple[Any, ...]) -> None:
+        self.wake_if_dormant()
+        if self.chosen.span not in (None, span):  # A recipe or a mark is better than a guess.
+            self.choose("", False)
+        if (hook is not None or self.chosen.passes) and self.config["find"]:
             self.sampler.begin_seeding()
         self.scouts.search_soon()
         self.sampler.note_loop()
         self.installer.before_first_cycle(hook, args)
+
+    def choose(self, name: str, is_only: bool) -> None:
+        self.sampler.outside.start_over()
+        self.recorder.start_over()
+        self.chosen.choose(self.sampler.candidates.by_name.get(name) if self.sampler.candidates else None, is_only)
 
     def watch_exits(self) -> None:
         exit_now, execve = os._exit, os.execve
@@ -118,7 +160,12 @@ class Probe:
 
     def before_fork(self) -> None:
         # Python 3.12 warns of forking with threads, and would count the probe's.
-        if sys.version_info >= (3, 12) and self.recorder.pid and not self.recorder.is_dormant and _thread._count() <= 1:
+        if (
+            sys.version_info >= (3, 12)
+            and self.recorder.pid
+            and _thread._count() <= 1
+            and (self.config["chooses"] or not self.recorder.is_dormant)
+        ):
             import warnings
 
             warnings.filterwarnings("ignore", FORK_WARNING, DeprecationWarning)
@@ -130,6 +177,7 @@ class Probe:
         recorder.pid, self.lock = os.getpid() * recorder.is_dormant, _thread.allocate_lock()
         recorder.watch.forget_watchdog()
         self.disconnect()
+        recorder.guarded(self.wake_child_later)
 
     def connect(self) -> None:
         try:
@@ -138,6 +186,8 @@ class Probe:
             return
         options = [self.config[name] for name in ("tolerance", "try_calls", "limits_delay")]
         self.recorder.trials = [self.trial_module.Trial(*names, *options) for names in self.config["tries"]]
+        if self.config["chooses"]:
+            self.sampler.candidates = Candidates(self.recorder, self.scouts, self.sampler.function_at)
         self.reporter = Reporter(link, self.recorder, self.sampler)
         self.recorder.active, self.recorder.rest = True, 0
         self.recorder.set_timing(True)
@@ -146,6 +196,8 @@ class Probe:
     def disconnect(self) -> None:
         """Restore the program's code and turn all switches off."""
         reporter, self.reporter, self.recorder.active, self.recorder.switches = self.reporter, None, False, 0
+        if self.chosen.span is not None:
+            self.chosen.choose(None)
         self.recorder.set_timing(False)
         self.recorder.watch.time_collections(False)
         self.recorder.points.next_ns = self.recorder.points.due_ns = NEVER_NS
@@ -185,8 +237,8 @@ class Probe:
     # The probe's thread
 
     def run(self) -> None:
-        recorder, signal = self.recorder, __import__("_signal")
-        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the program's threads.
+        recorder = self.recorder
+        _block_signals()
         sent_at = retried_at = now_ns()
         pause_s = FINE_SAMPLE_S
         while recorder.pid:
@@ -211,6 +263,8 @@ class Probe:
                     sent_at = now
                     if not recorder.begun:
                         recorder.guarded(self.installer.time_cycle_overrides)
+                    if passes := self.chosen.passes:
+                        recorder.guarded(passes.drop_left)
                     recorder.guarded(self.send)
                 recorder.end_overdue_rest(now)
                 if recorder.active:
@@ -266,11 +320,21 @@ class Probe:
         elif kind == "sample":
             earliest = self.sampler.fine_until if command.get("extend") else 0
             self.sampler.fine_until = max(now_ns() + int(command["seconds"] * 1e9), earliest)
+        elif kind == "cycle" and command["name"]:
+            self.choose(command["name"], command["is_only"])
+        elif kind == "cycle":
+            self.chosen.choose(None)
         for name in command.get("names", ()):
             if kind == "untime" and name in recorder.spans:
                 recorder.untime(recorder.spans[name], command["reason"])
-            elif kind == "time" and name in targets and (command["role"] == Role.FOUND or not recorder.begun):
-                self.installer.time(targets[name], Role(command["role"]))
+            elif kind == "time" and name in targets:
+                self.installer.time(targets[name], Role.FOUND)
+
+
+def _block_signals() -> None:
+    """Keep signals from the calling thread, because they must wake the program's threads."""
+    signal = __import__("_signal")
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
 
 
 def _load_package(name: str, path: str) -> Any:
@@ -294,6 +358,7 @@ class _Importer:
     def exec_module(self, module: ModuleType) -> None:
         if module.__name__ == "tradetui.probe":
             vars(module).update(cycle=marks.cycle, span=marks.span, switch=marks.switch)
+            marks.imported.add("cycle")
 
 
 def read_config() -> Any:

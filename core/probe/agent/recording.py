@@ -79,7 +79,7 @@ class Recorder:
         """Whether spans are being timed: the probe is connected, and the loop is not between two bursts."""
         self.spans: dict[str, Span] = {}
         self.hooks: dict[FunctionType, Hook] = {}
-        self.on_first_cycle: Callable[[Hook | None, tuple[Any, ...]], None] = lambda hook, args: None
+        self.on_first_cycle: Callable[[Span, Hook | None, tuple[Any, ...]], None] = lambda *_: None
         self.nodes = [ROOT]
         self.open: set[Cycle] = set()
         self.points = Points(self.open)
@@ -129,6 +129,8 @@ class Recorder:
 
     def wants(self, span: Span) -> bool:
         """Return whether the span's functions should be instrumented at the moment."""
+        if span.is_pinned:
+            return self.active
         always = span.role in (Role.CYCLE, Role.INTERNAL) or bool(span.trials)
         is_awaited = self.is_dormant and span.role is Role.CYCLE
         return span.state is State.TIMED and (is_awaited or (self.active if always else self.timing))
@@ -139,7 +141,7 @@ class Recorder:
             hook.exchange(self.wants(hook.span))
 
     def untime(self, span: Span, reason: str) -> None:
-        if span.role in (Role.FOUND, Role.CANDIDATE) and span.state is State.TIMED:
+        if span.role is Role.FOUND and span.state is State.TIMED:
             span.reason, span.state = reason, State.REMOVED
             self.set_timing(self.timing)
 
@@ -238,11 +240,12 @@ class Recorder:
         if not span.has_cycled:
             span.has_cycled = True
             self.clock.period_ns = self.clock.period_ns or now_ns()
-            self.guarded(self.on_first_cycle, hook, args)
+            self.guarded(self.on_first_cycle, span, hook, args)
         if now_ns() >= self.points.due_ns:
             self.points.take(2 if hook else 1)
         cycle = Cycle(span)
         self.begun += 1
+        span.calls += 1
         cycle.number, cycle.switches, cycle.thread, cycle.is_open = self.begun, self.switches, thread_id(), True
         cycle.task = _task() if is_async else None
         call = Call(get_call(), cycle, ROOT, span, cycle.thread)
@@ -257,7 +260,7 @@ class Recorder:
             self.rest -= 1
         else:
             cycle.is_timed, cycle.room = True, 3 * INTERVALS_MAX
-            if not self.timing:
+            if not self.timing and span.role is Role.CYCLE:
                 self.set_timing(True)
             log, watched, now = self.watch.thread(), self.watched, now_ns()
             queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read()
@@ -274,16 +277,18 @@ class Recorder:
     def end(self, call: Call) -> None:
         cycle = call.cycle
         cycle.end = end = now_ns()
-        cycle.is_open, cycle.room, cycle.frame, cycle.task, cycle.waiter = False, 0, None, None, None
+        was_open, cycle.is_open, cycle.room, cycle.task, cycle.waiter = cycle.is_open, False, 0, None, None
         if get_call() is call or call in _open_calls():
             set_call(call.previous or OUTSIDE)
         call.previous = None
         cycle.running.discard(call)
+        if not was_open:
+            return
         self.open.discard(cycle)
         if not self.open:
             self.clock.covered_ns += end - self.clock.opened_ns
         if end >= self.points.due_ns:
-            self.points.add(Chain([], (cycle.span,), True))
+            self.points.add(Chain([], (cycle.span,), True, []))
         wall_ns = end - cycle.start
         if not cycle.is_timed:
             self.skipped += 1
@@ -320,6 +325,17 @@ class Recorder:
             self._plan_rest(end)
         if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
             self.set_timing(False)
+
+    def drop(self, cycle: Cycle) -> None:
+        """Close an open cycle without reporting it."""
+        was_open, cycle.is_open, cycle.room = cycle.is_open, False, 0
+        self.open.discard(cycle)
+        self.begun -= was_open and cycle.number == self.begun
+
+    def start_over(self) -> None:
+        """Count the run so far as start-up, and time the next cycles without a rest, because the cycle has changed."""
+        clock, self.rest, self._burst = self.clock, 0, FIRST_CYCLES
+        clock.first_cycle_ns, clock.covered_ns, clock.period_ns, clock.period_first = 0, -self.skipped_ns, 0, self.begun
 
     def watch_skipped(self, number: int, start: int, end: int, switches: int) -> None:
         """Report a long cycle between two bursts. Its stages were not timed, but its cause can still be found."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import _ast
 import _warnings
+import os
 import re
 import sys
 from functools import lru_cache, partial
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 BLOCK = "<tradetui block>"
 """The constant that stands for the object whose `enter()` returns the block's context manager."""
 _FILE = "<tradetui source>"
+_NO_SOURCE = (OSError, SyntaxError, ValueError, IndexError, RecursionError)
 _FUTURE_ANNOTATIONS = 0x1000000
 _HEADER = r"([ \t]*)(?:async +)?(def|class|if|elif|else|try|except|finally|with|for|while)\b *(\w*)"
 _DEFINITIONS = r"(?m)^(?:def|class|async) .*\n(?:[ \t#)].*\n|\n)*"
@@ -33,6 +35,8 @@ def _read(path: str) -> tuple[list[str], str]:
 
     From Python 3.11 on, a call of a method compiles differently if its object's name is imported.
     """
+    if not os.path.isfile(path):  # Reading a pipe, such as /dev/stdin, would take the program's input.
+        raise FileNotFoundError(path)
     with open(path, encoding="utf-8", errors="replace") as file:
         text = file.read().lstrip("\ufeff")
     imports = re.sub("#.*", "", "\n,".join(re.findall(_IMPORTS, re.sub(_DEFINITIONS, "", text))))
@@ -80,6 +84,31 @@ def _compile(source: Any, code: CodeType, flags: int = 0) -> Any:
             filters.remove(quiet)
 
 
+def statements_of(code: CodeType) -> list[Any]:
+    """Return the syntax trees of the statements of a function or module; none if its source is missing."""
+    try:
+        if code.co_name == "<module>":
+            return list(_compile("\n".join(_read(code.co_filename)[0]), code, _ast.PyCF_ONLY_AST).body)
+        return list(_definition_in(_compile(_source_of(code), code, _ast.PyCF_ONLY_AST), code).body)
+    except _NO_SOURCE:
+        return []
+
+
+def line_of(code: CodeType, line: int) -> str:
+    try:
+        return _read(code.co_filename)[0][line - 1]
+    except _NO_SOURCE:
+        return ""
+
+
+def _definition_in(tree: Any, code: CodeType) -> Any:
+    while getattr(tree, "lineno", 0) < code.co_firstlineno:
+        tree = tree.body[0]
+    if getattr(tree, "name", "") != code.co_name:
+        raise ValueError("another function is defined there")
+    return tree
+
+
 def _counterpart(tree: Any, code: CodeType) -> CodeType:
     found = [_compile(tree, code)]
     for each in found:
@@ -88,20 +117,46 @@ def _counterpart(tree: Any, code: CodeType) -> CodeType:
     return result
 
 
-def with_block(code: CodeType) -> CodeType | None:
+def _checkpoint(line: int, *values: Any) -> Any:
+    """Return the expression `BLOCK.passed(*values)` on `line`."""
+    at: Any = {"lineno": line, "end_lineno": line, "col_offset": 0, "end_col_offset": 0}
+    return _ast.Call(_ast.Attribute(_ast.Constant(BLOCK, **at), "passed", _ast.Load(), **at), [*values], [], **at)
+
+
+def _with_checkpoints(body: list[Any]) -> list[Any]:
+    """Return `body` with a checkpoint after each statement that may take long. Loops get none inside, for speed."""
+    result = []
+    for each in body:
+        result.append(each)
+        is_trivial = isinstance(getattr(each, "value", None), (_ast.Constant, _ast.Name, type(None)))
+        if isinstance(each, (_ast.If, _ast.Try, _ast.With, _ast.AsyncWith)):
+            for field in {"body", "orelse", "finalbody"}.intersection(each._fields):
+                setattr(each, field, _with_checkpoints(getattr(each, field)))
+            if isinstance(each, _ast.If):
+                each.body[:0], each.orelse[:0] = [_statement(each.lineno)], [_statement(each.lineno)]
+        elif isinstance(each, _ast.Return):
+            each.value = each.value if is_trivial else _checkpoint(each.lineno, each.value)
+        elif isinstance(each, (_ast.For, _ast.While)) or not is_trivial:
+            result.append(_statement(each.lineno))
+    return result
+
+
+def _statement(line: int) -> Any:
+    return _ast.Expr(_checkpoint(line), lineno=line, end_lineno=line, col_offset=0, end_col_offset=0)
+
+
+def with_block(code: CodeType, has_checkpoints: bool = False) -> CodeType | None:
     """Return `code` with its body inside `with BLOCK.enter():`; None if its source is missing or does not match."""
     try:
-        definition = tree = _compile(_source_of(code), code, _ast.PyCF_ONLY_AST)
+        tree = _compile(_source_of(code), code, _ast.PyCF_ONLY_AST)
         if _counterpart(tree, code) != code:
             return None
-        while getattr(definition, "lineno", 0) < code.co_firstlineno:
-            definition = definition.body[0]
-        if getattr(definition, "name", "") != code.co_name:
-            return None
+        definition = _definition_in(tree, code)
         block = _compile("\n" * (definition.lineno - 1) + f"with {BLOCK!r}.enter(): 0", code, _ast.PyCF_ONLY_AST)
-        block.body[0].body, definition.body = definition.body, block.body
+        block.body[0].body = _with_checkpoints(definition.body) if has_checkpoints else definition.body
+        definition.body = block.body
         result = _counterpart(tree, code)
-    except (OSError, SyntaxError, ValueError, IndexError, RecursionError):
+    except _NO_SOURCE:
         return None
     # Inner functions keep their own code objects.
     inner = {each: each for each in code.co_consts if type(each) is CodeType}

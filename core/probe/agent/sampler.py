@@ -7,6 +7,7 @@ from _thread import get_ident as thread_id
 from time import perf_counter_ns as now_ns
 from types import CodeType
 
+from .candidates import Candidates
 from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_names, name_of, refusal_of
@@ -14,7 +15,7 @@ from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
 from .spans import CURRENT_CALL, Cycle, Role, State
-from .stacks import attribute, stack_from, top_frames
+from .stacks import attribute, awaiting_frames, stack_from, top_frames
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
     from typing import Any
 
     from .lookup import Namespace
+    from .points import Place
 
-    Place = tuple[CodeType, Namespace, int]
     Stack = tuple[bool, tuple[int, ...], bool, tuple[int, ...]]
     """Whether the stack works for a cycle, its indices into `Sampler.rows`, whether it is busy, and its `_spot`."""
 
@@ -63,6 +64,9 @@ class Sampler:
         self.seeding_until = 0
         self.outside = Outside(self.rows)
         self._loop_places: list[Place] = []
+        self.candidates: Candidates | None = None
+        """None if a flag has named the cycle."""
+        self._tasks: list[Chain] = []
 
     def note_loop(self) -> None:
         """Remember the callers of a cycle that is about to begin in this thread."""
@@ -98,6 +102,7 @@ class Sampler:
         if not elapsed_ns and not points.taken:
             return
         chains, tasks = self._chains(bool(elapsed_ns))
+        self._tasks = tasks if elapsed_ns else self._tasks
         in_cycle, cycle_thread = bool(recorder.open or recorder.resting_thread), recorder.watched.last_thread
         current = {thread: self._stack(chain) for thread, chain in chains.items()}
         outside.read_clocks(chains, recorder.watch.threads)
@@ -114,8 +119,30 @@ class Sampler:
         for _ in range(len(points.taken)):
             ns, thread, chain, at, is_open = points.taken.popleft()
             count({**current, thread: self._stack(chain, True)}, [], ns, at, is_open, thread == cycle_thread)
+            self._count_candidates({**chains, thread: chain}, ns, thread)
         if elapsed_ns:
             count(current, [self._stack(chain, False) for chain in tasks], elapsed_ns, now, in_cycle, is_forced)
+            self._count_candidates(chains, elapsed_ns, 0)
+
+    def _count_candidates(self, chains: dict[int, Chain], ns: int, running_thread: int) -> None:
+        if self.candidates is None:
+            return
+        shares = {**self.outside.shares, running_thread: 1.0} if running_thread else self.outside.shares
+        # The main thread and tasks may be waiting for work that they have handed over.
+        whole = min(sum(shares.values()), 1.0)
+        main = getattr(getattr(sys.modules.get("threading"), "_main_thread", None), "ident", None)
+        stacks = [(each.whole, whole if key == main else shares.get(key, 0.0)) for key, each in chains.items()]
+        self.candidates.add(stacks + [(each.whole, whole * each.awaits_work) for each in self._tasks], ns)
+
+    def function_at(self, place: Place) -> tuple[str, str, Any]:
+        """Return a frame's name, its origin ("" for the probe), and its function if that can be timed."""
+        code, namespace, _ = place
+        index = (self.by_code.get(id(code)) or self._describe(code, namespace))[1]
+        if index < 0:
+            return "", "", None
+        name, _, _, origin, is_timeable, _ = self.rows[index]
+        is_unknown = name not in self.targets and (is_timeable or origin == "stdlib")
+        return name, origin, self.targets.get(self._timeable(original_of(code), namespace) if is_unknown else name)
 
     def _count(self, stacks: list[Stack], elapsed_ns: int) -> None:
         """Add one sample, which has a stack for each thread and waiting asyncio task."""
@@ -160,10 +187,12 @@ class Sampler:
         for thread, top in tops.items():
             frames = stack_from(top)[::-1]
             chains[thread] = chain_of(frames, cycles, recorder.workers.get(thread))
-            for each in () if recorder.begun else frames[:12]:
-                if each.f_globals.get("__package__") == "asyncio" and each.f_code.co_name == "run":
+            for each in frames[:20] if self.candidates else ():
+                name = each.f_code.co_name
+                if name in ("run", "run_forever") and each.f_globals.get("__package__") == "asyncio":
                     names = attribute(each, "f_locals")
-                    loops.add(names.get("loop") or getattr(names.get("self"), "_loop", None))
+                    owner = names.get("self")
+                    loops.add(owner if name == "run_forever" else names.get("loop") or getattr(owner, "_loop", None))
         return chains, [each for loop in loops - {None} if with_tasks for each in self._waiting_tasks(loop, cycles)]
 
     def _stack(self, chain: Chain, is_busy: bool | None = None) -> Stack:
@@ -192,17 +221,18 @@ class Sampler:
 
     def _waiting_tasks(self, loop: Any, cycles: list[Cycle]) -> Iterator[Chain]:
         for task in list(sys.modules["asyncio"].all_tasks(loop))[:TASKS_MAX]:
-            frames, awaited = [], task.get_coro()
-            if getattr(awaited, "cr_running", True):
+            if getattr(task.get_coro(), "cr_running", True):
                 continue
-            while (frame := attribute(awaited, "cr_frame")) is not None:
-                frames.append(frame)
-                awaited = awaited.cr_await
+            frames = awaiting_frames(task.get_coro())
             # Before Python 3.12, a task's context can be reached only through the future that it waits for.
-            callbacks = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
+            waiter = getattr(task, "_fut_waiter", None)
+            callbacks = getattr(waiter, "_callbacks", None) or ()
             contexts = [context for callback, context in callbacks if getattr(callback, "__self__", None) is task]
             context = task.get_context() if hasattr(task, "get_context") else contexts[0] if contexts else {}
-            yield chain_of(frames, cycles, context.get(CURRENT_CALL))
+            awaits_work = type(waiter).__name__ in ("_GatheringFuture", "Task") or any(
+                each.f_code.co_name in ("to_thread", "_wait", "__aexit__") for each in frames[-2:]
+            )
+            yield chain_of(frames, cycles, context.get(CURRENT_CALL))._replace(awaits_work=awaits_work)
 
     def _indices(self, places: list[Place], below_stdlib: bool) -> tuple[int, ...]:
         indices: list[int] = []

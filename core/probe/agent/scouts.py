@@ -9,7 +9,7 @@ from types import FunctionType
 
 from .hooks import GENERATORS, exchange_code, running_code, with_object
 from .installer import Installer
-from .lookup import layers_of, members_of, vars_of
+from .lookup import layers_of, members_of, timed_layer, vars_of
 from .points import Points
 from .recording import Recorder
 from .rewriting import BLOCK, with_block
@@ -18,6 +18,7 @@ from .spans import State
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import CodeType
+    from typing import Any
 
 SCOUTS_MAX = 1_000
 SEARCH_NS = (50_000_000, 5_000_000_000)
@@ -39,18 +40,19 @@ class _Scout:
 
     def __init__(self, function: FunctionType, points: Points) -> None:
         self._points = points
-        self._calls = self._counted_from_ns = 0
+        self.calls = self._counted_from_ns = 0
         self.function = function
         self.code = function.__code__
         template = with_block(self.code)
+        self.has_source = template is not None
         self.rewritten: CodeType | None = template and with_object(template, BLOCK, self, self.code)
 
     def enter(self) -> _Scout:
         now = now_ns()
         if now >= self._points.due_ns:
             self._points.take(2)
-        self._calls += 1
-        if self._calls % CALLS_COUNTED == 1:
+        self.calls += 1
+        if self.calls % CALLS_COUNTED == 1:
             if now - self._counted_from_ns < CALLS_MIN_NS:
                 self.exchange(False)
                 self.rewritten = None
@@ -71,6 +73,7 @@ class Scouts:
     def __init__(self, recorder: Recorder, installer: Installer) -> None:
         self._recorder = recorder
         self._installer = installer
+        self.is_own = installer.is_own
         self._scouts: dict[FunctionType, _Scout] = {}
         self._waiting: list[FunctionType] = []
         self._search_at_ns = self._free_at_ns = 0
@@ -85,15 +88,28 @@ class Scouts:
         while (start := now_ns()) > self._free_at_ns and len(self._scouts) < SCOUTS_MAX:
             cpu_start_ns = thread_time_ns()
             if self._waiting:
-                function = self._waiting.pop()
-                self._scouts[function] = scout = _Scout(function, self._recorder.points)
-                self._install(scout)
+                self._add(self._waiting.pop())
             elif start > self._search_at_ns:
                 self._search_at_ns, self._pause_ns = start + self._pause_ns, min(2 * self._pause_ns, SEARCH_NS[1])
                 self._search()
             else:
                 return
             self._free_at_ns += int((thread_time_ns() - cpu_start_ns) / COST_SHARE)
+
+    def _add(self, function: FunctionType) -> None:
+        if function not in self._scouts:
+            self._scouts[function] = scout = _Scout(function, self._recorder.points)
+            self._install(scout)
+
+    def calls_of(self, target: Any, may_add: bool) -> int | None:
+        """Return a lower bound of a function's calls; None if they are not counted. `may_add` starts the count."""
+        function = timed_layer(layers_of(target))
+        if may_add and self._installer.may_rewrite and len(self._scouts) < 2 * SCOUTS_MAX:
+            self._add(function)
+        scout, hook = self._scouts.get(function), self._recorder.hooks.get(function)
+        if hook is None:
+            return scout.calls if scout and scout.has_source else None
+        return hook.span.calls + (scout.calls if scout else 0)
 
     def _search(self) -> None:
         installer, found = self._installer, []

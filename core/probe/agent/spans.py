@@ -8,7 +8,7 @@ from enum import Enum
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from types import FrameType
+    from types import CodeType
     from typing import Any
 
 
@@ -19,8 +19,8 @@ class Role(str, Enum):
     NAMED = "named"
     FOUND = "found"
     MARKED = "marked"
-    CANDIDATE = "candidate"
-    """Timed only until the first cycle begins, to test whether the function could be the loop's body."""
+    JOB = "job"
+    """A function that runs in a pool's worker process. It is timed from its submission until its result arrives."""
     INTERNAL = "internal"
     """Intercepted for the probe's own purposes, and never reported."""
 
@@ -57,6 +57,9 @@ class Span:
         self.sent_background = (0, 0)
         self.recursion = 0
         self.has_cycled = False
+        self.calls = 0
+        self.is_pinned = False
+        """Whether the function separates the passes of a loop, and so must be intercepted even between bursts."""
 
 
 class Node:
@@ -126,7 +129,11 @@ class Cycle:
     read_ns = 0
     is_paused = False
     """Whether `--try` has forked the program during the cycle."""
-    frame: FrameType | None = None
+    frame_id = 0
+    """The id of the frame that runs the cycle, unless a stub does. The frame itself would keep its variables alive."""
+    stand_in: CodeType | None = None
+    """For a pass of a loop, `Loop.stand_in`. Only such a pass uses `has_beat` and `is_missed`."""
+    has_beat = is_missed = False
     task: Any = None
     waiter: Any = None
     """The future that the cycle was last seen to await; `waits` counts how many different ones were seen."""

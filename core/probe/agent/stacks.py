@@ -56,3 +56,19 @@ def stack_from(top: FrameType | None) -> list[FrameType]:
 def attribute(owner: object, name: str) -> Any:
     """Return an attribute that Python creates on demand, such as `cr_frame` or `f_locals`; None if there is none."""
     return _without_collections(partial(getattr, owner, name, None))
+
+
+def awaiting_frames(awaited: Any) -> list[FrameType]:
+    """Return the frames of a coroutine and of the coroutines and asynchronous generators that it awaits."""
+    frames: list[FrameType] = []
+    root = awaited
+    while True:
+        if type(awaited).__name__ == "async_generator_asend":  # It has no attribute for its generator.
+            generator = gc.get_referents(awaited)[0]
+            frame = attribute(generator, "ag_frame")
+            awaited = None if root.cr_running else generator.ag_await
+        elif (frame := attribute(awaited, "cr_frame")) is not None:
+            awaited = None if awaited.cr_running else awaited.cr_await
+        if frame is None:
+            return frames
+        frames.append(frame)

@@ -7,7 +7,7 @@ import sys
 from _stat import S_ISREG, S_ISSOCK
 from enum import IntEnum
 
-from .stacks import attribute, stack_from
+from .stacks import attribute, awaiting_frames, stack_from
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,10 +63,10 @@ def module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
-def callers(top: FrameType | None, outermost: FrameType | None = None) -> list[FrameType]:
+def callers(top: FrameType | None, outermost_id: int = 0) -> list[FrameType]:
     """Return `top` and its callers, innermost first, as far as the cycle's function or the event loop's callback.
 
-    The list ends with `outermost` if that frame comes first. It is empty if `top` is an idle event loop.
+    The list ends with the frame of `outermost_id` if that comes first. It is empty if `top` is an idle event loop.
     """
     frames: list[FrameType] = []
     for frame in stack_from(top):
@@ -76,7 +76,7 @@ def callers(top: FrameType | None, outermost: FrameType | None = None) -> list[F
         if module in _EVENT_LOOPS or name == "whole_cycle":
             break
         frames.append(frame)
-        if frame is outermost:
+        if id(frame) == outermost_id:
             break
     return frames
 
@@ -165,10 +165,7 @@ def awaited_tasks(task: Any) -> dict[Any, list[FrameType]]:
     pending: list[tuple[Any, list[FrameType]]] = [(task, [])]
     while pending and len(found) < TASKS_MAX:
         task, above = pending.pop()
-        frames, coroutine = [], task.get_coro()
-        while (frame := attribute(coroutine, "cr_frame")) is not None:
-            frames.append(frame)
-            coroutine = None if coroutine.cr_running else coroutine.cr_await
+        frames = awaiting_frames(task.get_coro())
         found[task] = frames[::-1] + above
         pending += [(child, found[task]) for child in _children(task, frames) if child not in found]
     return found

@@ -1,17 +1,17 @@
-"""The functions that run in place of a hooked function: they time it, try its replacement, or follow it to a thread."""
+"""The functions that run in place of a hooked function: they time it, or try its replacement."""
 
 from __future__ import annotations
 
-import os
 from _thread import get_ident as thread_id
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
 from functools import partial
 from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
-from .hooks import COROUTINE, FOLDER, Hook, hide_frames
+from .carriers import CARRIERS
+from .hooks import COROUTINE, Hook
 from .recording import Recorder
-from .spans import OUTSIDE, Call, Role, get_call, set_call
+from .spans import Role, get_call
 from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False
@@ -20,19 +20,6 @@ if TYPE_CHECKING:
     from typing import Any
 
     Function = Callable[..., Any]
-
-CHILD_VARIABLE = "TRADETUI_PROBE_CHILD"
-"""Tells the probe in a child process to stay dormant. The probe removes it."""
-_CHILD_ENTRY = f"""
-import sys
-sys.path.append({FOLDER!r})
-try:
-    from _tradetui_probe.probe import enter_child
-except ImportError:  # The collector has ended, and removed the folder.
-    pass
-else:
-    enter_child()
-"""
 
 
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
@@ -54,12 +41,15 @@ class StageBlock:
         self._hook = hook
         self._span = hook.span
         self._recorder = recorder
+        self._points = recorder.points
         self._is_plain = not hook.code.co_flags & COROUTINE
 
-    def enter(self) -> _Exit:
+    def enter(self, depth: int = 2) -> Exit:
+        """Begin a call. `depth` is the number of frames from this one to the function's caller."""
         recorder, inside = self._recorder, get_call()
+        self._span.calls += 1
         if now_ns() >= recorder.points.due_ns:
-            recorder.points.take(2)
+            recorder.points.take(depth)
         node = inside.top.children.get(self._span)
         if node is not None and self._is_plain and inside.thread == thread_id():
             inside.top = node
@@ -67,14 +57,20 @@ class StageBlock:
             return _PlainExit((recorder, inside, node))
         call = recorder.enter(self._span)
         if call is not None:
-            return _Exit((recorder, recorder.leave, call))
+            return Exit((recorder, recorder.leave, call))
         if not self._is_plain:
-            return _Exit((recorder, bool, None))
+            return Exit((recorder, bool, None))
         _begin_recursion(self._hook, recorder)
-        return _Exit((recorder, partial(_end_recursion, self._hook), recorder))
+        return Exit((recorder, partial(_end_recursion, self._hook), recorder))
+
+    def passed(self, value: Any = None) -> Any:
+        """Take a sample that fell due during the statement that has just ended, and return that statement's `value`."""
+        if now_ns() >= self._points.due_ns:
+            self._points.take(1, knows_line=True)
+        return value
 
 
-class _Exit(tuple):  # type: ignore[type-arg]
+class Exit(tuple):  # type: ignore[type-arg]
     """Ends one call of a `StageBlock`: the recorder, a function to call, and its argument."""
 
     __slots__ = ()
@@ -87,7 +83,7 @@ class _Exit(tuple):  # type: ignore[type-arg]
             recorder.points.take(1)
 
 
-class _PlainExit(_Exit):
+class _PlainExit(Exit):
     """Ends a call that has no `Call` of its own: the recorder, the enclosing call, and the node."""
 
     __slots__ = ()
@@ -142,10 +138,10 @@ def _end_recursion(hook: Hook, recorder: Recorder) -> None:
 
 
 def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
-    span, stage = hook.span, _stage(function, hook, recorder)
+    span, stage, cycle = hook.span, _stage(function, hook, recorder), Role.CYCLE
 
     def whole_cycle(*args: Any, **kwargs: Any) -> Any:
-        if recorder.rest > 0 and not recorder.resting_thread and not recorder.open:
+        if recorder.rest > 0 and not recorder.resting_thread and not recorder.open and span.role is cycle:
             # Between two bursts a cycle is only counted and measured as a whole.
             recorder.resting_thread = thread_id()
             recorder.resting_switches = recorder.switches
@@ -163,7 +159,7 @@ def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
                     recorder.skipped_max_ns = wall_ns
                 if wall_ns > NOTABLE_NS:
                     recorder.watch_skipped(recorder.begun, start, start + wall_ns, recorder.resting_switches)
-        if recorder.in_cycle():
+        if recorder.in_cycle() or span.role is not cycle:
             return stage(*args, **kwargs)
         call = recorder.begin(span, False, hook, args)
         try:
@@ -181,7 +177,7 @@ def _async_cycle(function: Function, hook: Hook, recorder: Recorder) -> Function
     span, stage = hook.span, _async_stage(function, hook, recorder)
 
     async def whole_cycle(*args: Any, **kwargs: Any) -> Any:
-        if recorder.in_cycle():
+        if recorder.in_cycle() or span.role is not Role.CYCLE:
             return await stage(*args, **kwargs)
         call = recorder.begin(span, True, hook, args)
         try:
@@ -257,118 +253,3 @@ def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
                 trial.returned(copy, raised)
 
     return compared
-
-
-def _carried(function: Function, inside: Call, recorder: Recorder) -> Function:
-    """Wrap `function` so that, in any thread, its spans are recorded under the current node of the call tree."""
-    call = Call(inside, inside.cycle, recorder.position(inside), None, 0)
-
-    def carried(*args: Any, **kwargs: Any) -> Any:
-        previous, cpu_start_ns = get_call(), thread_time_ns()
-        set_call(call)
-        recorder.workers[thread_id()] = call
-        start_ns = recorder.watch.begin_job() if call.cycle.is_open else 0
-        try:
-            return function(*args, **kwargs)
-        except BaseException:
-            hide_frames()
-            raise
-        finally:
-            recorder.workers.pop(thread_id(), None)
-            set_call(previous)
-            if call.cycle.is_open:
-                call.cycle.cpu_ns += thread_time_ns() - cpu_start_ns
-                recorder.watch.end_job(start_ns, call.cycle.number)
-
-    return carried
-
-
-def _carrying_submit(submit: Function, recorder: Recorder) -> Function:
-    def carrying(pool: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
-        call = get_call()
-        # A pool of interpreters pickles the function.
-        if not call.cycle.is_open or type(pool).__name__ == "InterpreterPoolExecutor":
-            return submit(pool, function, *args, **kwargs)
-        set_call(OUTSIDE)  # A thread that the pool starts now belongs to no cycle.
-        try:
-            return submit(pool, _carried(function, call, recorder), *args, **kwargs)
-        finally:
-            set_call(call)
-
-    return carrying
-
-
-def _carrying_start(start: Function, recorder: Recorder) -> Function:
-    def carrying(thread: Any) -> Any:
-        call = get_call()
-        if call.cycle.is_open and "run" not in vars(thread) and thread.ident is None:
-            carried = _carried(thread.run, call, recorder)
-
-            def run() -> None:
-                del thread.run
-                try:
-                    carried()
-                except BaseException:
-                    hide_frames()
-                    raise
-
-            thread.run = run
-        return start(thread)
-
-    return carrying
-
-
-def _carrying_popen(execute: Function, recorder: Recorder) -> Function:
-    def carrying(popen: Any, args: Any, *rest: Any) -> Any:
-        words = list(map(str, args)) if type(args) in (list, tuple) else []
-        is_python = words and os.path.basename(words[0]).startswith("python") and not {"-I", "-E", "-S"} & {*words}
-        env = os.environ if rest[5] is None else rest[5]
-        if is_python and recorder.active and not recorder.begun and all(type(name) is str for name in env):
-            rest = (*rest[:5], {**with_probe(env), CHILD_VARIABLE: "1"}, *rest[6:])
-        return execute(popen, args, *rest)
-
-    return carrying
-
-
-def _carrying_spawn(spawn: Function, recorder: Recorder) -> Function:
-    def carrying(path: Any, args: Any, descriptors: Any) -> Any:
-        starts = ("from multiprocessing.spawn ", "from multiprocessing.forkserver ")
-        if recorder.active and not recorder.begun:
-            args = [
-                f"exec({_CHILD_ENTRY!r}, {{}}); {each}" if any(start in str(each) for start in starts) else each
-                for each in args
-            ]
-        return spawn(path, args, descriptors)
-
-    return carrying
-
-
-def with_probe(env: Any) -> dict[str, str]:
-    """Return a copy of an environment in which Python loads the probe."""
-    return {**env, "PYTHONPATH": os.pathsep.join(filter(None, [FOLDER, env.get("PYTHONPATH")]))}
-
-
-def carry_greenlets(gevent: Any, recorder: Recorder) -> Function:
-    """Record the spans of each greenlet that a cycle starts under the current node. Return a function to end that."""
-
-    def on_start(greenlet: Any) -> None:
-        inside = get_call()
-        if inside.cycle.is_open and greenlet.gr_context is None:  # A greenlet otherwise begins with an empty context.
-            context = Context()
-            context.run(set_call, Call(inside, inside.cycle, recorder.position(inside), None, 0))
-            greenlet.gr_context = context
-
-    gevent.Greenlet.add_spawn_callback(on_start)
-    return partial(gevent.Greenlet.remove_spawn_callback, on_start)
-
-
-PROCESS_CARRIERS = {
-    "subprocess:Popen._execute_child": _carrying_popen,
-    "multiprocessing.util:spawnv_passfds": _carrying_spawn,
-}
-CARRIERS = {
-    "concurrent.futures.thread:ThreadPoolExecutor.submit": _carrying_submit,
-    "threading:Thread.start": _carrying_start,
-    **PROCESS_CARRIERS,
-}
-"""The wrappers for the functions that hand a cycle's work to other threads, or start a process that may run cycles."""

@@ -27,6 +27,7 @@ class Action(StrEnum):
     TRACE = "trace"
     SAMPLE = "sample"
     STOP = "stop"
+    CHOOSE_CYCLE = "choose cycle"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,7 @@ class Request:
     action: Action
     toggles: Toggles | None = None
     seconds: float = 0.0
+    name: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,8 @@ class Served(Protocol):
 
     def set_toggles(self, toggles: Toggles) -> str: ...
 
+    def choose_cycle(self, name: str) -> None: ...
+
     def trace(self) -> SwarmTrace: ...
 
     async def sample(self, seconds: float) -> dict[str, bytes]: ...
@@ -103,6 +105,8 @@ class MonitorService:
             case Action.SET_TOGGLES:
                 self._switched_by = writer
                 return self._served.set_toggles(request.toggles or Toggles())
+            case Action.CHOOSE_CYCLE:
+                return self._served.choose_cycle(request.name)
             case Action.TRACE:
                 return self._served.trace().cycles
             case Action.SAMPLE:

@@ -86,6 +86,9 @@ class ProgramSource:
             response.set_result(push)
 
     def _update(self, update: Update) -> None:
+        if self._cycles and self._cycles[0].cycle <= update.program.former_cycles:
+            self._cycles.clear()
+            self._traced = ()
         if self._cycles and update.program.loop.spans == (known := self._cycles[-1].tree):
             # The known tree has its caches filled, and the screens recognise it by identity.
             update = replace(update, program=replace(update.program, loop=replace(update.program.loop, spans=known)))
@@ -107,14 +110,16 @@ class ProgramSource:
         )
         self._snapshot = replace(snapshot, traced=self._traced)
 
-    async def _request(self, action: Action, toggles: Toggles | None = None, seconds: float = 0.0) -> Any:
+    async def _request(
+        self, action: Action, toggles: Toggles | None = None, seconds: float = 0.0, name: str = ""
+    ) -> Any:
         if self.read_only and action is not Action.TRACE:
             raise SessionError(READ_ONLY)
         if self._listening.done():
             raise SessionError("the program has ended" if self.program.state is ProgramState.ENDED else LOST)
         number = next(self._numbers)
         response = self._waiting[number] = asyncio.get_running_loop().create_future()
-        send(self._writer, Request(number, action, toggles, seconds))
+        send(self._writer, Request(number, action, toggles, seconds, name))
         try:
             push = await asyncio.wait_for(response, seconds + RESPONSE_TIMEOUT_S)
         except TimeoutError:
@@ -157,6 +162,9 @@ class ProgramSource:
         outcome = str(await self._request(Action.SET_TOGGLES, toggles))
         self._latest = replace(self._latest, toggles=toggles)  # A second key press may precede the next update.
         return outcome
+
+    async def choose_cycle(self, name: str) -> None:
+        await self._request(Action.CHOOSE_CYCLE, name=name)
 
     async def trace(self) -> SwarmTrace:
         return SwarmTrace(msgspec.convert(await self._request(Action.TRACE), tuple[CycleTrace, ...]))

@@ -180,6 +180,7 @@ def _measured_under(report: ProgramReport) -> Section:
         if program.state is ProgramState.ENDED
         else "The recording ends before the program did.",
         f"Cycle: {report.table.tree.root}",
+        *program.choice_notes,
         f"Of {run.end.cycles_total:,} cycles, {run.cycles_recorded:,} are recorded, and the last "
         f"{len(run.end.cycles):,} of those were read. The shares are based on {_footing(report)}.",
     ]

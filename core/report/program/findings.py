@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
 from core.analysis import experiment_log
@@ -49,7 +49,8 @@ def read_run(session: Session) -> ProgramRun:
         end = recording.snapshot(recording.span_ns()[1], CYCLES_READ, 0, 0)
         if end.program is None:
             raise SessionError(f"the recording in {session.directory} is not that of a profiled program")
-        return ProgramRun(end, end.program, recording.cycle_count())
+        cycles = tuple(each for each in end.cycles if each.cycle > end.program.former_cycles)
+        return ProgramRun(replace(end, cycles=cycles), end.program, recording.cycle_count())
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,10 +90,11 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
     if toggles is None:
         toggles = BASELINE if BASELINE in groups else next(iter(groups), BASELINE)
     if toggles not in groups:
-        ran = "; ".join(f"{len(found):,} with {loop.in_words(setting)}" for setting, found in groups.items())
-        raise SessionError(f"no cycle of {session.directory.name} ran with these --toggles; it has {ran or 'none'}")
+        found = "; ".join(f"{len(found):,} with {loop.in_words(setting)}" for setting, found in groups.items())
+        raise SessionError(f"no cycle of {session.directory.name} ran with these --toggles; it has {found or 'none'}")
     cycles = groups[toggles]
     table = span_table(cycles, loop.spans)
+    ran = {row.name for row in table.rows if row.inclusive_ms}
     stored, damaged = read_valid_experiments(session.experiments_file)
     experiments = []
     for values in mask_values(stored):
@@ -106,7 +108,9 @@ def make_program_report(session: Session, toggles: Toggles | None = None) -> Pro
         toggles=toggles,
         cycles=tuple(cycles),
         table=table,
-        ranking=ranking(cycles, table)[:-1],
+        ranking=tuple(
+            each for each in ranking(cycles, table)[:-1] if each.name in ran or not run.program.former_cycles
+        ),
         heavy=heavy_cycles(cycles),
         slowest=slowest_cycles((each for each in run.end.cycles if each.toggles == toggles), SLOWEST_SHOWN),
         experiments=tuple(experiments),

@@ -179,25 +179,6 @@ def test_a_worker_that_the_cycle_waits_for_is_timed_as_background(tmp_path: Path
         assert timed(probed) == {"step", "score"}
 
 
-@pytest.mark.parametrize("prefix", ["", "async "])
-def test_the_function_that_the_loop_calls_is_the_best_candidate(tmp_path: Path, prefix: str) -> None:
-    pause, wait = ("await asyncio.sleep", "await ") if prefix else ("time.sleep", "")
-    source = f"""
-        import asyncio, time
-        {prefix}def fetch(): {pause}(0.004)
-        {prefix}def send(): {pause}(0.002)
-        {prefix}def step(): {wait}fetch(); {wait}send()
-        {prefix}def run():
-            while True: {wait}step()
-        {prefix}def main(): {wait}run()
-        {"asyncio.run(main())" if prefix else "main()"}
-    """
-    with finding(tmp_path, source, Config()) as (probed, finder):
-        probed.until(lambda: sum(each.calls > 5 for each in finder.candidates()) == 3)
-        assert [each.name for each in finder.candidates()][:1] == ["bot:step"]
-        assert {each.name for each in finder.candidates() if not each.calls} == {"bot:run", "bot:main"}
-
-
 @pytest.mark.parametrize(("kind", "seconds"), [("direct", 5), ("plain", 5), ("rare", 8), ("tasks", 5), ("threads", 5)])
 def test_every_stage_above_5_percent_is_found_within_3_points(tmp_path: Path, kind: str, seconds: float) -> None:
     """Each run is long enough that a preemption between the probe's clock and the program's own is a small part."""

@@ -205,10 +205,12 @@ def test_the_session_serves_the_commands_for_recordings_and_no_others(profile, c
         assert "is a profiled program" in errors
 
 
-def test_without_a_cycle_the_loops_body_is_suggested_first(profile, tmp_path):
-    code, _, errors = profile("--", *write_bot(tmp_path, "run(1_500)"))
-    assert code == 0
-    assert errors.splitlines()[1].startswith("  --cycle bot:Bot.step ")
+def test_without_a_cycle_the_loops_body_is_chosen_and_named(profile, tmp_path):
+    code, _, errors = profile("--cycles", "50", "--", *write_bot(tmp_path, "run(1_000_000)"))
+    result = result_in(tmp_path)
+    assert (code, result["cycles"], next(iter(result["spans"]))) == (0, 50, "bot:Bot.step")
+    assert result["notes"][0].startswith("A cycle is one call of bot:Bot.step. It was chosen automatically")
+    assert result["notes"][0] in errors
 
 
 def test_the_probe_enters_through_uv_run_and_a_console_script(profile, tmp_path, monkeypatch):

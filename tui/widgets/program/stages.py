@@ -69,6 +69,12 @@ def _times(name: str, value: Callable[[Item], float], style: str = "plain", is_s
     return figures(f"{name} ms", value, TIME_CELLS * is_shown, lambda ms: duration(ms) if ms else "–", style, name)
 
 
+def _is_current(row: SpanRow, view: View) -> bool:
+    """Return False for a stage that ran only before another cycle was chosen."""
+    program = view.snapshot.program
+    return not (program and program.former_cycles and row.depth) or row.inclusive_ms > 0
+
+
 def _cycles_words(view: View) -> str:
     return "the last cycle" if view.table.cycles == 1 else f"the last {view.table.cycles:,} timed cycles"
 
@@ -93,6 +99,7 @@ class StagesPanel(SpansPanel):
         name = min(NAME_CELLS_MAX, free - 14)
         is_whole = self.table.is_arranged or self.table.cursor is not None
         spans = ranked_tree(table, len(table.rows) if is_whole else height - 1)
+        spans = [span for span in spans if _is_current(span.span, view)]
         timed = (span for span in spans[1:] if span.exclusive_ms > 0.0 and view.overload_share is None)
         largest = max(timed, key=lambda span: span.exclusive_ms, default=None)
         whole, running, cycles = shares(table), running_for(view.snapshot), max(1, table.cycles)
@@ -147,6 +154,7 @@ class StageRankingPanel(RankingPanel):
         table, wide = view.table, width >= 104
         name = min(NAME_CELLS_MAX, width - 41 - 26 * wide)
         ranked, cycles = sorted(table.rows[1:], key=lambda row: -row.exclusive_ms), max(1, table.cycles)
+        ranked = [row for row in ranked if _is_current(row, view)] or ranked
         warning = overload_rows(view, width)
         largest = ranked[0] if ranked[0].exclusive_ms > 0.0 and not warning else None
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import runpy
+import sys
 from contextlib import nullcontext
 from types import FunctionType
 
@@ -63,13 +64,18 @@ class Counter:
         self.calls += 1
         return nullcontext()
 
+    def passed(self, value=None):
+        self.lines = [*getattr(self, "lines", ()), sys._getframe(1).f_lineno]
+        return value
+
 
 @pytest.mark.parametrize("name", ["plain", "annotated", "closure", "Bot.static", "Bot.method", "waiting"])
-def test_the_function_gives_the_same_result_and_enters_the_block(tmp_path, name):
+@pytest.mark.parametrize("has_checkpoints", [False, True])
+def test_the_function_gives_the_same_result_and_enters_the_block(tmp_path, name, has_checkpoints):
     (tmp_path / "bot.py").write_text(SOURCE, encoding="utf-8")
     names, counter = runpy.run_path(str(tmp_path / "bot.py")), Counter()
     old = eval(name, names)
-    code = with_object(with_block(old.__code__), BLOCK, counter, old.__code__)
+    code = with_object(with_block(old.__code__, has_checkpoints), BLOCK, counter, old.__code__)
     new = FunctionType(code, names, None, old.__defaults__, old.__closure__)
     argument = names["Bot"]() if name == "Bot.method" else 3
     results = [asyncio.run(each(argument)) if name == "waiting" else each(argument) for each in (old, new)]
@@ -84,3 +90,11 @@ def test_code_that_its_file_does_not_give_is_not_rewritten(tmp_path, text):
     if text is not None:
         file.write_text(text, encoding="utf-8")
     assert with_block(names["step"].__code__) is None
+
+
+def test_each_statement_outside_loops_passes_a_checkpoint_on_its_line(tmp_path):
+    lines = ["b = 0", "for k in range(a):", " b += k * 2", "if b:", " b = abs(b)", "return b + 1"]
+    (tmp_path / "bot.py").write_text("\n ".join(["def step(a):", *lines]), encoding="utf-8")
+    code, counter = runpy.run_path(str(tmp_path / "bot.py"))["step"].__code__, Counter()
+    assert FunctionType(with_object(with_block(code, True), BLOCK, counter, code), {})(3) == 7
+    assert counter.lines == [3, 5, 6, 7]

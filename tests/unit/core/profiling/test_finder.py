@@ -5,9 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from core.profiling.explanations import candidate_lines
 from core.profiling.finder import STAGES_MAX, Finder
-from core.profiling.messages import Cycle, Cycles, Decoder, Frame, Progress, Samples, Span, Stack
+from core.profiling.messages import Cycle, Cycles, Decoder, Frame, Samples, Span, Stack
 
 MS = 1_000_000
 
@@ -118,31 +117,7 @@ def test_fine_sampling_is_repeated_ever_less_often_while_time_is_untimed(timed_m
     assert [second for second in range(60) if finder.commands(second)] == expected_s
 
 
-def test_candidates_that_return_rank_before_those_that_never_do() -> None:
-    decoder = program()
-    finder = Finder(decoder)
-    finder.commands(0.0)
-    finder.take(samples({"<module> main step a": 50, "<module> main step b": 30, "<module> main nap": 20}, False))
-    assert named(finder, now_s=1.0) == {"main", "step", "a", "b", "nap"}
-    assert finder.candidates()[0].name == "main"
-    decoder.spans = {i: Span(i, name, "candidate", "timed") for i, name in enumerate(["step", "a", "nap"])}
-    finder.take(Progress((), ((0, 10, 80 * MS), (1, 10, 50 * MS), (2, 10, 20 * MS))))
-    assert [each.name for each in finder.candidates()] == ["step", "a", "nap", "main", "b"]
-    assert (finder.candidates()[0].share, finder.candidates()[0].mean_ms) == (0.8, 8.0)
-    finder.take(cycles(MS))
-    assert finder.candidates() == []
-
-
-@pytest.mark.parametrize(("loop", "is_inline"), [("main", True), ("main step", False)])
-def test_a_loop_without_a_function_for_one_pass_is_pointed_out(loop: str, is_inline: bool) -> None:
-    names = ["fetch", "send", *loop.split()[1:]]
-    finder = Finder(program(*(Span(i, name, "candidate", "timed") for i, name in enumerate(names))))
-    finder.take(samples({f"{loop} fetch": 60, f"{loop} send": 40}, False))
-    finder.take(Progress((), tuple((i, 10, MS) for i in range(len(names)))))
-    assert candidate_lines(finder.candidates())[-1].startswith("main calls fetch, send in turn.") == is_inline
-
-
-def test_no_candidate_is_timed_while_a_known_cycle_has_yet_to_begin() -> None:
+def test_nothing_is_requested_while_a_known_cycle_has_yet_to_begin() -> None:
     finder = Finder(program(Span(0, "step", "cycle", "timed")))
     finder.take(samples({"main load": 100}, False))
     assert finder.commands(0.0) + finder.commands(5.0) == []
