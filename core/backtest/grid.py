@@ -45,11 +45,17 @@ class Search:
     dates: tuple[str, str]
     """The times of the first and the last bar of the training period."""
     trials: tuple[Trial, ...]
-    """Best first: by descending Sharpe ratio, then trials without orders, then failed trials."""
+    """Best first: by descending Sharpe ratio, then trials without orders, bankrupt trials and failed trials."""
 
     @property
     def failed(self) -> tuple[Trial, ...]:
         return tuple(trial for trial in self.trials if trial.error)
+
+    @property
+    def varied(self) -> dict[str, list[float]]:
+        """The ascending values of each parameter that has more than one."""
+        values = {name: {trial.parameters[name] for trial in self.trials} for name in self.trials[0].parameters}
+        return {name: sorted(each) for name, each in values.items() if len(each) > 1}
 
     def to_dict(self) -> dict[str, Any]:
         """Return the value of the key `grid` in the output of `--json`."""
@@ -158,8 +164,9 @@ def search(
     return outcome, Search((time_text(data, train.first), time_text(data, train.stop - 1)), tuple(trials))
 
 
-def _rank(trial: Trial) -> tuple[bool, bool, float]:
-    return bool(trial.error), not trial.figures.get("orders"), -trial.figures.get("sharpe", 0.0)
+def _rank(trial: Trial) -> tuple[bool, bool, bool, float]:
+    found = trial.figures
+    return bool(trial.error), bool(found.get("bankrupt")), not found.get("orders"), -found.get("sharpe", 0.0)
 
 
 def in_words(parameters: dict[str, float]) -> str:

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
 
+from core.backtest import charts
 from core.backtest.outcome import ORDER_COLUMNS
-from core.backtest.presentation import Outputs, conditions, notes, summary_rows, title, to_dict
+from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
+from core.backtest.presentation import Outputs, conditions, document_of, notes, summary_rows, title, to_dict
 from core.backtest.request import Request, carry_out
 from core.market.errors import MarketDataError
+from core.report.layout import Document, escape, to_html_fragment
+from core.report.plots import PlotLibraryError
 from core.runtime.consoles import PlainConsole
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy import api
@@ -73,7 +78,17 @@ def run_backtest(
         "equity": outcome.curve.equity,
         "order_rows": [dict(zip(ORDER_COLUMNS, row, strict=True)) for row in outcome.order_rows()],
         "text": "\n".join((*lines, *said)),
+        "round_trip_rows": [dict(zip(ROUND_TRIP_COLUMNS, row, strict=True)) for row in round_trip_rows(outcome)],
+        # Drawing takes longer than most backtests, so it waits until a notebook shows the result.
+        "_draw": partial(_html, document_of(outcome, search, in_notebook=True), charts.prepare(outcome, search)),
     }
+
+
+def _html(document: Document, plots: Mapping[str, Callable[[], str]]) -> str:
+    try:
+        return to_html_fragment(document, {name: draw() for name, draw in plots.items()})
+    except PlotLibraryError as error:
+        return f"{to_html_fragment(document, {})}<p>{escape(str(error))}</p>"
 
 
 def _plain(value: Any) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from core.analysis.equity import buy_and_hold, largest_drawdown
 from core.backtest.levels import Levels
 from core.backtest.period import Period, time_text
-from core.market.events import MarketData, PanelEvents
+from core.market.events import MarketData, PanelEvents, TickEvents
 from core.market.spec import scaled
 from core.model.proposals import Reason
 from core.model.records import OrderState
@@ -44,6 +44,16 @@ ORDER_COLUMNS: Final = (
     *("step", "market_time", "instrument", "side", "quantity", "limit_price"),
     *("state", "fill_time", "filled_quantity", "average_price", "fee", "reason"),
 )
+VALUES_AT_ONCE: Final = 1 << 16
+"""Number of prices that are processed together, which bounds the temporary memory."""
+
+
+class Passed(NamedTuple):
+    """How many positions had their stop or target, and unfilled orders their limit, passed by a high or low."""
+
+    stops: int = 0
+    targets: int = 0
+    limits: int = 0
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -67,6 +77,9 @@ class BacktestOutcome:
     changes: tuple[ChangeCount, ...]
     warnings: tuple[str, ...]
     levels: Levels = field(default_factory=Levels)
+    holdings: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """The lots held at the start and their cost in quanta, by instrument. `review.reviewed` sets this and `passed`."""
+    passed: Passed = field(default_factory=Passed)
 
     @property
     def dates(self) -> tuple[str, str]:
@@ -89,11 +102,42 @@ class BacktestOutcome:
     def fee_bps(self) -> float:
         return self.exchange.fees.taker_ppm / 100
 
+    @property
+    def has_books(self) -> bool:
+        """Whether orders filled against recorded order books instead of modelled quotes."""
+        return self.data.spec.has_depth and self.fill is FillRule.CLOSE
+
+    def prices(self, steps: NDArray[np.int64], at: int) -> NDArray[np.int64]:
+        """Return the open, high, low and close of the instrument `at` in ticks, as int64[4, steps]."""
+        events, rows = self.data.events, self.period.first + steps
+        if isinstance(events, TickEvents):
+            return np.fromiter(map(events.trades[at].bar, rows), (np.int64, 5), len(rows)).T[:4]
+        assert isinstance(events, PanelEvents)
+        close = events.close[rows, at]
+        return np.vstack([close] * 4 if events.rest is None else [events.rest[rows, at, :3].T, close])
+
+    def has_bar(self, steps: NDArray[np.int64], at: int) -> NDArray[np.bool_]:
+        causes = self.data.causes
+        return np.full(len(steps), True if causes is None else causes[self.period.first + steps, at] == 0)
+
+    def spread_charged_bps(self) -> float | None:
+        """Return twice the mean distance of the fills from the bar's price, weighted by value; None without fills."""
+        paid = worth = 0.0
+        for at in range(len(self.data.spec.instruments)):
+            orders = self.orders[self.orders["instrument"] == at]
+            opening, _, _, close = self.prices(orders["fill_step"], at)
+            values = orders["filled_lots"] * np.where(orders["fill_step"] > orders["step"], opening, close)
+            paid += float((orders["side"] * (orders["value_quanta"] - values)).sum(dtype=np.float64))
+            worth += float(values.sum(dtype=np.float64))
+        return round(2e4 * paid / worth, 4) if worth else None
+
     def buy_and_hold(self) -> NDArray[np.float64]:
         """Return the cumulative return of buying at the first traded close and holding, for each value of `curve`."""
-        closes = self.data.events.closes(self.period.first, self.period.stop)
-        returns = buy_and_hold(closes[0], closes)
-        return np.append(returns, returns[-1])
+        closes, first, stop = self.data.events.closes, self.period.first, self.period.stop
+        paid = closes(first, first + 1)[0]
+        rows = max(1, VALUES_AT_ONCE // len(paid))
+        parts = [buy_and_hold(paid, closes(row, min(row + rows, stop))) for row in range(first, stop, rows)]
+        return np.concatenate([*parts, parts[-1][-1:]])
 
     def figures(self) -> dict[str, Any]:
         """Return the summary statistics by name. Money is in the quote currency; return and drawdown are fractions."""
@@ -112,11 +156,12 @@ class BacktestOutcome:
             "final_close_orders": int((self.orders["reason"] == Reason.END_OF_LAP.value).sum()),
             "round_trips": self.round_trips,
             "winning_round_trips": self.winning_round_trips,
+            "bankrupt": bool(curve.equity.min() <= 0.0),
         }
 
     def to_dict(self) -> dict[str, Any]:
         """Return what `--json` writes. The result has no wall-clock time, so equal backtests give equal files."""
-        start, until = self.dates
+        (start, until), held, spec = self.dates, self.buy_and_hold(), self.data.spec
         return {
             **self.figures(),
             "changes": changes_to_dict(self.changes),
@@ -132,6 +177,11 @@ class BacktestOutcome:
             "has_opens": self.has_opens,
             "fee_bps": self.fee_bps,
             "spread_bps": self.exchange.liquidity.spread_bps,
+            "spread_charged_bps": self.spread_charged_bps(),
+            "tick_sizes": dict(zip(spec.symbols, spec.tick_sizes, strict=True)),
+            "passed_within_bar": self.passed._asdict() if self.has_opens else None,
+            "buy_and_hold_return": float(held[-1]),
+            "buy_and_hold_max_drawdown": largest_drawdown(1.0 + held).fraction,
         }
 
     def order_rows(self) -> Iterator[tuple[Cell, ...]]:
@@ -146,7 +196,7 @@ class BacktestOutcome:
                 *(_amount(lots, lot), _amount(limit, tick) if limit else None, str(ORDER_STATES[state])),
                 *(time_text(data, first + fill_step) if filled else None, _amount(filled, lot)),
                 *(_amount(value / filled, tick) if filled else None, _amount(fee, spec.quantum)),
-                _reason_text(Reason(reason)),
+                reason_text(reason),
             )
 
 
@@ -155,7 +205,8 @@ def _amount(count: float, unit: float) -> float:
     return float(scaled(np.asarray(count), unit))
 
 
-def _reason_text(reason: Reason) -> str:
+def reason_text(code: int) -> str:
+    reason = Reason(code)
     if reason is Reason.END_OF_LAP:
         return "final close"
     return "signal" if reason in (Reason.NONE, Reason.OWN) else reason.name.lower().replace("_", " ")

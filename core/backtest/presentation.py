@@ -5,18 +5,37 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from core.backtest import charts
 from core.backtest.grid import Search, in_words
 from core.backtest.outcome import ORDER_COLUMNS, BacktestOutcome, FillRule
-from core.report.layout import Block, Document, Figure, Headline, Items, Paragraph, ReportTable, Section, to_html
-from core.report.spreadsheet import as_cell, write_table
+from core.backtest.positions import ROUND_TRIP_COLUMNS, round_trip_rows
+from core.report.layout import (
+    Document,
+    Headline,
+    Items,
+    Paragraph,
+    ReportTable,
+    Section,
+    to_html,
+)
+from core.report.plots import PlotLibraryError
+from core.report.spreadsheet import Cell, as_cell, write_table
 from core.runtime.output_file import output_file, write_json
 from core.runtime.settings import ConfigError
 
 TRIALS_SHOWN: Final = 10
-ORDERS_SHOWN: Final = 200
+ROWS_SHOWN: Final = 200
+ROWS_IN_NOTEBOOK: Final = 10
+_FORMATS: Final = {
+    **dict.fromkeys(("entry_price", "exit_price", "average_price"), ",.8g"),
+    "fees": ",.2f",
+    "profit": "+,.2f",
+    "return": "+.2%",
+}
 
 
 def title(outcome: BacktestOutcome) -> str:
@@ -28,12 +47,10 @@ def title(outcome: BacktestOutcome) -> str:
 
 def conditions(outcome: BacktestOutcome) -> str:
     """Return a line with the number of bars and the assumptions about fills, fees and liquidity."""
-    recorded = outcome.data.spec.has_depth and outcome.fill is FillRule.CLOSE
-    quotes = (
-        "recorded order books"
-        if recorded
-        else f"modelled liquidity, spread {outcome.exchange.liquidity.spread_bps:g} bps"
-    )
+    modelled = f"modelled liquidity, spread {outcome.exchange.liquidity.spread_bps:g} bps"
+    ticks = outcome.data.spec.tick_sizes
+    tick = " to ".join(as_cell(each) for each in sorted({min(ticks), max(ticks)}))
+    quotes = f"{'recorded order books' if outcome.has_books else modelled}; tick {tick}"
     price = "the close"
     if outcome.fill is FillRule.NEXT_OPEN:
         price = "the next bar's open" if outcome.has_opens else "the next close (the data has no opens)"
@@ -41,17 +58,21 @@ def conditions(outcome: BacktestOutcome) -> str:
 
 
 def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
-    found = outcome.figures()
+    found = outcome.to_dict()
+    spread = found["spread_charged_bps"]
     return (
         ("final equity", f"{found['final_equity']:,.2f}"),
         ("return", f"{found['return']:+.2%}"),
         ("largest drawdown", f"{found['max_drawdown']:.2%}"),
-        ("Sharpe ratio, annualised", outcome.curve.sharpe_ratio_told),
+        ("Sharpe ratio, annualised", "–" if found["bankrupt"] else outcome.curve.sharpe_ratio_told),
         ("orders", f"{found['orders']:,}"),
         ("of which at the final close", f"{found['final_close_orders']:,}"),
         ("winning / all round trips", f"{found['winning_round_trips']:,} / {found['round_trips']:,}"),
         ("turnover", f"{found['turnover']:,.2f}"),
         ("fees", f"{found['fees']:,.2f}"),
+        ("spread charged, bps", "–" if spread is None else f"{spread:,.2f}"),
+        ("buy and hold: return", f"{found['buy_and_hold_return']:+.2%}"),
+        ("buy and hold: drawdown", f"{found['buy_and_hold_max_drawdown']:.2%}"),
     )
 
 
@@ -63,6 +84,8 @@ def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
             f"{len(failed):,} of {len(search.trials):,} combinations failed and were left out; with"
             f" {in_words(failed[0].parameters)}: {failed[0].error}"
         )
+    if search is not None and (lost := sum(bool(trial.figures.get("bankrupt")) for trial in search.trials)):
+        found.append(f"{lost:,} of {len(search.trials):,} combinations went bankrupt in the search, and rank last")
     return found
 
 
@@ -86,33 +109,39 @@ def to_dict(outcome: BacktestOutcome, search: Search | None) -> dict[str, Any]:
     return outcome.to_dict() | ({} if search is None else {"grid": search.to_dict()})
 
 
-def document_of(outcome: BacktestOutcome, search: Search | None) -> Document:
-    found, held = outcome.figures(), f"buy and hold {outcome.buy_and_hold()[-1]:+,.2%}"
-    plotted = (
-        "Equity in the quote currency, drawdown from its peak, and the value of all positions. Buy and hold spends"
-        " the starting equity on equal amounts of all instruments at the first close, without fees or limits."
+def _listing(
+    columns: tuple[str, ...], rows: Iterable[tuple[Cell, ...]], count: int, rest: str, text_columns: int
+) -> ReportTable | Paragraph:
+    """Return a table of `rows`, which are the first of `count`. `rest` says where to find the others."""
+
+    def text(name: str, cell: Cell) -> str:
+        if name in _FORMATS and cell is not None:
+            return format(cell, _FORMATS[name])
+        return cell if isinstance(cell, str) else as_cell(cell)
+
+    cells = tuple(tuple(map(text, columns, row)) for row in rows)
+    caption = f"The first {len(cells)} of {count:,}; {rest} has them all." if len(cells) < count else ""
+    return ReportTable(columns, cells, caption, text_columns) if cells else Paragraph("None.")
+
+
+def document_of(outcome: BacktestOutcome, search: Search | None, *, in_notebook: bool = False) -> Document:
+    """Return the report. A notebook's has fewer round trips, and no orders."""
+    found, said = outcome.to_dict(), tuple(notes(outcome, search))
+    headline = Headline(
+        f"{'Bankrupt. ' * found['bankrupt']}Return {found['return']:+.2%} (buy and hold"
+        f" {found['buy_and_hold_return']:+,.2%}), largest drawdown {found['max_drawdown']:.2%}."
     )
-    result: list[Block] = [
-        Headline(f"Return {found['return']:+.2%} ({held}), largest drawdown {found['max_drawdown']:.2%}."),
-        Figure("earned", plotted),
-        ReportTable(("", ""), summary_rows(outcome), f"{conditions(outcome)}."),
-    ]
-    said = tuple(notes(outcome, search))
     changed = Items(said) if said else Paragraph("No order was cut, vetoed, denied or left unfilled.")
-    shown = zip(range(ORDERS_SHOWN), outcome.order_rows(), strict=False)
-    rows = tuple(tuple(cell if isinstance(cell, str) else as_cell(cell) for cell in row) for _, row in shown)
-    caption = f"The first {len(rows)} of {found['orders']:,} orders; --orders writes all of them as CSV."
-    orders = ReportTable(ORDER_COLUMNS, rows, caption if len(rows) < found["orders"] else "", text_columns=4)
-    return Document(
-        "Backtest",
-        title(outcome),
-        (
-            Section("Result", tuple(result)),
-            Section("Changed trades and warnings", (changed,)),
-            *(() if search is None else (Section("Parameter search", (search_table(search),)),)),
-            Section("Orders", (orders if rows else Paragraph("The strategy sent no orders."),)),
-        ),
+    summary = ReportTable(("", ""), summary_rows(outcome), f"{conditions(outcome)}.")
+    shown, rest = (ROWS_IN_NOTEBOOK, "result.round_trip_rows") if in_notebook else (ROWS_SHOWN, "--round-trips FILE")
+    trips = _listing(ROUND_TRIP_COLUMNS, islice(round_trip_rows(outcome), shown), outcome.round_trips, rest, 5)
+    sections = (
+        Section("Result", (headline, changed, charts.EQUITY, summary)),
+        *([Section("Parameter search", (charts.HEAT_MAP, search_table(search)))] if search else []),
+        Section("Round trips", (charts.FILLS, trips)),
     )
+    orders = _listing(ORDER_COLUMNS, islice(outcome.order_rows(), shown), len(outcome.orders), "--orders FILE", 4)
+    return Document("Backtest", title(outcome), sections if in_notebook else (*sections, Section("Orders", (orders,))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,11 +151,13 @@ class Outputs:
     json: Path | None = None
     orders: Path | None = None
     html: Path | None = None
+    round_trips: Path | None = None
 
     def check(self, inputs: Iterable[Path]) -> None:
         """Raise ConfigError if a file cannot be written, or would overwrite one of `inputs` or another output."""
         taken = {path.resolve(): "an input of this backtest" for path in inputs}
-        for flag, path in asdict(self).items():
+        for name, path in asdict(self).items():
+            flag = name.replace("_", "-")
             if path is None:
                 continue
             try:
@@ -143,14 +174,14 @@ class Outputs:
             write_json(self.json, to_dict(outcome, search))
         if self.orders is not None:
             write_table(self.orders, ORDER_COLUMNS, outcome.order_rows(), overwrite=True)
+        if self.round_trips is not None:
+            write_table(self.round_trips, ROUND_TRIP_COLUMNS, round_trip_rows(outcome), overwrite=True)
         if self.html is None:
             return []
-        from core.report.plots import PlotLibraryError, draw_equity  # it imports the reports of swarms too
-
         plots, problems = {}, []
         try:
-            plots = draw_equity(outcome.curve, outcome.times_ns, outcome.buy_and_hold())
+            plots = {name: draw() for name, draw in charts.prepare(outcome, search).items()}
         except PlotLibraryError as error:
-            problems.append(f"{self.html} was written without its plot: {error}")
+            problems.append(f"{self.html} was written without its plots: {error}")
         self.html.write_text(to_html(document_of(outcome, search), plots), encoding="utf-8")
         return problems

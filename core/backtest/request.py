@@ -14,11 +14,13 @@ from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
+from core.backtest.review import reviewed
 from core.market.files.summary import unaffordable
 from core.market.load import market_files
 from core.market.shipped import SHIPPED_MARKETS
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import strategy_sources
+from core.state.snapshot import starting_portfolio
 from core.strategy.api import Strategy
 
 
@@ -48,15 +50,13 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     grid = None if request.grid is None else parse_grid(request.grid)
     backtester = Backtester(request.settings, FillRule(request.fill), request.strategy_class)
     data = backtester.data
-    for text in filter(None, (data.understood, unaffordable(data, request.settings.starting_cash))):
-        console.print(f"{data.spec.name}: {text}", style="dim", highlight=False, soft_wrap=True)
+    if data.understood:
+        console.print(f"{data.spec.name}: {data.understood}", style="dim", highlight=False, soft_wrap=True)
+    remarks = list(filter(None, (*data.remarks, unaffordable(data, request.settings.starting_cash))))
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
-        console.print(
-            f"the market data ends at {time_text(data, -1)}, before the date given with --until",
-            style="yellow",
-            highlight=False,
-        )
+        remarks.append(f"the market data ends at {time_text(data, -1)}, before the date given with --until")
+        console.print(remarks[-1], style="dim", highlight=False)
     label = f"{time_text(data, period.first)} to {time_text(data, period.stop - 1)}"
     can_draw = find_spec("ipywidgets") is not None if console.is_jupyter else console.is_interactive
     with Progress(console=console, transient=True, disable=not can_draw) as bar:
@@ -75,6 +75,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 scheduler=request.scheduler,
                 progress=progress,
             )
+    outcome = reviewed(outcome, starting_portfolio(request.settings, data.spec), remarks)
     for problem in request.outputs.write(outcome, found):
         console.print(problem, style="yellow", highlight=False)
     return outcome, found

@@ -62,19 +62,30 @@ def escape(text: str) -> str:
 
 def to_html(document: Document, plots: Mapping[str, str]) -> str:
     """Render the document as an HTML page with all text escaped. `plots` maps `Figure` names to `<svg>` elements."""
-    body = [f"<h1>{escape(document.title)}</h1>", f'<p class="subtitle">{escape(document.subtitle)}</p>']
-    for section in document.sections:
-        body.append(f"<section><h2>{escape(section.title)}</h2>")
-        body += [_html_block(block, plots) for block in section.blocks]
-        body.append("</section>")
     title = escape(f"{document.title}: {document.subtitle}")
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
         f'<meta http-equiv="Content-Security-Policy" content="{html.escape(_POLICY)}">'
         f"<title>{title}</title><style>{_STYLE}</style>"
     )
-    page = "\n".join(body)
+    page = _body(document, plots)
     return f'<!doctype html>\n<html lang="en">\n<head>{head}</head>\n<body>\n{page}\n</body>\n</html>\n'
+
+
+def to_html_fragment(document: Document, plots: Mapping[str, str]) -> str:
+    """Render the document as one element for a notebook. Its styles are nested, so they affect nothing else."""
+    style = "color: #1b1f24; background: #fff; padding: 1rem; tbody tr { color: inherit; background: none; }"
+    style += _STYLE
+    return f'<div class="tradetui"><style>div.tradetui.tradetui {{ {style} }}</style>{_body(document, plots)}</div>'
+
+
+def _body(document: Document, plots: Mapping[str, str]) -> str:
+    body = [f"<h1>{escape(document.title)}</h1>", f'<p class="subtitle">{escape(document.subtitle)}</p>']
+    for section in document.sections:
+        body.append(f"<section><h2>{escape(section.title)}</h2>")
+        body += [_html_block(block, plots) for block in section.blocks]
+        body.append("</section>")
+    return "\n".join(body)
 
 
 def _html_block(block: Block, plots: Mapping[str, str]) -> str:

@@ -7,31 +7,33 @@ import logging
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from core.model.spans import ROOT
 from core.report.layout import safe_text
-from core.report.profile import RankedSpan, Verdict
 from core.report.profit import EquityCurve
-from core.report.program.findings import ProgramReport
-from core.report.report import Report
 from core.runtime.plain_text import duration
 from net.bounded import shorten
 from net.extras import install_command
+
+if TYPE_CHECKING:  # these load the swarm's client, which a backtest does not need
+    from core.report.profile import RankedSpan
+    from core.report.program.findings import ProgramReport
+    from core.report.report import Report
 
 INK = "#1b1f24"
 FAINT = "#c9d1d9"
 ACCENT = "#2563a8"
 MEASURED = "#b3541e"
 COLOURS = {
-    Verdict.CRITICAL: "#a4262c",
-    Verdict.HIGH: "#c8641d",
-    Verdict.MEDIUM: "#b8901f",
-    Verdict.ACCEPTABLE: "#4a7d4f",
-    Verdict.NEGLIGIBLE: "#8a929b",
+    "CRITICAL": "#a4262c",
+    "HIGH": "#c8641d",
+    "MEDIUM": "#b8901f",
+    "ACCEPTABLE": "#4a7d4f",
+    "NEGLIGIBLE": "#8a929b",
 }
 SPANS_SHOWN = 14
 SLICES_MAX = 2_000
@@ -46,6 +48,7 @@ STYLE: dict[Any, Any] = {
     "svg.hashsalt": "tradetui",
     "font.family": "sans-serif",
     "font.size": 9,
+    "date.converter": "concise",
     "text.color": INK,
     "axes.edgecolor": FAINT,
     "axes.labelcolor": INK,
@@ -65,7 +68,7 @@ def draw(report: Report) -> dict[str, str]:
     plots = {"cycles": (2.5, _cycles), "ranking": (4.0, _ranking), "trace": (2.6, _trace)}
     if report.optimisations:
         plots["projections"] = (1.0 + 0.42 * len(report.optimisations), _projections)
-    found = {name: _drawn(height, plot, report) for name, (height, plot) in plots.items()}
+    found = {name: drawn(height, plot, report) for name, (height, plot) in plots.items()}
     return found if report.earned is None else found | draw_equity(report.earned)
 
 
@@ -76,7 +79,7 @@ def draw_equity(
 
     The x axis shows `times_ns` if given, otherwise step numbers. `held` adds buy-and-hold returns for comparison.
     """
-    return {"earned": _drawn(4.6, _earned, earned, times_ns, held)}
+    return {"earned": drawn(4.6, _earned, earned, times_ns, held)}
 
 
 def draw_program(report: ProgramReport, names: Mapping[str, str]) -> dict[str, str]:
@@ -84,13 +87,13 @@ def draw_program(report: ProgramReport, names: Mapping[str, str]) -> dict[str, s
     stages = [replace(row, name=names[row.name]) for row in report.ranking if row.exclusive_ms][:SPANS_SHOWN]
     if not report.has_intervals:
         stages = [replace(row, low=row.exclusive_share, high=row.exclusive_share) for row in stages]
-    return {"ranking": _drawn(1.0 + 0.22 * len(stages), _shares, stages), "cycles": _drawn(2.5, _every_cycle, report)}
+    return {"ranking": drawn(1.0 + 0.22 * len(stages), _shares, stages), "cycles": drawn(2.5, _every_cycle, report)}
 
 
 def _every_cycle(figure: Any, report: ProgramReport) -> None:
     """Plot every cycle's time on a logarithmic axis without clipping, because the rare slow cycles matter most."""
     wall = np.array([record.wall_ms for record in report.cycles])
-    rows = _extremes(wall)
+    rows = extremes(wall)
     axes = figure.subplots()
     axes.semilogy(
         [report.cycles[row].cycle for row in rows], np.maximum(wall[rows], 1e-6), ".", color=ACCENT, markersize=3
@@ -101,7 +104,7 @@ def _every_cycle(figure: Any, report: ProgramReport) -> None:
     axes.set_xlabel("cycle")
 
 
-def _drawn(height_inches: float, plot: Callable[..., None], *arguments: object) -> str:
+def drawn(height_inches: float, plot: Callable[..., None], *arguments: object) -> str:
     # Without a writable home, matplotlib puts its cache in a temporary folder and logs a long warning.
     logging.getLogger("matplotlib").setLevel(logging.ERROR)
     try:
@@ -150,7 +153,7 @@ def _cycles(figure: Any, report: Report) -> None:
 def _earned(
     figure: Any, earned: EquityCurve, times_ns: NDArray[np.int64] | None, held: NDArray[np.float64] | None
 ) -> None:
-    rows = _extremes(earned.equity) if held is None else np.union1d(_extremes(earned.equity), _extremes(held))
+    rows = extremes(earned.equity) if held is None else np.union1d(extremes(earned.equity), extremes(held))
     x = earned.steps[rows] if times_ns is None else times_ns[rows].astype("datetime64[ns]")
     values = earned.equity[rows]
     equity, drawdown, exposure = figure.subplots(3, 1, sharex=True, height_ratios=(3, 1, 1))
@@ -172,7 +175,7 @@ def _earned(
     exposure.set_xlabel("market step" if times_ns is None else "market time, UTC")
 
 
-def _extremes(values: NDArray[np.float64]) -> NDArray[np.int64]:
+def extremes(values: NDArray[np.float64]) -> NDArray[np.int64]:
     """Return the indices to plot: both ends, and the lowest and highest value of each of `SLICES_MAX` slices."""
     width = -(-len(values) // SLICES_MAX)
     slices = [(first, values[first : first + width]) for first in range(0, len(values), width)]
@@ -193,7 +196,7 @@ def _shares(figure: Any, ranked: Sequence[RankedSpan]) -> None:
     axes.barh(
         range(len(rows)),
         share,
-        tick_label=[_label(row.name) for row in rows],
+        tick_label=[label_text(row.name) for row in rows],
         xerr=(low, high),
         color=[COLOURS[row.verdict] for row in rows],
         error_kw={"ecolor": INK, "elinewidth": 0.9, "capsize": 2},
@@ -204,7 +207,7 @@ def _shares(figure: Any, ranked: Sequence[RankedSpan]) -> None:
     axes.margins(x=0.12)
 
 
-def _label(name: str) -> str:
+def label_text(name: str) -> str:
     return shorten(safe_text(name), LABEL_CHARACTERS_MAX)
 
 
@@ -222,7 +225,7 @@ def _trace(figure: Any, report: Report) -> None:
         axes.barh(k, step.ms, left=at, color=colour)
         _beside(axes, at + step.ms, k, f"{step.ms:.2f} ms")
         at += step.ms
-    axes.set_yticks(range(len(steps)), [_label(step.name) for step in steps])
+    axes.set_yticks(range(len(steps)), [label_text(step.name) for step in steps])
     axes.invert_yaxis()
     axes.set_xlabel("ms of the mean cycle")
     axes.margins(x=0.12)
@@ -239,7 +242,7 @@ def _projections(figure: Any, report: Report) -> None:
             axes.plot((m.low, m.high), (k, k), color=MEASURED, linewidth=1.5)
             axes.plot(m.ratio, k, "o", color=MEASURED, markersize=5)
     axes.axvline(1.0, color=FAINT, linewidth=1)
-    axes.set_yticks(range(len(rows)), [_label(each.name) for each in rows])
+    axes.set_yticks(range(len(rows)), [label_text(each.name) for each in rows])
     axes.set_xscale("log")
     ticks = [
         tick

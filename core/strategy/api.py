@@ -526,6 +526,16 @@ class BacktestResult:
     """The orders, with the columns of `--orders`: `pandas.DataFrame(result.order_rows)`."""
     text: str
     """The summary that `tradetui backtest` prints."""
+    round_trip_rows: Sequence[dict[str, Any]] = ()
+    """The closed positions, with the columns of `--round-trips`."""
+    _draw: Callable[[], str] | None = None
+
+    def _repr_html_(self) -> str | None:
+        return self._draw() if self._draw else None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle the result without `_draw`, so that loading it imports no internal module."""
+        return type(self), tuple(getattr(self, name) for name in self.__match_args__ if name != "_draw")
 
     def __getitem__(self, name: str) -> Any:
         return self.summary[name]

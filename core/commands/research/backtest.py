@@ -49,6 +49,9 @@ def add_backtest_command(commands: Commands) -> None:
         "--orders", type=output_file, metavar="FILE", help="write every order of the backtest to this file as CSV"
     )
     backtest.add_argument(
+        "--round-trips", type=output_file, metavar="FILE", help="write every closed position to this file as CSV"
+    )
+    backtest.add_argument(
         "--html", type=output_file, metavar="FILE", help="write a report of the backtest to this file as HTML"
     )
     backtest.add_argument(
@@ -90,7 +93,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
         start=arguments.start,
         until=arguments.until,
         fill=arguments.fill,
-        outputs=Outputs(arguments.json, arguments.orders, arguments.html),
+        outputs=Outputs(arguments.json, arguments.orders, arguments.html, arguments.round_trips),
         grid=arguments.grid,
         train_fraction=arguments.train_fraction,
         processes=arguments.processes,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import pickle
 import sys
 from pathlib import Path
 from typing import Any
@@ -45,6 +46,17 @@ def test_a_class_trades_like_its_file(installed: Any, tmp_path: Path) -> None:
     assert (result.equity[0], result.equity[-1], len(result.times)) == (50_000, result.final_equity, len(result.equity))
     assert len(result.order_rows) == result.orders > 2
     assert f"{result.final_equity:,.2f}" in repr(result)
+
+
+def test_a_notebook_shows_warnings_and_plots(installed: Any, tmp_path: Path) -> None:
+    data, grid = write_walk(tmp_path / "a.csv", symbol="<b>"), {"fast": (2, 4), "slow": (10, 500)}
+    result = installed.backtest(cross_in_a_cell(), data, until="2031-01-01", grid=grid)
+    shown, (warning,) = result._repr_html_(), result["warnings"]
+    assert (shown.count("<svg"), "<image" in shown, "<b>" in shown, warning in shown) == (3, False, False, True)
+    assert f">{result['grid']['trials'][0]['sharpe']:.2f}</text>" in shown
+    assert len(result.round_trip_rows) == result["round_trips"] > 0
+    stored = pickle.dumps(result)
+    assert (pickle.loads(stored).round_trip_rows, b"core.backtest" in stored) == (result.round_trip_rows, False)
 
 
 def test_a_grid_may_be_a_dict(installed: Any, tmp_path: Path) -> None:

@@ -24,8 +24,9 @@ def _folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    files = [Path("r.json"), Path("o.csv"), Path("r.html")]
+    files = [Path("r.json"), Path("o.csv"), Path("r.html"), Path("t.csv")]
     words = (*COMMAND, "--from", day(50), "--fee-bps", "3", "--json", "r.json", "--orders", "o.csv", "--html", "r.html")
+    words += ("--round-trips", "t.csv")
     code, out, _ = said(capsys, monkeypatch, *words)
     first = [file.read_text(encoding="utf-8") for file in files]
     assert (code, said(capsys, monkeypatch, *words)[:2]) == (0, (0, out))
@@ -42,6 +43,10 @@ def test_it_writes_the_same_files_twice(capsys: pytest.CaptureFixture[str], monk
     assert ("<svg" in page, "&lt;b&gt;" in page, "<b>" in page) == (True, True, False)
     closes = [float(row["close"]) for row in csv.DictReader(Path("a.csv").read_text(encoding="utf-8").splitlines())]
     assert f"buy and hold {closes[-1] / closes[50] - 1:+.2%}" in page
+    assert result["buy_and_hold_return"] == pytest.approx(closes[-1] / closes[50] - 1)
+    assert [row["instrument"] for row in csv.DictReader(first[3].splitlines())] == [f"'{SYMBOL}"] * result[
+        "round_trips"
+    ]
 
 
 def test_a_search_shows_both_periods(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
