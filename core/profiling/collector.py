@@ -232,7 +232,7 @@ class Collector:
             warnings.append("some cycles are missing from the figures, because the collector did not keep up")
         is_named, named = bool(self.plan.cycle) and not errors, " or ".join(self.plan.cycle_names)
         if is_named and has_ended and not seen.cycles:
-            lost = "" if seen.program and seen.program.exited else ", unless in the last 50 ms before it was killed"
+            lost = "" if seen.program and seen.program.exited else ", unless in the last moment before it was killed"
             warnings.append(f"the program completed no call of {named}{lost}")
         is_due = has_ended or age_s > SUGGEST_AFTER_S
         waiting = [f"Waiting for the first call of {named}."] * (is_named and not has_ended)

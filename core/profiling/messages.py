@@ -245,7 +245,7 @@ class Notice(msgspec.Struct, frozen=True):
 
 class Closed(msgspec.Struct, frozen=True):
     clean: bool
-    """False if the process was killed or replaced; then its last 50 ms of cycles may be lost."""
+    """False if the process was killed or replaced; then its last cycles may be lost."""
 
 
 Message = Hello | Span | Switches | Cycles | Progress | Samples | Run | Candidates | Evidence | Try | Notice | Closed

@@ -108,8 +108,10 @@ class Installer:
                     span.base = name
 
     def resolve_waiting(self) -> None:
+        loaded = {name for each in (*self.modules, vars_of(sys.modules.get("__main__"))) for name in module_names(each)}
         for span in self._requested:
-            if span.state in (State.WAITING, State.MISSING, State.REFUSED):
+            module = span.name.partition(":")[0]
+            if (module in loaded or module in sys.modules) and span.state not in (State.TIMED, State.REMOVED):
                 self.resolve(span)
         self.time_cycle_overrides()
         if now_ns() > self._patient_until:

@@ -103,17 +103,19 @@ def module_names(namespace: Namespace) -> list[str]:
     """
     names = [str(namespace.get("__name__"))]
     if names[0] in MAIN_MODULES:
-        names = ["__main__"]
-        file = str(namespace.get("__file__"))
-        if file.endswith(".py"):
-            parts = os.path.abspath(file)[:-3].split(os.sep)
-            names += [".".join(parts[-count:]) for count in range(len(parts) - 1, 0, -1)]
+        names = ["__main__", *_script_names(str(namespace.get("__file__")))]
         if getattr(namespace.get("__spec__"), "name", None):
             names.append(namespace["__spec__"].name)
         if len(names) > 1:
             _main_names[:] = names
         return _main_names  # Python deletes a script's `__file__` before the exit handlers run.
     return names
+
+
+@lru_cache(maxsize=16)
+def _script_names(file: str) -> list[str]:
+    parts = os.path.abspath(file)[:-3].split(os.sep) if file.endswith(".py") else []
+    return [".".join(parts[-count:]) for count in range(len(parts) - 1, 0, -1)]
 
 
 @lru_cache(maxsize=256)

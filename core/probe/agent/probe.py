@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from typing import Any
 
 SEND_NS = 50_000_000
+BUSY_SEND_NS = 250_000_000
+"""The interval for cycles that only compute: each system call of the probe's thread costs them an interruption."""
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
 COMPUTING_WAKES = 4
@@ -259,7 +261,8 @@ class Probe:
                 if now - retried_at >= RETRY_NS:
                     retried_at = now
                     recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
-                if now - sent_at >= SEND_NS:
+                is_busy = self.overdue.is_calm and self.forced_wakes > 0
+                if now - sent_at >= (BUSY_SEND_NS if is_busy and now > self.sampler.fine_until else SEND_NS):
                     sent_at = now
                     if not recorder.begun:
                         recorder.guarded(self.installer.time_cycle_overrides)
@@ -269,7 +272,7 @@ class Probe:
                 recorder.end_overdue_rest(now)
                 if recorder.active:
                     recorder.guarded(self.rewrite)
-                    pause_s = self.sampler.plan(cost_ns, self.forced_wakes >= COMPUTING_WAKES)
+                    pause_s = self.sampler.plan(cost_ns, self.forced_wakes >= COMPUTING_WAKES, is_busy)
 
     def rewrite(self) -> None:
         """Let further functions take samples, or restore all that nobody has named if they must not be rewritten."""

@@ -304,7 +304,10 @@ class Recorder:
         off_core_ns = wall_ns - own_cpu_ns
         self.watched.computed_ns = wall_ns if 10 * off_core_ns < wall_ns else 0
         if off_core_ns >= OFF_CORE_MIN_NS or wall_ns > READING_AGE_NS:
-            waited_ns = self.watch.thread().read() - cycle.run_queue_ns
+            # The probe's own thread takes a computing cycle off its core briefly, which is not worth a file's reading.
+            log = self.watch.thread()
+            log.tolerance_ns = min(OFF_CORE_MIN_NS + self.watched.computed_ns // 10, NOTABLE_NS)
+            waited_ns = log.read() - cycle.run_queue_ns
         else:
             waited_ns = 0
         if cycle.run_queue_ns >= 0:

@@ -77,16 +77,17 @@ class Sampler:
         self.seeding_until = now_ns() + FIRST_FINE_NS
         self.fine_until = max(self.fine_until, self.seeding_until)
 
-    def plan(self, cost_ns: int, is_computing: bool) -> float:
+    def plan(self, cost_ns: int, is_computing: bool, is_busy: bool) -> float:
         """Schedule the next samples, with jitter so that they do not lock onto the loop. Return the pause in seconds.
 
         While the program `is_computing` without a wait, this thread's samples are unbiased, and only they can show
-        generators and libraries. The program's threads then take none.
+        generators and libraries. The program's threads then take none. If it `is_busy`, it pays for every sample, so
+        fewer are taken.
         """
         points, now = self._recorder.points, now_ns()
         is_fine = now < self.fine_until
         pause_s = max(FINE_SAMPLE_S, 40e-9 * cost_ns) if is_fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
-        points.period_ns = int(1e9 * min(pause_s, 0.05) * points.jitter())
+        points.period_ns = int(1e9 * min(pause_s, 0.05) * (1 + is_busy) * points.jitter())
         points.next_ns = now if points.next_ns == NEVER_NS else points.next_ns
         points.due_ns = NEVER_NS if is_computing else points.next_ns
         return max(points.next_ns - now, 0) / 1e9

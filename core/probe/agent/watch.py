@@ -66,6 +66,8 @@ class ThreadLog:
         """The time of the thread's latest own reading."""
         self.has_queue = False
         """Whether the system reports the time that the thread waits for a processor."""
+        self.tolerance_ns = OFF_CORE_MIN_NS
+        """The time off its core that the thread may gather before the scheduler's counters are read again."""
         self._rows = rows
         self._off_core_ns = -OFF_CORE_MIN_NS
         self._counters = self._sampled_ns = self._disk_bytes = (0, 0)
@@ -77,7 +79,7 @@ class ThreadLog:
         """Take a reading in the thread itself. Return how long the thread has waited for a processor so far, in ns."""
         self.read_ns = now = now_ns()
         cpu_ns, process_ns = thread_time_ns(), process_time_ns()
-        if abs(now - cpu_ns - self._off_core_ns) >= OFF_CORE_MIN_NS:
+        if abs(now - cpu_ns - self._off_core_ns) >= self.tolerance_ns:
             self._off_core_ns, self._counters = now - cpu_ns, self.scheduler_counters()
         self.last = row = (now, self.id, cpu_ns, *self._counters, process_ns)
         self._rows.append(row)
