@@ -64,7 +64,7 @@ def run_backtest(
             outcome, search = carry_out(request, console)
         except (ConfigError, MarketDataError, StrategyError) as error:
             raise ValueError(str(error).replace(str(frame_file), "the DataFrame")) from None
-    figures, said = outcome.figures(), notes(outcome, search)
+    figures, said = outcome.to_dict(), notes(outcome, search)
     for sentence in said:
         console.print(sentence, style="yellow", highlight=False, soft_wrap=True)
     lines = [title(outcome), conditions(outcome), *(f"{name:<28}{text:>20}" for name, text in summary_rows(outcome))]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -56,7 +57,7 @@ class Passed(NamedTuple):
     limits: int = 0
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class BacktestOutcome:
     """The inputs and results of a finished backtest."""
 
@@ -161,6 +162,10 @@ class BacktestOutcome:
 
     def to_dict(self) -> dict[str, Any]:
         """Return what `--json` writes. The result has no wall-clock time, so equal backtests give equal files."""
+        return dict(self._summary)
+
+    @cached_property
+    def _summary(self) -> dict[str, Any]:
         (start, until), held, spec = self.dates, self.buy_and_hold(), self.data.spec
         return {
             **self.figures(),

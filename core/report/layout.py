@@ -75,7 +75,7 @@ def to_html(document: Document, plots: Mapping[str, str]) -> str:
 def to_html_fragment(document: Document, plots: Mapping[str, str]) -> str:
     """Render the document as one element for a notebook. Its styles are nested, so they affect nothing else."""
     style = "color: #1b1f24; background: #fff; padding: 1rem; table, tr, code { color: inherit; background: none; }"
-    style += _STYLE  # the doubled class below outranks the notebook's theme
+    style += _STYLE + "th, td { padding: .2rem .3rem; }"  # the doubled class below outranks the notebook's theme
     return f'<div class="tradetui"><style>div.tradetui.tradetui {{ {style} }}</style>{_body(document, plots)}</div>'
 
 

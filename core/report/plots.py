@@ -175,7 +175,7 @@ def _earned(
     exposure.set_xlabel("market step" if times_ns is None else "market time, UTC")
 
 
-def extremes(values: NDArray[np.float64]) -> NDArray[np.int64]:
+def extremes(values: NDArray[np.floating[Any]]) -> NDArray[np.int64]:
     """Return the indices to plot: both ends, and the lowest and highest value of each of `SLICES_MAX` slices."""
     width = -(-len(values) // SLICES_MAX)
     slices = [(first, values[first : first + width]) for first in range(0, len(values), width)]
