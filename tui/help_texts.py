@@ -117,6 +117,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("enter", "accept",
             "compare screen: keep the setting that is significantly faster, and end the experiment if it is running",
             ""),
+        Key("L", "program's cycle", "profiled program: time another function or loop as the cycle", "choose_cycle"),
         Key("e", "profile snapshot",
             "profile the leader for 2 s. Writes the profile, spans, toggles, a screenshot and an index of these files"
             " to a folder under `profiles` in the monitor's working directory. On the compare screen: profile both"

@@ -133,8 +133,13 @@ def is_installed(file: str, module: str) -> bool:
     return "-packages" + os.sep in file or (_has_distributions(folder) and os.path.dirname(script) != folder)
 
 
+def module_name(namespace: Namespace, code: CodeType) -> str:
+    """Return the name to display for the module of `code`. zipline runs a file in a namespace without a name."""
+    return module_names(namespace)[-1] if "__name__" in namespace else os.path.basename(code.co_filename).split(".")[0]
+
+
 def name_of(function: FunctionType) -> str:
-    return f"{module_names(function.__globals__)[-1]}:{function.__qualname__}"
+    return f"{module_name(function.__globals__, function.__code__)}:{function.__qualname__}"
 
 
 def home_of(value: Any) -> str | None:

@@ -7,7 +7,7 @@ from time import perf_counter_ns as now_ns
 
 from .hooks import is_probe_code
 from .installer import Installer
-from .lookup import module_names
+from .lookup import module_name
 from .recording import Recorder
 from .spans import Cycle
 from .stacks import top_frames
@@ -38,7 +38,7 @@ class OverdueSampler:
         code = frame.f_code
         if is_probe_code(code):
             return -1, ""
-        return _RANKS[self._installer.origin(code.co_filename, frame.f_globals)], module_names(frame.f_globals)[-1]
+        return _RANKS[self._installer.origin(code.co_filename, frame.f_globals)], module_name(frame.f_globals, code)
 
     def sample(self, is_late: bool) -> None:
         """Sample each thread that works for a cycle and has taken no recent reading.

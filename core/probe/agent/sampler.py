@@ -10,7 +10,7 @@ from types import CodeType
 from .candidates import Candidates
 from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
-from .lookup import STDLIB, layers_of, members_of, module_names, name_of, refusal_of
+from .lookup import STDLIB, layers_of, members_of, module_name, name_of, refusal_of
 from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
@@ -254,7 +254,7 @@ class Sampler:
             index = -2
         else:
             origin = self._installer.origin(code.co_filename, namespace)
-            plain = f"{module_names(namespace)[-1]}:{getattr(code, 'co_qualname', code.co_name)}"
+            plain = f"{module_name(namespace, code)}:{getattr(code, 'co_qualname', code.co_name)}"
             may_be_stage = origin != "stdlib" or plain.startswith(_STDLIB_STAGES)
             name = self._installer.names_by_code.get(id(code)) or (may_be_stage and self._timeable(code, namespace))
             index = self._index(name or plain, code.co_filename, code.co_firstlineno, origin, bool(name))

@@ -17,6 +17,7 @@ from core.profiling.collector import Collector
 from core.profiling.monitors.source import ProgramSource
 from core.profiling.plan import Plan
 from core.profiling.session import ProgramFile, create_program_session, log_file
+from core.report.program.findings import make_program_report
 from core.runtime.session import Session, SessionError, find_session, running_sessions
 from tests.support.profiling.command import CYCLE, TRADETUI, wait_until, write_bot
 from tests.support.tui.terminal import Terminal
@@ -142,3 +143,17 @@ def test_the_program_outlives_its_collector(folder, number):
     assert psutil.pid_exists(pid)
     (folder / "end").touch()
     wait_until(lambda: log_file(session).read_text(encoding="utf-8") == "finished\n")
+
+
+def test_another_cycle_is_chosen_in_the_monitor_and_the_report_covers_only_that(folder):
+    with terminal("profile", "--session", "session", "--", *write_bot(folder, "run_until('end')")) as screen:
+        shows(screen, "an automatically chosen cycle")
+        screen.send(b"L")
+        shows(screen, "Choose the cycle")
+        screen.send(b"\x1b[B\r")
+        assert screen.pump(WAIT_S, lambda shown: "│ cycle  " in shown) is not None, screen.text()
+        (folder / "end").touch()
+        wait_until(lambda: Session(folder / "session").running() is None)
+    report = make_program_report(Session(folder / "session"))
+    assert report.cycles[0].cycle > report.run.program.former_cycles > 0
+    assert not report.run.program.is_guess
