@@ -1,10 +1,13 @@
-"""One command profiles unmodified freqtrade and backtrader, finds a slow indicator, and tries its vectorised form."""
+"""One command profiles an unmodified trading framework, finds a slow function, and tries its vectorised form."""
 
 from __future__ import annotations
 
 import asyncio
+import functools
+import json
 import shutil
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -15,8 +18,10 @@ from tests.support.profiling.known_programs import (
     EXAMPLES,
     FREQTRADE,
     FREQTRADE_TRY,
+    PLANTED,
     environment_of,
     freqtrade_market,
+    planted_bot,
 )
 
 pytestmark = [pytest.mark.prove, pytest.mark.peers, pytest.mark.timeout(1_800)]
@@ -43,10 +48,15 @@ async def profile_freqtrade(folder: Path, programs: Path, flags: tuple[str, ...]
 
 
 @pytest.fixture(scope="module")
-def freqtrade(tmp_path_factory) -> Path:
+def environment(tmp_path_factory) -> Callable[[str], Path]:
     if reason := why_unavailable():
         pytest.skip(reason)
-    return environment_of("freqtrade", tmp_path_factory.mktemp("freqtrade"))
+    return functools.cache(lambda program: environment_of(program, tmp_path_factory.mktemp(program)))
+
+
+@pytest.fixture
+def freqtrade(environment) -> Path:
+    return environment("freqtrade")
 
 
 def test_freqtrade_shows_its_stages_and_the_slow_indicator_without_flags(freqtrade, tmp_path):
@@ -94,3 +104,35 @@ def test_backtrader_shows_its_slow_indicator_and_a_faster_equal_one(backtrader, 
 
     assert output_of(*PROFILE, "--try", "backtest:trend=faster:trend", "--") == alone
     assert_found_and_fixed(result_in(tmp_path), "backtest:trend")
+
+
+async def time_and_profile(bot: str, folder: Path, programs: Path) -> None:
+    """Run a planted bot twice: alone with its own stopwatch, and under the probe."""
+    program, *arguments = bot.split("-")
+    async with planted_bot(program, folder, programs) as command:
+        for prefix in (("env", f"STOPWATCH={folder}/stopwatch.json"), (*PROFILE, "--")):
+            process = await asyncio.create_subprocess_exec(*prefix, *command, *arguments)
+            assert await process.wait() == (130 if program == "freqtrade" else 0)
+
+
+@pytest.mark.parametrize(
+    "bot",
+    [
+        *("backtesting", "backtesting-indicator", "backtrader", "ccxt", "freqtrade", "jesse"),
+        *("lumibot", "lumibot-live", "nautilus", "nautilus-live"),
+        *("vnpy", "vnpy-ticks", "vnpy-live", "zipline", "zipline-command"),
+    ],
+)
+def test_a_planted_function_and_its_line_are_named_within_three_points_without_flags(environment, tmp_path, bot):
+    in_sandbox(time_and_profile, bot, tmp_path, environment(bot.partition("-")[0]))
+    true_s = json.loads((tmp_path / "stopwatch.json").read_text(encoding="utf-8"))
+    result = result_in(tmp_path)
+    spans, line = result["spans"], result["sampled_lines"][0]
+    slowest = max(spans, key=lambda name: spans[name]["exclusive_ms"])
+    assert slowest == line["stage"] == "signals:slow_score"
+    source = (PLANTED / "signals.py").read_text(encoding="utf-8").splitlines()
+    assert source[line["line"] - 1].endswith("# the slow line")
+
+    share = spans[slowest]["exclusive_ms"] / next(iter(spans.values()))["total_ms"]
+    assert share == pytest.approx(true_s["function"] / true_s["cycles"], abs=0.03)
+    assert share * line["share"] == pytest.approx(true_s["line"] / true_s["cycles"], abs=0.03)

@@ -1,6 +1,6 @@
-"""Unmodified freqtrade and backtrader in virtual environments of their own, with the examples of docs/profile.md.
+"""Unmodified trading frameworks in environments of their own, with the examples of docs/profile.md and planted bots.
 
-`TRADETUI_TEST_FREQTRADE` and `TRADETUI_TEST_BACKTRADER` name existing environments, which saves installing them.
+A variable such as `TRADETUI_TEST_FREQTRADE` names an existing environment, which saves installing it.
 """
 
 from __future__ import annotations
@@ -20,9 +20,17 @@ from tests.support.paths import REPOSITORY
 from tests.support.processes.exchange import exchange_process
 
 EXAMPLES = REPOSITORY / "docs/examples/profile"
+PLANTED = Path(__file__).with_name("planted")
 PACKAGES = {
     "freqtrade": ("freqtrade==2026.9", "ccxt==4.5.98", "pandas==3.1.2", "numpy==2.4.6"),
     "backtrader": ("backtrader==1.9.78.123", "pandas==3.1.2", "numpy==2.4.6"),
+    "backtesting": ("backtesting==0.6.6",),
+    "nautilus": ("nautilus_trader==1.221.0",),
+    "jesse": ("jesse==3.5.3",),
+    "zipline": ("zipline-reloaded==3.2.1",),
+    "lumibot": ("lumibot==4.6.30",),
+    "vnpy": ("vnpy==4.5.0", "vnpy_ctastrategy==1.4.1", "vnpy_sqlite==1.1.3"),
+    "ccxt": ("ccxt==4.5.98",),
 }
 SYMBOLS = ("AAPL", "AMD", "BAC", "CVX", "GE", "HD", "JNJ", "KO", "MSFT", "XOM")
 FREQTRADE = ("freqtrade", "trade", "-c", "config.json")
@@ -90,8 +98,26 @@ async def freqtrade_market(folder: Path, programs: Path) -> AsyncIterator[None]:
         yield
 
 
+@asynccontextmanager
+async def planted_bot(program: str, folder: Path, programs: Path) -> AsyncIterator[tuple[str, ...]]:
+    """Prepare `folder` and any exchange for a bot of `PLANTED`, and yield its command. Call it through `in_sandbox`."""
+    _start_loopback()
+    shutil.copytree(PLANTED, folder, dirs_exist_ok=True)
+    work_in(folder, programs)
+    os.environ["HOME"] = str(folder)  # zipline, lumibot and vnpy keep files there.
+    os.environ.pop("PYTEST_CURRENT_TEST", None)  # Some frameworks would take it for their own tests.
+    if program == "freqtrade":
+        async with freqtrade_market(folder, programs):
+            yield (*FREQTRADE, "--strategy", "Planted")
+    elif program == "ccxt":
+        async with exchange_process(folder / "exchange", "--data", "us-stocks", "--bar", "1s") as exchange:
+            yield "python", "ccxt_bot.py", exchange.address.removeprefix("ws://")
+    else:
+        yield "python", f"{program}_bot.py"
+
+
 def _start_loopback() -> None:
-    assert sandbox.is_inside, "freqtrade knows the addresses of real exchanges, so it runs only in a sandbox"
+    assert sandbox.is_inside, "frameworks know the addresses of real exchanges, so they run only in a sandbox"
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     assert [name for _, name in socket.if_nameindex() if _is_up(name)] == ["lo"]
 
