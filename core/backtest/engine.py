@@ -1,14 +1,14 @@
-"""Runs a strategy over recorded bars, calling at each bar what the swarm's leader, voters and log would call."""
+"""Runs a strategy over recorded bars, calling what the swarm's leader, voters and log would call."""
 
 from __future__ import annotations
 
-import inspect
 import math
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,29 +16,32 @@ from numpy.typing import NDArray
 from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
 from core.backtest.ledger import Ledger
+from core.backtest.levels import Levels
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, choose_period, time_text
+from core.backtest.signals import Signals
+from core.backtest.skipping import Holdings, Skipper
+from core.backtest.vectorised import SignalTable
 from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
+from core.model.cuts import Cut
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES
 from core.model.scale import scale_of
-from core.model.toggles import parse_toggles
 from core.model.trade_changes import DENIED, TradeChanges
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
-from core.state.position_tracks import PositionTracks
+from core.state.position_tracks import Tracks
 from core.state.snapshot import starting_limits, starting_portfolio
-from core.strategy.api import Market, Strategy
-from core.strategy.ensemble import Ensemble, Said
-from core.strategy.guarded import Question
-from core.strategy.load import StrategyError, check_classes, history_of, load_strategy
-from core.strategy.market_view import market_before
+from core.strategy.api import Strategy
+from core.strategy.ensemble import Said
+from core.strategy.load import check_classes, history_of, load_strategy, signals_method
 from core.strategy.planner import Planner
 from core.strategy.sizing import Windows
-from core.strategy.step.books import Books, books_at
+from core.strategy.step.books import Books
 from core.strategy.step.orders import Plan
 from core.strategy.user.history import BarHistory
 from core.venue.recorded import ReplayedPrices, exchange_settings
@@ -47,12 +50,13 @@ from kernels.indicator_table import BAND_PERIOD
 Progress: TypeAlias = Callable[[int, int], None]
 """A callback that receives the number of finished bars and the total."""
 
-BARS_PER_BLOCK: Final = 256
+BARS_PER_BLOCK: Final = 1_024
 """Number of bars processed as one block. Prices, default sizes and progress are computed once per block."""
 CLOSES_PER_BLOCK: Final = 65_536
 """Maximum closes (bars times instruments) in a block, which bounds its memory on a large market."""
 HISTORY_MIN: Final = BAND_PERIOD + 1
 """The default position size needs the volatility of this many closes."""
+_DAY_NS: Final = 86_400 * 10**9
 
 
 class Backtester:
@@ -124,7 +128,7 @@ class Backtester:
 
 def _source_of(strategy_class: type[Strategy]) -> StrategySource:
     """Return the file or notebook cell that defines the strategy, so that error messages can point to a line in it."""
-    code = getattr(inspect.unwrap(strategy_class.signals), "__code__", None)
+    code = getattr(signals_method(strategy_class), "__code__", None)
     return StrategySource(Path(code.co_filename if code else strategy_class.__name__), "", strategy_class.__name__)
 
 
@@ -151,76 +155,76 @@ class _Run:
         self._books = ReplayedPrices(self._data) if spec.has_depth and backtester.fill is FillRule.CLOSE else None
         self._extras = Extras(backtester.needs, settings, backtester.data, self._data) if backtester.needs else None
         self._changes = TradeChanges()
-        self._has_failed = False
-        self._ensemble = Ensemble(backtester.sources, math.inf, self._note_failure)
-
-    def _note_failure(self, *_: object) -> None:
-        self._has_failed = True
-
-    def _failure(self, when: str) -> StrategyError:
-        fault = next(status.fault for status in self._ensemble.status if status.fault)
-        return StrategyError(f"the backtest stopped {when}: {fault}")
+        self._cuts = Counter[int]()
+        self._levels = Levels()
+        self._limits = starting_limits(settings, spec, self._ledger.portfolio.starting_cash)
+        self._planner = Planner(spec, settings)
+        self._signals = Signals(self._data, settings, backtester.sources, backtester.classes, parameters)
 
     def trade(self, progress: Progress | None) -> BacktestOutcome:
-        """Trade every bar of the period. Raises StrategyError at the strategy's first failure."""
-        backtester, data, period, ensemble = self._backtester, self._data, self._period, self._ensemble
-        settings, spec, portfolio = backtester.settings, data.spec, self._ledger.portfolio
-        history = partial(market_before, data, self._bars, settings.starting_cash)
-        ensemble.start_now(history, self._parameters, backtester.classes)
-        if self._has_failed:
-            raise self._failure("before its first bar")
-        limits = starting_limits(settings, spec, portfolio.starting_cash)
-        planner, tracks = Planner(spec, settings), PositionTracks(portfolio.instruments)
-        toggles, symbols, quantum = parse_toggles(settings.toggles), spec.symbols, spec.quantum
-        last_row = period.stop - 1
-        extras: dict[str, Any] = {}
-        books: Books | None = None
-        cuts: dict[int, int] = {}
+        """Trade until the period ends or the account is bankrupt. Raises StrategyError."""
+        backtester, data, period, signals = self._backtester, self._data, self._period, self._signals
+        skipper, advance = Skipper(data, backtester.settings, self._limits, self._cuts), signals.advance
+        if signals.simple and backtester.classes[0].signals is Strategy.signals:
+            advance = SignalTable(signals, backtester.data.layout.history_rows).advance
+        held = self._holdings(period.first, Tracks.undecided(len(data.spec.instruments)))
+        said: Said
+        plan: Plan
+
+        def due_row(until: int) -> int:
+            return skipper.due_row(held, said, plan, windows, held.row - first, until)
+
         for first, stop, windows in self._blocks():
-            times = data.ts_ns[first:stop].tolist()
-            block = zip(data.events.closes(first, stop).tolist(), times, windows.closes, strict=True)
-            for row, (closes, time_ns, recent) in enumerate(block, first):
-                step, past = row - period.first, self._bars.at(row)
-                planner.use_window(recent, windows, row - first)
-                if books is None:
-                    books = books_at(step, closes, portfolio, tracks)
-                    positions = books.units(spec)
-                    positions.flags.writeable = False
+            recents = windows.closes
+            while held.row < stop:
+                if signals.simple:
+                    row, said = advance(held, recents.shape[-1], stop - 1, due_row)
                 else:
-                    books = books.later(step, closes, tracks)
-                if self._extras is not None:
-                    extras = self._extras.at(step)
-                market = Market(
-                    recent,
-                    symbols,
-                    positions=positions,
-                    cash=books.cash * quantum,
-                    step=step,
-                    time_ns=time_ns,
-                    held=partial(books.held, spec),
-                    past=past,
-                    **extras,
-                )
-                said = ensemble.ask_now(Question(market, toggles, self._parameters, True))
-                if said is None or self._has_failed:
-                    raise self._failure(f"at {time_text(data, row)}")
-                plan = planner.plan(books, said, limits, recent, last_of_lap=row == last_row)
-                planner.open_step(books, recent, time_ns)
-                if plan.orders:
-                    times_ns = time_ns, data.ts_ns.item(row - 1)
-                    plan = planner.free_exits(plan, books, limits, recent, times_ns)
-                tracks.step_decided(step, closes, plan.targets, plan.sides, plan.reasons, books.held_lots)
-                for cut, instruments in plan.cut_instruments.items():
-                    cuts[cut] = cuts.get(cut, 0) + len(instruments)
-                if plan.orders:
-                    vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
-                    self._execute(plan, vetoes, said, step, closes)
-                    books = None
+                    row, said = held.row, signals.ask(held, recents.shape[-1], self._extras)
+                books, recent = skipper.skip(held, row).books(data, row), recents[row - first]
+                if books.equity <= 0:
+                    self._period = Period(period.first, row + 1)
+                self._planner.use_window(recent, windows, row - first)
+                plan = self._step(row, books, said, recent)
+                if books.equity <= 0:
+                    return self._outcome()
+                steps = [books.step] * len(held.lots)
+                tracks = books.tracks.after(steps, books.closes, plan.targets, plan.sides, plan.reasons, held.lots)
+                held = self._holdings(row + 1, tracks) if plan.orders else Holdings(row + 1, *held[1:4], tracks)
             if progress is not None:
                 progress(stop - period.first, len(period))
-        for code, count in cuts.items():
-            self._changes.add_cuts((code,), count)
         return self._outcome()
+
+    def _holdings(self, row: int, tracks: Tracks) -> Holdings:
+        portfolio = self._ledger.portfolio
+        return Holdings(row, portfolio.positions.tolist(), portfolio.cash, portfolio.average_prices(), tracks)
+
+    def _step(self, row: int, books: Books, said: Said, recent: NDArray[np.float64]) -> Plan:
+        """Plan the bar at `row`, and execute its orders."""
+        data, planner, limits = self._data, self._planner, self._limits
+        absent = [] if data.causes is None else data.causes[row].nonzero()[0].tolist()
+        planner.grids = _grids(tuple(data.spec.order_lots), *absent) if absent else ()
+        plan = planner.plan(books, said, limits, recent, last_of_lap=row == self._period.stop - 1)
+        if plan.orders:
+            times_ns = data.ts_ns.item(row), data.ts_ns.item(row - 1)
+            if planner.risk.begins_day(times_ns[0], 0):  # the day's first orders, so the account is as it was at 0:00
+                midnight_ns = (times_ns[0] - 1) // _DAY_NS * _DAY_NS
+                opening = max(int(data.ts_ns.searchsorted(midnight_ns, "right")), self._period.first)
+                closes = data.events.closes(opening - 1, opening)[0]
+                planner.risk.open_day(times_ns[0], 0, self._ledger.portfolio.equity(closes))
+            vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
+            if any(vetoes):
+                plan = planner.free_exits(plan, books, limits, recent, times_ns)
+                vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
+            self._execute(plan, vetoes, said, books.step, books.closes)
+        if absent:
+            plan = _holding(plan, absent, books.held_lots)
+        self._levels.set_exits(books.step, said.options)
+        for cut, instruments in plan.cut_instruments.items():
+            self._cuts[cut] += len(instruments)
+            if said.limit_prices is not None and cut is Cut.LIMIT_PRICE:
+                self._levels.withhold(books.step, [at for at in instruments if not plan.sides[at]], said.limit_prices)
+        return plan
 
     def _blocks(self) -> Iterator[tuple[int, int, Windows]]:
         """Yield the first row, the row after the last, and the price windows of each block of bars.
@@ -240,7 +244,7 @@ class _Run:
 
         Fills at the next open are booked right away: nothing looks at the portfolio before the next close.
         """
-        is_final = step == len(self._period) - 1
+        is_final, causes = step == len(self._period) - 1, self._data.causes
         at_open = self._backtester.fill is FillRule.NEXT_OPEN and not is_final
         prices = _opens(self._data, self._period.first + step + 1).tolist() if at_open else closes
         self._ledger.value_until(step)
@@ -254,6 +258,8 @@ class _Run:
             is_market = is_final or (at_open and not _has_own_limit(said, at, reason))
             order = Order(step, at, side, lots, 0 if is_market else limit)
             refusal = "" if is_final else self._broker.refusal(order, prices)
+            if causes is not None and causes[self._period.first + step + at_open, at]:
+                refusal = "venue: market closed"
             fills = [] if refusal else self._broker.fill(order, prices[at], recorded_book, is_final=is_final)
             state = OrderState.FILLED
             if refusal:
@@ -266,19 +272,22 @@ class _Run:
 
     def _outcome(self) -> BacktestOutcome:
         backtester = self._backtester
-        curve, orders = self._ledger.finish(backtester.name)
-        warnings = [warning for status in self._ensemble.status for warning in status.warnings]
+        for code, count in (+self._cuts).items():
+            self._changes.add_cuts((code,), count)
+        data = self._period.of(backtester.data)
+        curve, orders = self._ledger.finish(backtester.name, data)
+        warnings = self._signals.ensemble.warnings
         warnings += [] if self._extras is None else self._extras.warnings
         if any(len(each.agents) > 1 for each in backtester.classes):
             warnings.append("the strategy's agents have equal weights here; in a swarm, closed trades adjust them")
         if curve.equity.min() <= 0.0:
-            row = self._period.first + min(int((curve.equity <= 0.0).argmax()), len(self._period) - 1)
-            warnings.append(f"the account had lost all its equity on {time_text(self._data, row)}")
+            day = time_text(data, self._period.stop - 1)
+            warnings.append(f"the account had lost all its equity on {day}, so the backtest ended there")
         return BacktestOutcome(
             exchange=backtester.exchange,
             strategy=backtester.name,
             parameters=self._parameters,
-            data=self._data,
+            data=data,
             period=self._period,
             fill=backtester.fill,
             curve=curve,
@@ -287,7 +296,22 @@ class _Run:
             winning_round_trips=self._ledger.winning_round_trips,
             changes=self._changes.counts(),
             warnings=tuple(warnings),
+            levels=self._levels,
         )
+
+
+@lru_cache(maxsize=8)
+def _grids(order_lots: tuple[int, ...], *absent: int) -> list[OrderGrid]:
+    return [OrderGrid(lots, is_stopped=at in absent) for at, lots in enumerate(order_lots)]
+
+
+def _holding(plan: Plan, absent: list[int], lots: list[int]) -> Plan:
+    """Return the plan in which the instruments without a bar keep their positions, like a node's `Prices.held`."""
+    targets, signals, reasons = list(plan.targets), list(plan.signals), list(plan.reasons)
+    for at in absent:
+        targets[at], signals[at], reasons[at] = lots[at], max(-1, min(lots[at], 1)), 0
+    cuts = {cut: each.difference(absent) for cut, each in plan.cut_instruments.items()}
+    return Plan(plan.step, plan.closes, targets, signals, reasons, plan.sides, plan.orders, cuts)
 
 
 def _opens(data: MarketData, row: int) -> NDArray[np.int64]:

@@ -15,7 +15,7 @@ from core.market.events import MarketData
 from core.market.spec import scaled
 from core.model.records import OrderState
 from core.report.profit import EquityCurve
-from core.state.portfolio import Fill, Portfolio
+from core.state.portfolio import ClosedTrade, Fill, Portfolio
 
 _CLOSES_AT_ONCE: Final = 1 << 18
 """Maximum number of closes valued in one go, which bounds the temporary memory."""
@@ -71,12 +71,14 @@ class Ledger:
     def book(self, order: Order, reason: int, fill_step: int, state: OrderState, fills: Sequence[Fill]) -> None:
         """Record an order that has ended, and apply its fills."""
         lots = value = fee = 0
-        for fill in fills:
-            lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
-        self._turnover += value
+        closed: list[ClosedTrade] = []
         at = order.instrument
         held = self.portfolio.positions.item(at)
-        for trade in self.portfolio.apply(fills):
+        for fill in fills:
+            self.portfolio.book(fill, closed)
+            lots, value, fee = lots + fill.quantity, value + fill.quantity * fill.price, fee + fill.fee
+        self._turnover += value
+        for trade in closed:
             self._profits[at] += trade.profit
         if 0 < -order.side * held <= lots:
             self.round_trips += 1
@@ -84,8 +86,10 @@ class Ledger:
             self._profits[at] = 0
         self._orders.extend((*order, reason, fill_step, ORDER_STATES.index(state), lots, value, fee))
 
-    def finish(self, name: str) -> tuple[EquityCurve, NDArray[np.void]]:
-        """Return the equity curve and the orders, as an `ORDER_DTYPE` array. Call this once, after the last order."""
+    def finish(self, name: str, data: MarketData) -> tuple[EquityCurve, NDArray[np.void]]:
+        """Return the equity curve and the orders, as an `ORDER_DTYPE` array. Call this once, after the last order.
+        `data` ends at the last traded bar, which a bankruptcy brings forward."""
+        self._data, self._money = data, self._money[:, : data.layout.steps_per_lap + 1]
         layout, spec = self._data.layout, self._data.spec
         self.value_until(layout.steps_per_lap)
         if self._holdings:

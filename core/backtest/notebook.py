@@ -153,4 +153,6 @@ def _adopted(strategy: type) -> type[api.Strategy]:
         return api.Targets(*answer) if type(answer).__name__ == "Targets" else answer
 
     signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
-    return type(strategy.__name__, (strategy, api.Strategy), members | {"signals": signals})
+    is_default = _is_installed_api(next(base for base in strategy.__mro__ if "signals" in vars(base)), "Strategy")
+    members["signals"] = api.Strategy.signals if is_default else signals
+    return type(strategy.__name__, (strategy, api.Strategy), members)

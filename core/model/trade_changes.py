@@ -60,7 +60,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "gateway: other"): ("the gateway refused the order; the order's row shows why", ""),
     (DENIED, "venue: balance"): ("the account could not pay for the order", "starting_cash, account"),
     (DENIED, "venue: filter"): ("price, quantity or value broke a rule of the venue", "lot_sizes"),
-    (DENIED, "venue: market closed"): ("the instrument was halted", "venue_halts"),
+    (DENIED, "venue: market closed"): ("the instrument was halted, or had no bar", "venue_halts"),
     (DENIED, "venue: injected"): ("the venue rejected the order on purpose", "venue_reject_rate"),
     (DENIED, "venue: other"): ("the venue rejected the order; the order's row shows why", ""),
     (UNFILLED, "no fill"): ("nothing was offered within the limit price", "limit_prices, venue_spread_bps"),

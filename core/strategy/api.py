@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache, cached_property, lru_cache
 from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, Protocol, TypeVar, overload
@@ -107,6 +107,13 @@ class Past(Protocol):
 
     def known(self, count: int) -> NDArray[np.bool_]: ...
 
+    def columns(self, count: int) -> Mapping[str, NDArray[np.float64]]: ...
+
+
+class _Columns(dict[str, NDArray[np.float64]]):
+    def __missing__(self, name: str) -> NDArray[np.float64]:
+        raise KeyError(f"the data has no numeric column {name!r}; its extra columns are: {', '.join(self) or 'none'}")
+
 
 class _Symbols(tuple[str, ...]):
     """Instrument names. `index` and `in` ignore case and slashes unless a name matches exactly."""
@@ -181,7 +188,7 @@ class Market:
         self.news: NDArray[np.float64] = _zeros(n) if news is None else _locked(news)
         """News sentiment, float64[n] from -1 to +1. All 0 unless `needs` contains `"news"` and this node leads."""
         self.states: tuple[str, ...] = tuple(states) or ("trading",) * n
-        """State of each instrument: `trading`, or on a live market `late`, `halted` or `delisted`. While an
+        """State of each instrument: `trading`, `late`, `halted` or `delisted`. While an
         instrument is not trading, the strategy's signal for it is ignored and its exits are not triggered."""
         self._make_book = book
         self._make_bars = bars
@@ -238,10 +245,17 @@ class Market:
         """Traded volume, float64[n, t]; short for `bars.volume`."""
         return self.bars.volume
 
+    @cached_property
+    def columns(self) -> Mapping[str, NDArray[np.float64]]:
+        """The price file's extra numeric columns by name, each shaped like `closes`; NaN where a value is missing.
+        Reading them on a live market is an error. Tests may assign a dict."""
+        found = {} if self._past is None else self._past.columns(self.closes.shape[1])
+        return _Columns({name: self._wrap(values) for name, values in found.items()})
+
     @property
     def known(self) -> NDArray[np.bool_]:
-        """Whether each bar of a live market is known, bool[n, t]. An unknown bar repeats the last known close, with
-        volume 0, until the exchange supplies it. All true for recorded prices.
+        """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. In a
+        file, the bars before an instrument's listing repeat its first close.
         """
         if self._past is None:
             return np.broadcast_to(np.True_, self.closes.shape)
@@ -466,8 +480,26 @@ class Targets(NamedTuple):
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
 
 
+def _is_table(value: Any) -> bool:
+    return getattr(value, "ndim", 0) > 1
+
+
+def _by_bar(result: Any, market: Market) -> Targets:
+    """Convert a result of `all_signals` to `Targets`. Raises ValueError unless its tables have a value for each bar."""
+    signals, *others = result if getattr(result, "_fields", ()) == Targets._fields else Targets(result)
+    targets = Targets(signals if _is_table(signals) else np.atleast_2d(signals), *others)
+    n, bars = market.closes.shape
+    for name, each in zip(Targets._fields, targets, strict=True):
+        if _is_table(each) and ((n, len(each)) if hasattr(each, "iloc") else (len(each), each.shape[-1])) != (n, bars):
+            raise ValueError(
+                f"all_signals() returned {name} of shape {each.shape}, but must return an array shaped like"
+                f" market.closes, {(n, bars)}, or a DataFrame with {bars} rows"
+            )
+    return targets
+
+
 class Strategy:
-    """Base class for your own strategy. Subclass it and implement `signals`."""
+    """Base class for your own strategy. Subclass it and implement `signals` or `all_signals`."""
 
     needs: ClassVar[tuple[str, ...]] = ()
     """Optional inputs to compute for this strategy: any of `"patterns"`, `"news"` and `"book"`."""
@@ -489,6 +521,18 @@ class Strategy:
         instruments by symbol, and omitted instruments get 0.
         The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
         between calls: nodes can join late or skip steps, so their states would differ.
+        """
+        result = _by_bar(self.all_signals(market), market)
+        return Targets._make(
+            (each.iloc[-1] if hasattr(each, "iloc") else each[..., -1]) if _is_table(each) else each for each in result
+        )
+
+    def all_signals(self, market: Market) -> Any:
+        """Return the signals of every bar in `market`: an array shaped like `closes`, or a DataFrame with a row per
+        bar and a column per symbol, or `Targets`, whose other fields may also be such tables.
+
+        Implement `all_signals` instead of `signals` for [faster backtests](strategy.md#vectorised-strategies). A bar's
+        values may depend only on the last `history` bars up to that bar, and not on the account.
         """
         raise NotImplementedError(f"{type(self).__name__} does not implement signals()")
 

@@ -95,6 +95,15 @@ class Ensemble:
         )
 
     @property
+    def warnings(self) -> list[str]:
+        return [warning for member in self._members for warning in member.warnings()]
+
+    @property
+    def only(self) -> GuardedStrategy | None:
+        """The user's strategy, if there is exactly one."""
+        return self._members[0] if len(self._members) == 1 else None
+
+    @property
     def digest(self) -> bytes:
         """The concatenated SHA-256 digests of the user strategies' code."""
         return b"".join(member.digest for member in self._members)
@@ -158,7 +167,7 @@ class Ensemble:
             votes = self._built_in.signals(question.market)
             return Said(votes, np.ones(votes.shape[1]), None, None, is_silent=False)
         if len(self._members) == 1 and (answer := self._members[0].said) is not None:
-            return self._alone(answer)
+            return self.alone(answer)
         self._weigh(question.parameters)
         n, shares = len(question.market), list(self._weights.values())
         signals, sizes, weights, limit_prices = [], [], [], np.full(n, np.nan)
@@ -191,7 +200,7 @@ class Ensemble:
             options=self._options,
         )
 
-    def _alone(self, answer: Answer) -> Said:
+    def alone(self, answer: Answer) -> Said:
         """Convert the only strategy's result to `Said`. This is a fast path with the same outcome as `_together`."""
         votes, size, prices, options = answer
         if votes.ndim == 1:

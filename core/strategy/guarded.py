@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
-import inspect
 import io
 import itertools
 import math
@@ -43,6 +42,7 @@ from core.strategy.load import (
     load_strategy,
     parameters_of,
     sentence,
+    signals_method,
     told,
 )
 from core.strategy.user import trial
@@ -248,10 +248,10 @@ class GuardedStrategy:
                 OwnParameter(name, self._values.get(name, each.default), each.low, each.high)
                 for name, each in self._parameters.items()
             ),
-            tuple(self._warnings()),
+            tuple(self.warnings()),
         )
 
-    def _warnings(self) -> Iterator[str]:
+    def warnings(self) -> Iterator[str]:
         if self._waited:
             yield (
                 f"{self._source.name} held no position at {self._waited:,} of {self._steps:,} steps, because there were"
@@ -295,7 +295,7 @@ class GuardedStrategy:
         try:
             self._began(self._begin(kind or load_strategy(self._source), history, parameters), keys)
         except (Exception, SystemExit) as error:
-            self._is_wrong(self._described(error), tell=True)
+            self._is_wrong(self.described(error), tell=True)
 
     def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> Strategy:
         strategy = kind()
@@ -343,7 +343,7 @@ class GuardedStrategy:
             try:
                 said = self._signals(self.strategy, question, times)
             except (Exception, SystemExit) as error:  # Ctrl+C must end a backtest
-                fault = self._described(error)
+                fault = self.described(error)
         elif self.strategy is not None:
             try:
                 with _alarm(ALARM_S), contextlib.redirect_stdout(self._thread.printed):
@@ -352,11 +352,14 @@ class GuardedStrategy:
                 self._is_quick = False
                 return False
             except BaseException as error:
-                fault = self._described(error)
+                fault = self.described(error)
         self._answered(question, said, fault, times)
         return True
 
-    def _described(self, error: BaseException) -> str:
+    def described(self, error: BaseException) -> str:
+        """Describe a failure of the strategy in one sentence, with its file and line."""
+        if isinstance(error, AnswerError):
+            error = self._mistake(str(error))
         return str(error) if isinstance(error, StrategyError) else told(self._source, error)
 
     def _work(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
@@ -374,13 +377,11 @@ class GuardedStrategy:
             self._waited += 1
             n, agents = len(question.market), len(strategy.agents)
             return Answer(np.zeros((n, agents) if agents else n), unset(n), unset(n))
-        strategy.__dict__.pop("_parts", None)
-        for key, (attribute, _) in self._switches.items():
-            setattr(strategy, attribute, getattr(question.toggles, SWITCH_OF_KEY[key]))
+        self.set_switches(question.toggles)
         self._take(strategy, question.parameters)
         times.append(time.perf_counter_ns())
         try:
-            answer = checked_answer(strategy.signals(market), question.market.symbols, strategy.agents)
+            answer = checked_answer(self.call(market), question.market.symbols, strategy.agents)
         except AnswerError as error:
             raise self._mistake(str(error)) from None
         finally:
@@ -388,9 +389,20 @@ class GuardedStrategy:
         if answer.options is not None and self.options_refusal:
             names = "stop_loss, take_profit, trailing_stop and rebalance=False"
             raise self._mistake(f"{names} cannot be used: {self.options_refusal}")
+        return answer
+
+    def set_switches(self, toggles: Toggles) -> None:
+        for key, (attribute, _) in self._switches.items():
+            setattr(self.strategy, attribute, getattr(toggles, SWITCH_OF_KEY[key]))
+
+    def call(self, market: Market) -> Any:
+        """Return the unchecked result of `signals`, without time limits or handling of errors."""
+        assert self.strategy is not None
+        self.strategy.__dict__.pop("_parts", None)
+        result = self.strategy.signals(market)
         if self._watch is not None:
             self._watch.look()
-        return answer
+        return result
 
     def _answered(self, question: Question, said: Answer | None, fault: str, times: list[int]) -> None:
         """Store the result and timing of a step's call, and report the error message `fault`, if any.
@@ -456,8 +468,8 @@ class GuardedStrategy:
         return f"{compiling_s:g} s to compile or import" if compiled_s >= compiling_s > 0.0 else f"{limit_s:g} s"
 
     def _mistake(self, problem: str) -> StrategyError:
-        signals: Any = getattr(type(self.strategy), "signals", None)
-        code = getattr(inspect.unwrap(signals), "__code__", None)
+        assert self.strategy is not None
+        code = getattr(signals_method(type(self.strategy)), "__code__", None)
         return StrategyError(sentence(self._source, code and code.co_firstlineno, problem))
 
     def _is_wrong(self, fault: str, *, tell: bool) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import contextlib
 import importlib
+import inspect
 import sys
 import tempfile
+import textwrap
 import time
 import traceback
 import types
@@ -27,7 +30,7 @@ from core.runtime.strategy_source import StrategySource, parse_parameters, strat
 from core.strategy import api
 from core.strategy.api import Parameter, Strategy, Switch
 from core.strategy.user.history import AHEAD as AHEAD
-from core.strategy.user.history import HistoryError
+from core.strategy.user.history import NO_LIVE_COLUMNS, HistoryError
 from core.strategy.user.trial import POLL_S, run_trial, serve_trial
 from net.bounded import LimitError, read_bytes
 
@@ -226,6 +229,8 @@ def check_classes(
             history_of(strategy, live=live)
         except ValueError as error:
             raise ConfigError(f"--strategy: {source.name}: {error}") from None
+        if live and any(map(_reads_columns, (strategy.start, signals_method(strategy)))):
+            raise ConfigError(f"--strategy: {source.name}: {NO_LIVE_COLUMNS}")
         own = parameters_of(strategy, prefix)
         if prefix:
             weight = f"{prefix}{WEIGHT.name}"
@@ -262,6 +267,23 @@ def check_classes(
         except ValueError as error:
             raise ConfigError(f"strategy_parameters: {error}") from None
     return known
+
+
+def signals_method(strategy: type[Strategy]) -> Any:
+    """Return the user's function that computes the signals: `signals` if it is overridden, otherwise `all_signals`."""
+    return inspect.unwrap(strategy.all_signals if strategy.signals is Strategy.signals else strategy.signals)
+
+
+def _reads_columns(method: Any) -> bool:
+    """Return whether the method's own source reads `columns` of its market argument, and never rebinds that name."""
+    try:
+        market = list(inspect.signature(method).parameters)[1]
+        nodes = list(ast.walk(ast.parse(textwrap.dedent(inspect.getsource(method)))))
+    except (OSError, TypeError, ValueError, IndexError, SyntaxError):
+        return False  # `Market.columns` raises the same error at the first step
+    if any(isinstance(each, ast.Name) and each.id == market and isinstance(each.ctx, ast.Store) for each in nodes):
+        return False
+    return any(isinstance(each, ast.Attribute) and ast.unparse(each) == f"{market}.columns" for each in nodes)
 
 
 def check_parameters(values: Mapping[str, float], known: Sequence[OwnParameter]) -> None:

@@ -148,7 +148,7 @@ class Planner:
     def _sizes(self, said: Said, history: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return each agent's position size at a full signal, per instrument, as a fraction of equity.
         Sizes that the strategy did not set get the default."""
-        if said.sizes is not None and not math.isnan(said.sizes.sum()):
+        if said.sizes is not None and not math.isnan(sum(said.sizes.ravel().tolist())):
             return said.sizes
         windows, index = self._window_of(history)
         usual: NDArray[np.float64] = windows.sizes[index, :, None]
@@ -312,6 +312,7 @@ def _order_without_band(
     """Plan the instruments to which the no-trade band does not apply, such as those stopped out or not rebalanced.
     Return the remaining instruments, for `Orders.rebalance`."""
     tracks, banded = books.tracks, []
+    signs, targets, expected = tracks.signals, tracks.targets, books.expected_lots
     for at, signal in enumerate(wishes.signals):
         if last_of_lap or wishes.stops[at]:
             orders.reach(at, 0)
@@ -319,11 +320,11 @@ def _order_without_band(
             orders.targets[at] = tracks.targets[at] if tracks.steps[at] >= 0 else books.expected_lots[at]
         elif wishes.rebalances[at]:
             banded.append(at)
-        elif signal * tracks.signals[at] <= 0:
+        elif signal * signs[at] <= 0:
             orders.aim((at,), weights)
             orders.reach(at, orders.whole_lots(at, orders.targets[at]))
-        elif tracks.targets[at] == books.expected_lots[at]:
-            orders.targets[at] = tracks.targets[at]
+        elif targets[at] == expected[at]:
+            orders.targets[at] = targets[at]
         else:
             orders.reach(at, orders.still_allowed(at, tracks.targets[at]))
     return banded

@@ -47,7 +47,7 @@ def _definition(module: object, name: str) -> ast.ClassDef | ast.FunctionDef:
 def _class(node: ast.ClassDef) -> Iterator[str]:
     yield ast.get_docstring(node) or ""
     methods = [each for each in node.body if isinstance(each, ast.FunctionDef)]
-    properties = [each for each in methods if "property" in map(ast.unparse, each.decorator_list)]
+    properties = [each for each in methods if any("property" in ast.unparse(name) for name in each.decorator_list)]
     constructors = [each for each in methods if each.name == "__init__"]
     attributes = [row for body in (node.body, *(each.body for each in constructors)) for row in _attributes(body)]
     attributes += [_row(each.name, each.returns, None, ast.get_docstring(each)) for each in properties]

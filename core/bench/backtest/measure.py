@@ -13,18 +13,28 @@ from typing import Final
 
 from core.backtest.engine import Backtester
 from core.backtest.outcome import BacktestOutcome, FillRule
-from core.bench.backtest.peer import PeerResult, frames_of, run_peer
-from core.bench.backtest.workload import SIZE, Cross, RebalancedCross, settings_for, write_minute_bars
+from core.bench.backtest.peer import PeerResult, frames_of, run_peer, run_vectorbt
+from core.bench.backtest.workload import (
+    SIZE,
+    SLOW,
+    Cross,
+    RebalancedCross,
+    VectorisedCross,
+    settings_for,
+    write_minute_bars,
+)
 from core.bench.harness import Rows, Run, alternate, scratch, timed
 from core.bench.rows import ROUNDS_MIN, DisagreementError, Row, row_of_pairs
 from core.bench.worker import run_watched
 from core.market.layout import HISTORY
 from core.runtime.module_command import module_command
 from core.runtime.settings import ConfigError
+from core.strategy.user.history import BarHistory
 
 INSTRUMENTS: Final = (1, 20)
 MINUTES_PER_YEAR: Final = 525_600
 PEER: Final = "backtesting.py"
+FORMS: Final = {"cross": Cross, "rebalanced": RebalancedCross, "vectorised": VectorisedCross}
 
 
 async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float]) -> Rows:
@@ -39,6 +49,8 @@ async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float
     has_peer = find_spec("backtesting") is not None
     if rounds and not has_peer:
         run.say(f"{PEER} is not installed, so there is no comparison: install tradetui's extra `peers`")
+    if rounds and not find_spec("vectorbt"):
+        run.say("vectorbt is not installed, so its rows are missing: pip install vectorbt")
     with scratch() as folder:
         file = folder / "minutes.parquet"
         for instruments in INSTRUMENTS if rounds else ():
@@ -48,53 +60,60 @@ async def bench_backtest(run: Run, bars: int, rounds: int, years: Sequence[float
         for length in years:
             run.say(f"{length:g} × {MINUTES_PER_YEAR:,} minute bars")
             write_minute_bars(file, HISTORY + round(length * MINUTES_PER_YEAR))
-            name = f"backtest.years.{length:g}"
-            command = module_command(__name__, str(file))
-            output, peak_mb, _ = run_watched(f"{name} (if memory ran out, use fewer --years)", command)
-            figures = (*json.loads(output.splitlines()[-1]), ("peak_memory", "MB", peak_mb))
-            yield [Row(f"{name}.{part}", unit, value) for part, unit, value in figures]
+            for form in ("vectorised", "cross"):
+                name = f"backtest.years.{length:g}.{form}".removesuffix(".cross")
+                command = module_command(__name__, str(file), form)
+                output, peak_mb, _ = run_watched(f"{name} (if memory ran out, use fewer --years)", command)
+                figures = (*json.loads(output.splitlines()[-1]), ("peak_memory", "MB", peak_mb))
+                yield [Row(f"{name}.{part}", unit, value) for part, unit, value in figures]
 
 
 async def _compared(file: Path, rounds: int, has_peer: bool) -> list[Row]:
     settings = settings_for(file)
     cross = Backtester(settings, FillRule.NEXT_OPEN, Cross)
-    rebalanced = Backtester(settings, FillRule.NEXT_OPEN, RebalancedCross, cross.data)
-    period, instruments = cross.period(), len(cross.data.spec.instruments)
-    ours = {"cross": partial(cross.run, period), "rebalanced": partial(rebalanced.run, period)}
+    data, period, instruments = cross.data, cross.period(), len(cross.data.spec.instruments)
+    ours = {name: partial(Backtester(settings, cross.fill, kind, data).run, period) for name, kind in FORMS.items()}
     sides: dict[str, Callable[[], object]] = dict(ours)
+    outcome = ours["cross"]()
+    if outcome.orders.tolist() != ours["vectorised"]().orders.tolist():
+        raise DisagreementError("the two forms of the strategy send different orders")
     if has_peer:
-        frames = frames_of(cross.data, period.first)
+        frames = frames_of(data, period.first)
 
         def peer() -> list[PeerResult]:
             return [run_peer(frame, _quantity, cross.fill, settings.starting_cash) for frame in frames]
 
-        _check_agreement(ours["cross"](), peer())
+        _check_agreement(outcome, PEER, [[step for step, _ in result.orders] for result in peer()])
         sides[PEER] = peer
+    if find_spec("vectorbt"):
+        bars = BarHistory(data).until(period.stop - 1, len(period) + SLOW)
+        sides["vectorbt"] = compiled = partial(run_vectorbt, bars.open, bars.close, settings.starting_cash)
+        _check_agreement(outcome, "vectorbt", compiled())
     seconds = await alternate({k: timed(v, per=1e6, clock=time.process_time) for k, v in sides.items()}, rounds)
-    peer_s = f"{PEER}, once per instrument", seconds.get(PEER, [])
-    return [
-        row_of_pairs(f"backtest.{name}.instruments.{instruments}", "CPU s", seconds[name], *peer_s) for name in ours
-    ]
+    rows = {name: (seconds[name], f"{PEER}, once per instrument", seconds.get(PEER, [])) for name in ours}
+    if "vectorbt" in seconds:
+        rows["vectorised.vectorbt"] = seconds["vectorised"], "vectorbt, without limits", seconds["vectorbt"]
+    return [row_of_pairs(f"backtest.{name}.instruments.{instruments}", "CPU s", *row) for name, row in rows.items()]
 
 
 def _quantity(equity: float, close: float) -> int:
     return int(SIZE * equity / close)
 
 
-def _check_agreement(ours: BacktestOutcome, theirs: Sequence[PeerResult]) -> None:
+def _check_agreement(ours: BacktestOutcome, peer: str, theirs: Sequence[list[int]]) -> None:
     """Raise DisagreementError unless both backtests trade at the same bars.
 
     Order sizes may differ, because our instruments share one account.
     """
-    for at, result in enumerate(theirs):
-        if ours.orders["step"][ours.orders["instrument"] == at].tolist() != [step for step, _ in result.orders]:
-            raise DisagreementError(f"the backtest and {PEER} trade {ours.data.spec.symbols[at]} at different bars")
+    for at, steps in enumerate(theirs):
+        if ours.orders["step"][ours.orders["instrument"] == at].tolist() != steps:
+            raise DisagreementError(f"the backtest and {peer} trade {ours.data.spec.symbols[at]} at different bars")
 
 
 def _main() -> None:
     """Run in the child process: load a file, backtest it, and print the measurements as JSON."""
     began_s, began_cpu_s = time.perf_counter(), time.process_time()
-    backtester = Backtester(settings_for(Path(sys.argv[1])), FillRule.NEXT_OPEN, Cross)
+    backtester = Backtester(settings_for(Path(sys.argv[1])), FillRule.NEXT_OPEN, FORMS[sys.argv[2]])
     loaded_cpu_s = time.process_time()
     figures = backtester.run(backtester.period()).figures()
     rows = [

@@ -1,4 +1,4 @@
-"""Trades the moving-average cross in backtesting.py, for the benchmark and for the tests that compare the orders."""
+"""Trades the moving-average cross in backtesting.py and vectorbt, for the benchmark and for tests."""
 
 from __future__ import annotations
 
@@ -8,11 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
-from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
 from core.backtest.outcome import FillRule
-from core.bench.backtest.workload import FAST, SLOW
+from core.bench.backtest.workload import FAST, SIZE, SLOW, moving_average
 from core.market.events import MarketData
 from core.strategy.user.history import BarHistory
 
@@ -58,7 +57,7 @@ def run_peer(
         side, step = 0, -1
 
         def init(self) -> None:
-            self.fast, self.slow = (self.I(_moving_average, self.data.Close, bars) for bars in (FAST, SLOW))
+            self.fast, self.slow = (self.I(moving_average, self.data.Close, bars) for bars in (FAST, SLOW))
 
         def next(self) -> None:
             step = self.step = self.step + 1
@@ -75,5 +74,17 @@ def run_peer(
     return PeerResult(orders, float(statistics["Equity Final [$]"]), statistics)
 
 
-def _moving_average(closes: NDArray[np.float64], bars: int) -> NDArray[np.float64]:
-    return np.append(np.full(bars - 1, np.nan), sliding_window_view(np.asarray(closes), bars).mean(axis=1))
+def run_vectorbt(opens: NDArray[np.float64], closes: NDArray[np.float64], cash: float) -> list[list[int]]:
+    """Trade the cross in vectorbt at the next open, with one account; return the steps of each instrument's orders.
+    The prices are float64[instruments, bars], and start `SLOW` bars before step 0."""
+    library: Any = importlib.import_module("vectorbt")
+    sides = np.where(moving_average(closes, FAST) > moving_average(closes, SLOW), 1.0, -1.0).T[SLOW:]
+    sides[-1] = 0.0
+    sizes = np.where(np.diff(sides, axis=0, prepend=0.0), SIZE * sides, np.nan)
+    prices = np.vstack([opens.T[SLOW + 1 :], closes.T[-1:]])
+    portfolio = library.Portfolio.from_orders(
+        closes.T[SLOW:], sizes, "targetpercent", price=prices, init_cash=cash, cash_sharing=True, group_by=True
+    )
+    portfolio.value()  # the equity curve, which the other backtests also compute
+    orders = portfolio.order_records
+    return [orders["idx"][orders["col"] == at].tolist() for at in range(len(closes))]

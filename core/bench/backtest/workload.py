@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import duckdb
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
 from core.runtime.settings import Settings
@@ -32,6 +33,21 @@ class Cross(RebalancedCross):
 
     def signals(self, market: Market) -> Any:
         return Targets(super().signals(market), sizes=SIZE, rebalance=False)
+
+
+class VectorisedCross(Strategy):
+    """`Cross` in the vectorised form."""
+
+    def all_signals(self, market: Market) -> Any:
+        fast, slow = (moving_average(market.closes, bars) for bars in (FAST, SLOW))
+        return Targets(np.where(fast > slow, 1.0, -1.0), sizes=SIZE, rebalance=False)
+
+
+def moving_average(closes: NDArray[np.float64], bars: int) -> NDArray[np.float64]:
+    """Return the mean of the last `bars` values along the last axis; NaN while there are fewer."""
+    means = np.full(closes.shape, np.nan)
+    means[..., bars - 1 :] = sliding_window_view(closes, bars, axis=-1).mean(axis=-1)
+    return means
 
 
 def settings_for(file: Path) -> Settings:

@@ -208,7 +208,7 @@ def add_probe_bench(subjects: Commands) -> None:
 def add_backtest_bench(subjects: Commands) -> None:
     bench = subjects.add_parser(
         "backtest",
-        help="compare backtest speed with backtesting.py, and measure time and memory on years of minute bars",
+        help="compare backtest speed with backtesting.py and vectorbt, and measure time and memory on years of minute bars",
     )
     add_number(
         bench,

@@ -66,6 +66,27 @@ def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = 
     )
 
 
+def fingerprint(result: Any) -> object:
+    """Return a value that is equal for two results of `signals` only if they give the same `Answer`."""
+    kind = type(result)
+    if kind is np.ndarray and not result.dtype.hasobject:
+        return result.tobytes(), result.dtype, result.shape
+    if kind is Targets and _SCALARS.issuperset(map(type, others := result[1:])):
+        return fingerprint(result[0]), others
+    if kind in (Targets, list, tuple):
+        return kind, *map(fingerprint, result)
+    if kind is dict:
+        return kind, tuple(result), *map(fingerprint, result.values())
+    return result if kind in _SCALARS else float(result) if kind is np.float64 else object()
+
+
+def table_of(field: str, value: Any, symbols: Sequence[str]) -> NDArray[np.float64]:
+    """Copy a table that `all_signals` returned as a `field` of `Targets` to float64[bars, n]. Raises AnswerError."""
+    if hasattr(value, "iloc"):
+        value = _aligned(field, value.T, symbols, np.full(len(value), Targets._field_defaults.get(field, 0.0)))
+    return np.array(np.transpose(value), np.float64, order="C")
+
+
 @lru_cache(maxsize=8)
 def _constant_fields(
     n: int, size: float, limit_price: float, *options: float
@@ -204,7 +225,7 @@ def _aligned_signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) 
     return _in_order("signals", rows, symbols, [0.0] * len(agents), "symbol")
 
 
-def _aligned(field: str, value: Any, names: Sequence[str], missing: float, kind: str = "symbol") -> Any:
+def _aligned(field: str, value: Any, names: Sequence[str], missing: Any, kind: str = "symbol") -> Any:
     """Convert a dict, Series or DataFrame to a list in the order of `names`. Return any other value unchanged."""
     pairs = _labelled(value)
     return value if pairs is None else _in_order(field, pairs, names, missing, kind)

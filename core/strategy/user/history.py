@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 import numpy as np
@@ -14,13 +15,17 @@ from core.strategy.api import Bars
 from net.frozen import dataclass
 
 AHEAD: Final = "; the last column is the current step, future prices are not available"
+NO_LIVE_COLUMNS: Final = (
+    "the strategy reads market.columns, but a live market has no extra columns; trade a file with --data, or compute"
+    " the values from market.bars"
+)
 _ROWS_AHEAD: Final = 256
 """Rows of a recording that are converted in advance, so that most steps only take a view."""
 _INTEGERS: Final = (int, np.integer)
 
 
 class HistoryError(Exception):
-    """A strategy sliced more bars than it was given."""
+    """A strategy read data that it was not given."""
 
 
 class _Block:
@@ -61,6 +66,8 @@ class BarHistory:
         self._bars = _Block(data, self._converted_bars)
         self._known = _Block(data, self._known_bars)
         self._times = _Block(data, lambda first, stop: data.times_ns(np.arange(first, stop)).view("datetime64[ns]"))
+        columns = {name: _Block(data, partial(self._column, name)) for name in data.columns}
+        self._columns = None if data.spec.is_live else columns
 
     def forget_from(self, row: int) -> None:
         """Drop the bars from `row` on, because a live market has corrected them."""
@@ -69,16 +76,21 @@ class BarHistory:
         self._known.forget_from(row)
 
     def at(self, row: int) -> PastBars:
-        return PastBars(self._closes, self._bars, self._times, row + 1, self._known)
+        return PastBars(self._closes, self._bars, self._times, row + 1, self._known, self._columns)
 
     def until(self, row: int, rows: int) -> Bars:
         return self.at(row).bars(rows)
 
+    def _column(self, name: str, first: int, stop: int) -> NDArray[np.float64]:
+        return self._data.columns[name][first:stop].T
+
     def _known_bars(self, first: int, stop: int) -> NDArray[np.bool_]:
-        """Return whether each bar in the rows [first, stop) is known, bool[n, rows]; always True on a recording."""
+        """Return whether each bar in the rows [first, stop) is known, bool[n, rows]."""
         events = self._data.events
         if isinstance(events, LiveBars):
             return events.known(first, stop).T
+        if self._data.causes is not None:
+            return np.logical_not(self._data.causes[first:stop].T)
         return np.ones((len(self._data.spec.instruments), stop - first), np.bool_)
 
     def _converted_bars(self, first: int, stop: int) -> NDArray[np.float64]:
@@ -106,6 +118,13 @@ class PastBars:
     time_block: _Block
     available: int
     known_block: _Block
+    column_blocks: dict[str, _Block] | None = None
+    """None on a live market."""
+
+    def columns(self, count: int) -> dict[str, NDArray[np.float64]]:
+        if self.column_blocks is None:
+            raise HistoryError(NO_LIVE_COLUMNS)
+        return {name: each.rows(self.available - count, self.available) for name, each in self.column_blocks.items()}
 
     def closes(self, count: int) -> NDArray[np.float64]:
         return self.close_block.rows(self.available - count, self.available)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -95,8 +96,9 @@ def test_the_benchmark_compares_and_measures_memory(
         said(capsys, monkeypatch, "bench", "backtest", "--bars", "1000", "--years", "0.01", "--json", str(file))[0] == 0
     )
     rows = {row["name"]: row for row in json.loads(file.read_text(encoding="utf-8"))["rows"]}
+    cases = ["cross", "rebalanced", "vectorised", *["vectorised.vectorbt"] * bool(find_spec("vectorbt"))]
     assert [name for name, row in rows.items() if row["ratio"]] == [
-        f"backtest.{case}.instruments.{count}" for count in (1, 20) for case in ("cross", "rebalanced")
+        f"backtest.{case}.instruments.{count}" for count in (1, 20) for case in cases
     ]
     assert rows["backtest.years.0.01.peak_memory"]["ours"] > 10
 

@@ -46,6 +46,27 @@ class Tested(Strategy):
             rebalance=kind != "trailing",
         )
 """
+VECTORISED = """\
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class Tested(Strategy):
+    def all_signals(self, market):
+        closes, kind = market.closes, np.array({kinds})
+        past = np.array([np.roll(closes, bars, axis=1) for bars in range(8)])
+        cross = np.sign(past[:3].mean(axis=0) - past.mean(axis=0))
+        breakout = 1.0 * (closes > past[1:6].max(axis=0)) - (closes < past[1:6].min(axis=0))
+        for _ in range(5):
+            breakout = np.where(breakout, breakout, np.roll(breakout, 1, axis=1))
+        return Targets(
+            np.where(kind[:, None] == "breakout", breakout, cross),
+            sizes=0.13,
+            trailing_stop=np.where(kind == "trailing", 0.02, np.nan),
+            rebalance=kind != "trailing",
+        )
+"""
+"""`STRATEGY` without the account: sizes are fixed, and a breakout is held for six bars after its last signal."""
 KINDS = ("cross", "breakout", "trailing")
 SYMBOLS = ("AA", "BB", "CC", "DD", "EE", "FF")
 TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
@@ -53,13 +74,15 @@ TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_l
 Orders = list[tuple[int, ...]]
 
 
-def written(folder: Path, kinds: tuple[str, ...]) -> dict[str, Any]:
+def written(folder: Path, kinds: tuple[str, ...], *, has_gaps: bool = False, text: str = STRATEGY) -> dict[str, Any]:
     """Write 400 days of random walks and a strategy that trades them in these ways; return the settings."""
     walks = 100 * np.exp(np.cumsum(np.random.default_rng(1).normal(0, 0.02, (400, len(SYMBOLS))), axis=0))
+    if has_gaps:  # Trading starts at row 280: AA is listed late, CC has a gap, and DD is delisted.
+        walks[:290, 0] = walks[295:299, 2] = walks[310:, 3] = np.nan
     first = datetime.date(2020, 1, 1)
     rows = [[first + datetime.timedelta(day), *closes] for day, closes in enumerate(walks.round(2).tolist())]
     strategy = folder / "tested.py"
-    strategy.write_text(STRATEGY.format(kinds=list(kinds) * (len(SYMBOLS) // len(kinds))), encoding="utf-8")
+    strategy.write_text(text.format(kinds=list(kinds) * (len(SYMBOLS) // len(kinds))), encoding="utf-8")
     data = Sheet(["date", *SYMBOLS], rows).write(folder / "walks.csv")
     # Low enough to bind when several positions reverse at once.
     return {"data": str(data), "strategy": str(strategy), "gross_exposure_max": 750_000}
@@ -93,15 +116,24 @@ def venue_orders(session: Session) -> Orders:
 
 
 async def swarm_orders(
-    folder: Path, settings: dict[str, Any], steps: int, toggles: str, *, rough: bool, vetoes: bool = False
+    folder: Path,
+    settings: dict[str, Any],
+    steps: int,
+    toggles: str,
+    *,
+    rough: bool,
+    vetoes: bool = False,
+    event: str = "",
 ) -> Orders:
-    """Trade `steps` steps. A `rough` run has a jittery venue and loses its leader."""
+    """Trade `steps` steps. A `rough` run has a jittery venue and loses its leader. `event` must be reported."""
     flags = {"toggles": toggles, "cycles": steps, "venue_jitter_ms": 20 * rough, **settings}
     async with running_swarm(folder, **flags) as swarm:
         if rough:
             swarm.kill(f"node-{swarm.client.cycles[-1].leader}")
         await until(lambda: swarm.last_cycle >= steps, 60 + 3 * steps, "the last step")
         await swarm.rest()
+        if event:
+            await until(lambda: any(event in text for text in swarm.events()), 60, event)
         if rough:
             assert any(each.term != swarm.client.cycles[0].term for each in swarm.client.cycles), "killed too late"
     check_books(swarm.session)
@@ -112,14 +144,18 @@ async def swarm_orders(
 
 @pytest.mark.parametrize("toggles", ["baseline", "optimised"])
 def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_path: Path, toggles: str) -> None:
-    settings, steps = written(tmp_path, KINDS), 40 if toggles == "baseline" else 100
+    settings, steps = written(tmp_path, KINDS, has_gaps=True), 40 if toggles == "baseline" else 100
     expected = backtest_orders(settings, steps, has_stops=True)
     assert len(expected) > steps
-    assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
+    assert min(step for step, at, *_ in expected if at == 0) >= 10
+    assert max(step for step, at, *_ in expected if at == 3) < 30
+    # With all toggles on, the leader that reports the delisting may be the one that is killed.
+    event = "DD is delisted from step 30; its position stays" if toggles == "baseline" else ""
+    assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True, event=event)) == expected
 
 
-def test_vetoes_that_follow_the_commit_leave_the_trades_of_the_backtest(tmp_path: Path) -> None:
-    settings = written(tmp_path, KINDS)
+def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest(tmp_path: Path) -> None:
+    settings = written(tmp_path, KINDS, text=VECTORISED)
     unlimited = backtest_orders(settings, 100, has_stops=True)
     settings["var_budget_fraction"] = 0.01
     expected = backtest_orders(settings, 100, has_stops=True)

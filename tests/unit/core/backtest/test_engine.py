@@ -11,8 +11,9 @@ import pytest
 from core.backtest.outcome import BacktestOutcome
 from core.backtest.presentation import conditions
 from core.runtime.settings import ConfigError
-from core.strategy.api import Market, Targets
-from core.strategy.load import StrategyError
+from core.runtime.strategy_source import StrategySource
+from core.strategy.api import Market, Strategy, Targets
+from core.strategy.load import StrategyError, check_classes
 from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, write_bars, write_walk
 
 pytestmark = pytest.mark.slow
@@ -129,7 +130,9 @@ def test_a_failure_stops_the_backtest_with_its_bar(gap: Path) -> None:
 def test_ruin_is_reported_and_the_figures_stay_finite(tmp_path: Path) -> None:
     file = write_bars(tmp_path / "a.csv", [100.0] * 50 + [2_000.0] * (ROWS - 50))
     outcome = run(strategy_of(lambda market: Targets([-1.0], sizes=0.1, rebalance=False)), file)
-    assert outcome.warnings == (f"the account had lost all its equity on {day(50)}",)
+    assert outcome.warnings == (f"the account had lost all its equity on {day(50)}, so the backtest ended there",)
+    assert (outcome.dates[1], len(outcome.curve.equity)) == (day(50), 50 - HISTORY + 2)
+    assert orders_of(outcome, "side", "average_price")[-1] == ("buy", pytest.approx(2_000, rel=0.01))
     assert np.isfinite(list(outcome.figures().values())).all()
 
 
@@ -140,3 +143,40 @@ def test_patterns_come_only_from_bars_before_the_first_traded_one(tmp_path: Path
     assert (outcome.dates[0], len(outcome.orders) > 2) == (day(160), True)
     with pytest.raises(ConfigError, match="without `patterns`"):
         run(strategy, file, start=day(100))
+
+
+def test_an_instrument_is_traded_only_while_it_has_bars(tmp_path: Path) -> None:
+    file, seen = tmp_path / "a.csv", {}
+    rows = [f"{day(row)},100,{50 if 80 <= row < 120 and row != 81 else ''}" for row in range(ROWS)]
+    file.write_text("\n".join(["date,AA,BB", *rows]), encoding="utf-8")
+
+    def signals(market: Market) -> Targets:
+        seen[HISTORY + market.step] = market.states[1], market.known[1, -1]
+        return Targets([1, 1], sizes=0.1, rebalance=False)
+
+    assert orders_of(run(strategy_of(signals), file), "instrument", "market_time", "state") == [
+        ("AA", day(HISTORY), "filled"),
+        ("BB", day(80), "rejected"),
+        ("BB", day(82), "filled"),
+        ("AA", day(ROWS - 1), "filled"),
+    ]
+    assert [seen[row] for row in (79, 80, 81, 120)] == [("halted", 0), ("trading", 1), ("late", 0), ("delisted", 0)]
+
+
+def test_own_columns_end_at_the_current_bar_and_are_refused_on_a_live_market(tmp_path: Path) -> None:
+    file = tmp_path / "a.csv"
+    rows = [f"{day(row)},A,100,{row}" for row in range(ROWS)]
+    file.write_text("\n".join(["date,symbol,close,forecast", *rows]), encoding="utf-8")
+
+    class Forecast(Strategy):
+        history = 100
+
+        def signals(self, market: Market) -> Targets:
+            assert market.columns["forecast"].shape == market.closes.shape
+            return Targets(market.columns["forecast"][:, -1] == 150, sizes=0.1)
+
+    assert orders_of(run(Forecast, file), "market_time") == [(day(150),), (day(151),)]
+    with pytest.raises(StrategyError, match="no numeric column 'score'; its extra columns are: forecast"):
+        run(strategy_of(lambda market: market.columns["score"]), file)
+    with pytest.raises(ConfigError, match="a live market has no extra columns"):
+        check_classes([StrategySource(Path(__file__), "", "Forecast")], [Forecast], "", live=True)

@@ -1,0 +1,131 @@
+"""Calls a backtest's strategies bar by bar, until their result changes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache, partial
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.backtest.extras import Extras
+from core.backtest.period import time_text
+from core.backtest.skipping import Holdings
+from core.market.events import MarketData
+from core.model.instrument_state import Cause
+from core.model.toggles import parse_toggles
+from core.runtime.settings import Settings
+from core.runtime.strategy_source import StrategySource
+from core.strategy.api import Market, Strategy
+from core.strategy.ensemble import Ensemble, Said
+from core.strategy.guarded import GuardedStrategy, Question
+from core.strategy.load import StrategyError
+from core.strategy.market_view import market_before
+from core.strategy.user.answers import checked_answer, fingerprint
+from core.strategy.user.history import BarHistory, strict_window
+
+
+class Signals:
+    """The strategies of one run. Every method raises StrategyError at a strategy's first failure."""
+
+    def __init__(
+        self,
+        data: MarketData,
+        settings: Settings,
+        sources: Sequence[StrategySource],
+        classes: Sequence[type[Strategy]],
+        parameters: Mapping[str, float],
+    ) -> None:
+        """Start the strategies. `data` comes from `Period.of`."""
+        self.data, self._parameters, self._toggles = data, parameters, parse_toggles(settings.toggles)
+        self._bars = BarHistory(data)
+        self._faults: list[str] = []
+        self.ensemble = Ensemble(sources, math.inf, lambda _, text: self._faults.append(text))
+        self.ensemble.start_now(partial(market_before, data, self._bars, settings.starting_cash), parameters, classes)
+        if self._faults:
+            raise self._failure("before its first bar")
+        self.simple: GuardedStrategy | None = None
+        """The only strategy, if it has no agents or needs, and enough history. Only then can bars be skipped."""
+        only = self.ensemble.only
+        if only and not (only.agents or only.needs) and only.history <= data.layout.first_trading_row:
+            self.simple = only
+            only.set_switches(self._toggles)
+        self._fingerprint = object()
+
+    def _failure(self, when: str) -> StrategyError:
+        fault = next(status.fault for status in self.ensemble.status if status.fault)
+        return StrategyError(f"the backtest stopped {when}: {fault}")
+
+    def stopped(self, row: int, error: BaseException) -> StrategyError:
+        """Describe an `error` of the strategy `simple` at `row`."""
+        assert self.simple is not None
+        return StrategyError(f"the backtest stopped at {time_text(self.data, row)}: {self.simple.described(error)}")
+
+    def market(self, row: int, length: int, held: Holdings | None = None, **inputs: Any) -> Market:
+        """Return the market at `row` with `length` bars, or as many as exist."""
+        data, spec, past = self.data, self.data.spec, self._bars.at(row)
+        if held is not None:
+            inputs["positions"], inputs["cash"] = spec.quantity(np.array(held.lots)), held.cash * spec.quantum
+            inputs["held"] = partial(self._courses, held, row)
+        step, closes = row - data.layout.first_trading_row, past.closes(min(length, row + 1))
+        time_ns, states = data.ts_ns.item(row), self._states(row)
+        return Market(closes, spec.symbols, step=step, time_ns=time_ns, past=past, states=states, **inputs)
+
+    def _states(self, row: int) -> tuple[str, ...]:
+        return () if self.data.causes is None else _states_of(self.data.causes[row].tobytes())
+
+    def _courses(self, held: Holdings, row: int) -> Sequence[NDArray[np.float64]]:
+        return held.books(self.data, row).held(self.data.spec)
+
+    def ask(self, held: Holdings, length: int, extras: Extras | None) -> Said:
+        """Return the result of any strategies at `held.row`, computed as on a node."""
+        inputs = extras.at(held.row - self.data.layout.first_trading_row) if extras else {}
+        market = self.market(held.row, length, held, **inputs)
+        said = self.ensemble.ask_now(Question(market, self._toggles, self._parameters, True))
+        if said is None or self._faults:
+            raise self._failure(f"at {time_text(self.data, held.row)}")
+        return said
+
+    def advance(self, held: Holdings, length: int, last: int, due_row: Callable[[int], int]) -> tuple[int, Said]:
+        """Call the strategy `simple` from `held.row` on; return the first row to plan, at most `last`, and its result.
+        `due_row(stop)` gives the first row that must be planned even if the result stays the same."""
+        assert self.simple is not None
+        data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
+        length, origin, times = (
+            max(length, self.simple.history),
+            data.layout.first_trading_row,
+            data.ts_ns.view("M8[ns]"),
+        )
+        row, due = held.row, None
+        market = self.market(row, length, held)
+        market.closes, market._wrap = strict_window(market.closes), strict_window
+        shared = vars(market).copy()
+        while True:
+            try:
+                result = call(market)
+                if (found := fingerprint(result)) != self._fingerprint:
+                    self._fingerprint, self._said = (
+                        found,
+                        self.ensemble.alone(checked_answer(result, data.spec.symbols)),
+                    )
+                    return row, self._said
+            except (Exception, SystemExit) as error:
+                raise self.stopped(row, error) from None
+            if row == last or row == (due := due or due_row(last)):
+                return row, self._said
+            row += 1
+            # Copying the attributes that stay the same is several times faster than the constructor.
+            market = object.__new__(Market)
+            market.__dict__ = shared.copy()
+            market._past = past = bars_at(row)
+            market.closes, market._make_held = strict_window(past.closes(length)), partial(courses, held, row)
+            market.step, market.time = row - origin, times[row]
+            if data.causes is not None:
+                market.states = self._states(row)
+
+
+@lru_cache(maxsize=8)
+def _states_of(causes: bytes) -> tuple[str, ...]:
+    return tuple(Cause(cause).state.value for cause in causes)

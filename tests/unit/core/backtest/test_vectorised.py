@@ -1,0 +1,88 @@
+"""Strategies with `all_signals`: their tables, their mistakes, and the check for look-ahead."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from core.strategy.api import Market, Strategy, Targets
+from core.strategy.load import StrategyError
+from tests.support.market.backtests import HISTORY, day, run, strategy_of, write_bars, write_walk
+
+LOOKS_AHEAD = {
+    "next close": lambda closes: np.sign(np.roll(closes, -1) - closes),
+    "centred window": lambda closes: np.sign(closes - np.convolve(closes, np.ones(5) / 5, "same")),
+    "scaled by the whole series": lambda closes: np.tanh((closes - closes.mean()) / closes.std()),
+    "fitted to the whole series": lambda closes: np.sign(
+        closes - np.polyval(np.polyfit(range(len(closes)), closes, 1), range(len(closes)))
+    ),
+    "the week's last close": lambda closes: np.sign(
+        closes.take(np.arange(len(closes)) // 5 * 5 + 4, mode="clip") - closes
+    ),
+}
+
+
+def vectorised(function: Callable[[Market], Any]) -> type[Strategy]:
+    return type("Tested", (Strategy,), {"history": HISTORY, "all_signals": lambda _, market: function(market)})
+
+
+@pytest.fixture
+def walk(tmp_path: Path) -> Path:
+    return write_walk(tmp_path / "a.csv")
+
+
+@pytest.mark.parametrize("kind", LOOKS_AHEAD)
+def test_look_ahead_stops_the_backtest(walk: Path, kind: str) -> None:
+    with pytest.raises(StrategyError, match=r"all_signals\(\) looks ahead .* `signals` of A"):
+        run(vectorised(lambda market: LOOKS_AHEAD[kind](market.closes[0])), walk)
+
+
+def test_rare_look_ahead_in_an_option_is_reported_at_its_first_bar(tmp_path: Path) -> None:
+    def sized(market: Market) -> Targets:
+        rises = np.diff(market.closes, append=0) > 0
+        return Targets(np.ones(rises.shape), sizes=np.where(rises, 0.2, 0.1))
+
+    with pytest.raises(StrategyError, match=f"at {day(332)}: .*`sizes` of A is 0.2 on all bars, but 0.1 without"):
+        run(vectorised(sized), write_bars(tmp_path / "a.csv", [100] * 333 + [110] * 400 + [120] * 300))
+
+
+@pytest.mark.parametrize(
+    ("function", "message"),
+    [
+        (lambda market: np.tanh(market.closes / market.closes[:, :1] - 1), "differently in a swarm.*raise `history`"),
+        (lambda market: market.closes[:, -1] * 0, r"shape \(1, 1\), but .* \(1, 200\)"),
+        (lambda market: market.closes.T * 0, r"shape \(200, 1\)"),
+        (lambda market: market.positions, "cannot read positions"),
+        (lambda market: market.bars_held, "cannot read positions"),
+        (lambda market: np.where(market.times == np.datetime64(day(77)), np.nan, 0), f"{day(77)}: .*returned nan"),
+    ],
+)
+def test_mistakes_are_explained(walk: Path, function: Callable[[Market], Any], message: str) -> None:
+    with pytest.raises(StrategyError, match=message):
+        run(vectorised(function), walk)
+
+
+def test_options_may_change_at_every_bar(walk: Path) -> None:
+    def targets(closes: Any) -> Targets:
+        return Targets(np.sign(np.sin(closes / 3)), sizes=closes / 2e3, limit_prices=closes, stop_loss=closes / 1e4)
+
+    expected = run(strategy_of(lambda market: targets(market.closes[:, -1])), walk).orders.tolist()
+    assert len(expected) > 10
+    assert run(vectorised(lambda market: targets(market.closes)), walk).orders.tolist() == expected
+
+
+@pytest.mark.prove
+@pytest.mark.peers
+def test_a_data_frame_is_aligned_by_symbol() -> None:
+    pandas = pytest.importorskip("pandas")
+
+    def rises(market: Market) -> Any:
+        return pandas.DataFrame(market.closes.T, market.times, market.symbols).iloc[:, [5, 2]].diff(9) > 0
+
+    expected = run(strategy_of(lambda market: rises(market).iloc[-1]), "us-stocks", start="2022-01-01").orders
+    assert set(expected["instrument"]) == {2, 5}
+    assert run(vectorised(rises), "us-stocks", start="2022-01-01").orders.tolist() == expected.tolist()
