@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from itertools import accumulate
 from typing import Final
 
 from core.market.choices import Choices
@@ -32,7 +31,7 @@ def with_column_levels(sheet: Sheet, choices: Choices) -> Sheet:
     """Return the sheet with its `form` if its columns have two levels, otherwise unchanged. Raises Unrecognised."""
     pairs = _pairs(sheet, choices)
     rest = [place for place in range(len(sheet.names)) if place not in pairs]
-    if not pairs:
+    if not pairs or (choices.as_released and sheet.second_names and rest != [0]):
         return sheet
     if not any(map(any, sheet.sample)):
         raise Unrecognised("there are no rows, as after a failed download", "Check the tickers and the dates")
@@ -42,7 +41,8 @@ def with_column_levels(sheet: Sheet, choices: Choices) -> Sheet:
     has_fields_first = "close" in map(plain_name, first)
     if not choices.as_released:
         # A spreadsheet leaves merged cells empty, and pandas' read_csv numbers repeated names.
-        first = list(accumulate((re.sub(r"\.\d+$", "", name.strip()) for name in first), lambda old, new: new or old))
+        for at, name in enumerate(first):
+            first[at] = re.sub(r"\.\d+$", "", name.strip()) or first[max(at - 1, 0)]
     fields, tickers = (first, second) if has_fields_first else (second, first)
     places: dict[str, dict[str, int]] = {}
     for place, field, ticker in zip(pairs, fields, tickers, strict=True):

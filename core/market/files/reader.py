@@ -192,9 +192,8 @@ class _Reader:
             table.columns[price] = self._scaled(table[price])
 
         def fetch(places: Sequence[int]) -> list[NDArray[np.float64]]:
-            sheet = self._sheet
-            found = sheet.fetch([self._optional(sheet.identifiers[at], sheet.types[at], comma) for at in places])
-            return [_filled(each if rows is None else each[rows]) for each in found]
+            found = self._optional([self._sheet.identifiers[at] for at in places], "{}", comma)
+            return [each if rows is None else each[rows] for each in found]
 
         used = {form.time, form.clock, form.instrument, form.ask, form.quantity, *form.prices, *form.aside}
         others = {at: form.kind is Kind.PANEL and self._is_readable(at) for at in range(len(names)) if at not in used}
@@ -255,12 +254,22 @@ class _Reader:
     def _is_readable(self, place: int) -> bool:
         return self._sheet.is_text or bool(_NUMERIC_TYPE.fullmatch(self._sheet.types[place]))
 
-    def _optional(self, column: str, kind: str, comma: bool | None) -> str:
-        """Return SQL for a number that may be missing. True and false give 1 and 0, and other text gives infinity."""
-        if kind != "VARCHAR" or self._choices.as_released:
-            return _number(column, comma if kind == "VARCHAR" else None)
-        flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
-        return f"coalesce({_number(column, bool(comma))}, CASE WHEN {_has_value(column)} THEN {flag} END)"
+    def _optional(self, columns: Sequence[str], table: str, comma: bool | None) -> list[NDArray[np.float64]]:
+        """Read columns in which a missing number gives NaN. True and false give 1 and 0, and other text infinity."""
+
+        def lenient(column: str) -> str:
+            flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
+            return f"coalesce({_number(column, bool(comma))}, CASE WHEN {_has_value(column)} THEN {flag} END)"
+
+        found = dict(zip(columns, self._sheet.fetch([_number(each, comma) for each in columns], table), strict=True))
+        if self._sheet.is_text and not self._choices.as_released:
+            # The lenient form is several times slower, so only columns with gaps get it.
+            again = [column for column in columns if np.ma.is_masked(found[column])]
+            for column, values in zip(again, self._sheet.fetch(list(map(lenient, again)), table), strict=True):
+                if np.isinf(values).any():  # beside an unreadable 0,25, the comma of 0,125 does not group thousands
+                    values[np.ma.getmaskarray(found[column]) & ~np.ma.getmaskarray(values)] = np.inf
+                found[column] = values
+        return [np.ma.filled(found[column].astype(np.float64), np.nan) for column in columns]
 
     def _check_some(self, rows: int) -> None:
         if not rows:
@@ -382,12 +391,11 @@ class _Reader:
             present = {k: each for k, each in enumerate(fields[at][1]) if each is not None and self._is_readable(each)}
             if not present:
                 return np.full(len(row), np.nan)
-            value = self._optional("cell", "VARCHAR" if self._sheet.is_text else "DOUBLE", comma)
-            cells = self._sheet.fetch([value], self._cells(list(present.values())))[0].reshape(-1, len(present))
+            cells = self._optional(["cell"], self._cells(list(present.values())), comma)[0].reshape(-1, len(present))
             index = np.full(len(named), -1)
             index[list(present)] = np.arange(len(present))
             column = index[named][place]
-            return np.where(column < 0, np.nan, _filled(cells[row, column]))
+            return np.where(column < 0, np.nan, cells[row, column])
 
         names = ["close"] if self._choices.as_released or not fields else [name for name, _ in fields]
         if plain_name(names[0]) != "close":
@@ -513,10 +521,6 @@ class _Reader:
         if found is not None:
             problem = f"the row has more values than the header's {len(self._sheet.names)} columns"
             raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=found + 1)
-
-
-def _filled(column: Any) -> NDArray[np.float64]:
-    return np.asarray(np.ma.filled(column.astype(np.float64), np.nan))
 
 
 def _too_long(column: str | None) -> Unrecognised:

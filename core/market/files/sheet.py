@@ -21,6 +21,7 @@ from core.market.errors import MarketDataError, cannot_read
 from core.market.files.limits import LINE_BYTES_MAX, NESTING_MAX, UnpackBudget, check_columns, check_readable, long_line
 from core.market.files.recognise import (
     CLOSES,
+    INSTRUMENTS,
     TIMES,
     Form,
     Unrecognised,
@@ -430,12 +431,9 @@ def _stacked(rows: Sequence[Sequence[str]]) -> tuple[list[str], list[str], int] 
     filled.append(filled[-1])  # a failed download has only two rows
     first, second, third = (list(rows[place]) for place in filled[:3])
     labels = [{plain_name(upper), plain_name(lower)} for upper, lower in zip(first, second, strict=True)]
-    dated = [
-        at
-        for label in ({"date", ""}, {"datetime", ""}, {"price", "ticker"})
-        for at, own in enumerate(labels)
-        if own == label
-    ]
+    if any({name, ""} in labels for name in INSTRUMENTS) or {"time", ""} in labels[1:]:
+        return None  # the second row holds units or notes
+    dated = [labels.index(each) for each in ({"date", ""}, {"datetime", ""}, {"price", "ticker"}) if each in labels]
     time = dated[0] if dated else 0
     if time and (0 in dated or not first[0]):
         first[0] = second[0] = third[0] = ""  # pandas' row numbers

@@ -93,11 +93,11 @@ def test_titles_with_several_cells_are_skipped(tmp_path: Path, title: str) -> No
 
 
 def test_every_extra_column_is_read_or_named_as_ignored(tmp_path: Path) -> None:
-    odd = {199: "", 198: "#DIV/0!"}
+    odd = {199: "", 198: '"0,25"', 100: '"0,125"'}
     data = read(write(tmp_path, "date,close,forecast,note", lambda row: f"{day(199 - row)},10,{odd.get(row, row)},x"))
     np.testing.assert_array_equal(data.columns["forecast"][:4, 0], [np.nan, np.nan, 197, 196])
     assert "market.columns: forecast." in data.understood
-    assert data.remarks == ("values of forecast that are not numbers count as missing: 1", "ignored columns: note")
+    assert data.remarks == ("values of forecast that are not numbers count as missing: 2", "ignored columns: note")
 
 
 @pytest.mark.parametrize(("step_ms", "period"), [(3_600_000, Period(24, 72)), (86_400_000, Period(1, 3))])
@@ -137,6 +137,21 @@ def test_only_new_sessions_keep_the_times_at_which_an_instrument_has_no_bar(tmp_
     assert new.closes(0, 200)[1, rows].tolist() == [110, 110, 149, 289, 289]
     assert [text.rpartition(": ")[2] for text in new.remarks] == [f"BBB on {day(10)}", f"BBB on {day(189)}", "BBB 1"]
     assert len(read(path, "gaps=shared").ts_ns) == len(listed)
+
+
+@pytest.mark.parametrize(
+    ("header", "start", "symbol", "first_bar"),
+    [
+        ("Price,{}\nTicker,{}", "", "KO", [10, 10, 10, 10, 0]),
+        ("Price,Date,{}\nTicker,,{}", "0,", "PRICES", [9, 12, 8, 10, 1]),
+    ],
+)
+def test_earlier_sessions_read_yfinance_as_before(
+    tmp_path: Path, header: str, start: str, symbol: str, first_bar: list[int]
+) -> None:
+    path = write(tmp_path, header.format(BARS, "KO,KO,KO,KO,KO"), lambda row: f"{start}{day(row)},9,12,8,10,1")
+    data = read(path, rules=3)
+    assert (data.spec.symbols, bar(data, 0)) == ((symbol,), first_bar)
 
 
 def test_instruments_come_and_go_in_a_file_of_trades(tmp_path: Path) -> None:
