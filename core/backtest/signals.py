@@ -18,7 +18,7 @@ from core.model.instrument_state import Cause
 from core.model.toggles import parse_toggles
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource
-from core.strategy.api import Market, Strategy
+from core.strategy.api import Market, Strategy, _locked
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import GuardedStrategy, Question
 from core.strategy.load import StrategyError
@@ -53,6 +53,7 @@ class Signals:
             self.simple = only
             only.set_switches(self._toggles)
         self._fingerprint = object()
+        self._shared = dict(vars(self.market(data.layout.first_trading_row, 1)), _wrap=strict_window)
 
     def _failure(self, when: str) -> StrategyError:
         fault = next(status.fault for status in self.ensemble.status if status.fault)
@@ -93,16 +94,20 @@ class Signals:
         `due_row(stop)` gives the first row that must be planned even if the result stays the same."""
         assert self.simple is not None
         data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
-        length, origin, times = (
-            max(length, self.simple.history),
-            data.layout.first_trading_row,
-            data.ts_ns.view("M8[ns]"),
-        )
-        row, due = held.row, None
-        market = self.market(row, length, held)
-        market.closes, market._wrap = strict_window(market.closes), strict_window
-        shared = vars(market).copy()
+        origin, times = data.layout.first_trading_row, data.ts_ns.view("datetime64[ns]")
+        length = max(length, self.simple.history)
+        row, due, shared = held.row, None, self._shared
+        shared["positions"] = _locked(data.spec.quantity(np.array(held.lots)))
+        shared["cash"] = held.cash * data.spec.quantum
         while True:
+            # Copying the attributes that stay the same is several times faster than the constructor.
+            market = object.__new__(Market)
+            market.__dict__ = shared.copy()
+            market._past = past = bars_at(row)
+            market.closes, market._make_held = strict_window(past.closes(length)), partial(courses, held, row)
+            market.step, market.time = row - origin, times[row]
+            if data.causes is not None:
+                market.states = self._states(row)
             try:
                 result = call(market)
                 if (found := fingerprint(result)) != self._fingerprint:
@@ -116,14 +121,6 @@ class Signals:
             if row == last or row == (due := due or due_row(last)):
                 return row, self._said
             row += 1
-            # Copying the attributes that stay the same is several times faster than the constructor.
-            market = object.__new__(Market)
-            market.__dict__ = shared.copy()
-            market._past = past = bars_at(row)
-            market.closes, market._make_held = strict_window(past.closes(length)), partial(courses, held, row)
-            market.step, market.time = row - origin, times[row]
-            if data.causes is not None:
-                market.states = self._states(row)
 
 
 @lru_cache(maxsize=8)

@@ -83,6 +83,8 @@ class Skipper:
         if has_exits or not is_fixed:
             stop = min(stop, row + _SCAN_BARS)
         closes = self._data.events.closes(row, stop)
+        if is_fixed and not has_exits and causes is None and len(closes) <= _SCAN_COST_BARS:  # faster without numpy
+            return stop if min([sum(map(mul, held.lots, each)) for each in closes.tolist()]) > -held.cash else row
         worth = closes.dot(np.array(held.lots, np.float64))
         is_due = worth <= _MARGIN * abs(held.cash) - held.cash
         if causes is not None:

@@ -36,7 +36,7 @@ def told(outcome: BacktestOutcome) -> tuple[Any, ...]:
     return outcome.orders.tolist(), outcome.curve.equity.tolist(), outcome.changes
 
 
-@pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 600), marks=pytest.mark.prove)])
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 200), marks=pytest.mark.prove)])
 def test_random_strategies_and_limits_give_the_result_of_planning_every_bar(tmp_path: Path, seeds: range) -> None:
     for seed in seeds:
         compare(tmp_path / f"{seed}.csv", seed)

@@ -248,7 +248,7 @@ def test_the_market_has_bars_volumes_and_indicators_and_nothing_of_the_future() 
 
 def test_the_page_about_it_is_right(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = (REPOSITORY / "docs/strategy.md").read_text(encoding="utf-8")
-    strategy, switched, measured, check = re.findall(r"```python\n(.*?)```\n", page, re.DOTALL)
+    strategy, switched, measured, check, vectorised = re.findall(r"```python\n(.*?)```\n", page, re.DOTALL)
     (tmp_path / "breakout.py").write_text(strategy, encoding="utf-8")
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.setitem(sys.modules, "tradetui", tradetui)
@@ -258,6 +258,9 @@ def test_the_page_about_it_is_right(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert signals is not None
     assert signals.tolist() == [1.0, 1.0]
     assert [each.value for each in own.status.parameters] == [5]
+    (signals,), _, _ = asked(strategy_file(tmp_path, "", vectorised))
+    assert signals is not None
+    assert signals.tolist() == [1.0, 1.0]
     trend = strategy_file(tmp_path, "", switched)
     said = []
     for toggles in (BASELINE, parse_toggles("t")):
