@@ -45,15 +45,6 @@ def _launch_supervisor(command: str, words: list[str]) -> None:
         atexit.register(early_supervisor.discard)
 
 
-def _import_backtester() -> None:
-    """Import the backtester and exempt it from garbage collection. The user's code loads later, and is not exempt."""
-    gc.disable()
-    import core.backtest.request  # noqa: F401
-
-    gc.freeze()
-    gc.enable()
-
-
 @contextlib.contextmanager
 def _showing_status(is_wanted: bool) -> Iterator[None]:
     """Show a line on the terminal while the block runs, and then erase it."""
@@ -90,8 +81,6 @@ def main() -> None:
     with ended_by_interrupt():
         if words[:1] == ["kill"]:
             _halt_first()
-        elif words[:1] == ["backtest"] and not {"-h", "--help"}.intersection(words):
-            _import_backtester()
         elif command in _STARTING_SWARMS and not {"-h", "--help", "--version"}.intersection(words):
             _launch_supervisor(command, words)
         with _showing_status(command in _OPENING_MONITORS):
