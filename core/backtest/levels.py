@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 import numpy as np
 from numpy.typing import NDArray
@@ -36,13 +36,6 @@ class Levels:
             if not self._exits.endswith(row):
                 self._steps.append(step)
                 self._exits += row
-
-    def set_all_exits(self, exits: Sequence[NDArray[np.float64]]) -> None:
-        """Record stop loss, take profit and trailing stop for the whole run, each as float64[steps, instruments]."""
-        changes = [(each[1:].view(np.int64) != each[:-1].view(np.int64)).any(axis=1) for each in exits]
-        steps = np.flatnonzero(np.append(True, np.any(changes, axis=0)))
-        self._steps = array("q", steps.tobytes())
-        self._exits = bytearray(np.stack([each[steps] for each in exits], axis=1).tobytes())
 
     def exits_at(self, steps: NDArray[np.int64], instrument: int) -> NDArray[np.float64]:
         """Return an instrument's stop loss, take profit and trailing stop at `steps`, as float64[3, steps]."""
