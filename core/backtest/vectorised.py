@@ -26,7 +26,7 @@ class _Prices(Market):
             "all_signals() cannot read positions, cash or equity; use the exits of Targets, or signals()"
         )
 
-    positions = cash = _held = property(_refuse)  # type: ignore[assignment]
+    positions = cash = _held = property(_refuse)
 
 
 class SignalTable:
