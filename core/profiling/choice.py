@@ -12,6 +12,7 @@ from typing import Final, Generic, TypeVar
 
 from core.model.loop import span_name
 from core.model.program import CycleCandidate
+from core.probe.agent.candidates import WAITING_WEIGHT
 from core.profiling.messages import Candidate, Candidates
 
 SETTLE_S: Final = 0.1
@@ -85,7 +86,8 @@ class Chooser(Generic[Process]):
         current, best = self.current, None
         alive = [each for each in self._options.values() if not each.is_closed]
         name = self.wanted or (current.row.name if current else "")
-        if current is None or current.is_closed or current.row.name != name:
+        if current is None or current.is_closed or current.row.name != name or self.wanted in self.refused:
+            self.refused.discard(self.wanted)
             best = next((each for each in alive if each.row.name == name and each.row.calls), None)
         if best is None and not self.wanted:
             best = self._best([each for each in alive if not each.has_stopped(now_s)], now_s)
@@ -131,5 +133,9 @@ class Chooser(Generic[Process]):
 def _replaces(best: Option[Process], current: Option[Process], now_s: float) -> bool:
     if best is current or best.row.is_own != current.row.is_own:
         return best.row.is_own > current.row.is_own
-    is_larger = best.row.weight > TAKEOVER * current.row.weight or best.encloses(current)
+    # A cycle that waits for its worker process must not lose to it, unlike a supervisor that only polls.
+    may_be_worker = best.process != current.process and current.share > WAITING_WEIGHT
+    is_larger = best.row.weight > TAKEOVER / (
+        WAITING_WEIGHT if may_be_worker else 1
+    ) * current.row.weight or best.encloses(current)
     return current.has_stopped(now_s) or (best.is_short and (is_larger or not current.is_short))

@@ -42,8 +42,8 @@ LARGE_SHARE: Final = 0.025
 LATER_CALLS_MIN: Final = 100
 KNOWN_WAIT_S: Final = 15.0
 """How long a recipe's or a marked cycle may take to begin before another is chosen meanwhile."""
-GUESS_MS_MIN: Final = 0.01
-"""A chosen cycle whose calls are shorter is given up after `FIRST_CYCLES`, because timing would slow it too much."""
+GUESS_PERIOD_NS_MIN: Final = 200_000
+"""An automatic choice that repeats faster is given up after `FIRST_CYCLES`, because timing would slow it too much."""
 ANY_CYCLE: Final = "cycle"
 """The root's name while no cycle function is known, or if there are several."""
 
@@ -325,8 +325,7 @@ class Observation:
 
     def _give_up_if_short(self, process: _Process) -> None:
         first, last = self.cycles[0], self.cycles[-1]
-        is_short = last.started_ns - first.started_ns < 10e6 * GUESS_MS_MIN * (last.cycle - first.cycle)
-        is_short = is_short and sum(each.wall_ms < GUESS_MS_MIN for each in self.cycles) > 0.95 * len(self.cycles)
+        is_short = last.started_ns - first.started_ns < GUESS_PERIOD_NS_MIN * (last.cycle - first.cycle)
         if is_short and self.chosen not in self.chooser.refused:
             self.chooser.refused.add(self.chosen)
             process.program.set_cycle("")

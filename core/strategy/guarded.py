@@ -29,7 +29,7 @@ import numpy as np
 from core.model.node_status import OwnParameter, StrategyStatus
 from core.model.records import Severity
 from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
-from core.probe.agent.stacks import stack_from, top_frames
+from core.probe.agent.stacks import Frame, stack_from, stack_of
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
 from core.strategy.api import Market, Parameter, Strategy, Switch
@@ -149,17 +149,17 @@ class _Thread(threading.Thread):
 
     def line(self, source: StrategySource) -> int | None:
         """Return the line of the strategy's file that this thread is executing, if any."""
-        frames = stack_from(top_frames().get(self.ident or 0))
+        frames = stack_of(self.ident or 0)
         return next((frame.f_lineno for frame in frames if is_of(source, frame.f_code.co_filename)), None)
 
     def is_compiling(self) -> bool:
         """Return whether the running call is compiling a function or importing a module. Both are one-time costs."""
-        return _is_in(COMPILERS, top_frames().get(self.ident or 0))
+        return _is_in(COMPILERS, stack_of(self.ident or 0))
 
 
-def _is_in(modules: str | tuple[str, ...], frame: FrameType | None) -> bool:
-    """Return whether `frame` or one of its callers belongs to a module whose name begins with one of `modules`."""
-    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in stack_from(frame))
+def _is_in(modules: str | tuple[str, ...], frames: list[Frame]) -> bool:
+    """Return whether one of `frames` belongs to a module whose name begins with one of `modules`."""
+    return any(str(each.f_globals.get("__name__")).startswith(modules) for each in frames)
 
 
 @contextlib.contextmanager
@@ -171,7 +171,7 @@ def _alarm(seconds: float) -> Iterator[None]:
     began_s = time.monotonic()
 
     def stop(_: int, frame: FrameType | None) -> None:
-        if not (_is_in(_IMPORTER, frame) and time.monotonic() - began_s < IMPORT_CPU_MAX_S):
+        if not (_is_in(_IMPORTER, stack_from(frame)) and time.monotonic() - began_s < IMPORT_CPU_MAX_S):
             raise _StoppedError
         signal.setitimer(signal.ITIMER_REAL, seconds)
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import sys
-from time import perf_counter_ns as now_ns
 from types import FunctionType, MethodType
 
+from .clocks import now_ns
 from .hooks import COROUTINE, GENERATORS, original_of
 from .lookup import ABSENT, layers_of, member_of, refusal_of, timed_layer
 from .loops import NEXT_ITEM, LoopSource, Site, loops_around

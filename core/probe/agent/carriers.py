@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from _thread import get_ident as thread_id
 from contextvars import Context, copy_context
 from functools import partial
@@ -100,7 +101,15 @@ def _carrying_callback(add: Function, recorder: Recorder) -> Function:
         if not call.cycle.is_open:
             return add(future, function)
         carried = _carried(function, call, recorder)
-        return add(future, lambda done: (function if thread_id() == thread else carried)(done))
+
+        def callback(done: Any) -> None:
+            try:
+                (function if thread_id() == thread else carried)(done)
+            except BaseException:
+                hide_frames()
+                raise
+
+        return add(future, callback)
 
     return carrying
 
@@ -166,9 +175,10 @@ def _ending_job(remove: Function, recorder: Recorder) -> Function:
 def _carrying_popen(execute: Function, recorder: Recorder) -> Function:
     def carrying(popen: Any, args: Any, *rest: Any) -> Any:
         words = list(map(str, args)) if type(args) in (list, tuple) else []
-        is_python = words and os.path.basename(words[0]).startswith("python") and not {"-I", "-E", "-S"} & {*words}
+        is_python = words and re.match(r"python(?!2|3\.[0-8]$)", os.path.basename(words[0]))
+        is_python = is_python and not any(re.match("-[A-Za-z]*[IES]", word) for word in words)
         env = os.environ if rest[5] is None else rest[5]
-        if is_python and recorder.active and not recorder.begun and all(type(name) is str for name in env):
+        if is_python and recorder.active and recorder.follows_children() and all(type(name) is str for name in env):
             rest = (*rest[:5], {**with_probe(env), CHILD_VARIABLE: "1"}, *rest[6:])
         return execute(popen, args, *rest)
 
@@ -178,7 +188,7 @@ def _carrying_popen(execute: Function, recorder: Recorder) -> Function:
 def _carrying_spawn(spawn: Function, recorder: Recorder) -> Function:
     def carrying(path: Any, args: Any, descriptors: Any) -> Any:
         starts = ("from multiprocessing.spawn ", "from multiprocessing.forkserver ")
-        if recorder.active and not recorder.begun:
+        if recorder.active and recorder.follows_children():
             args = [
                 f"exec({_CHILD_ENTRY!r}, {{}}); {each}" if any(start in str(each) for start in starts) else each
                 for each in args

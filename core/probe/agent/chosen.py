@@ -12,7 +12,7 @@ from .hooks import ASYNC_GENERATOR, COROUTINE, Hook, hide_frames, original_of
 from .installer import Installer
 from .recording import Recorder
 from .spans import Call, Role, Span, State, get_call
-from .stacks import awaiting_frames, stack_from, top_frames
+from .stacks import Frame, awaiting_frames, stack_of
 from .wrappers import Exit, StageBlock, wrapper_for
 
 TYPE_CHECKING = False
@@ -30,7 +30,10 @@ class _CycleBlock(StageBlock):
         if span.role is not Role.CYCLE or recorder.in_cycle():
             return super().enter(depth + 1)
         frame = sys._getframe(1)
-        arguments = () if span.has_cycled else tuple(frame.f_locals.values())
+        variables = {} if span.has_cycled else frame.f_locals
+        arguments = tuple(variables.values())
+        if type(variables) is dict:  # Before Python 3.13 this is a copy, which would keep the arguments alive.
+            variables.clear()
         call = recorder.begin(span, not self._is_plain, self._hook, arguments)
         call.cycle.frame_id = id(frame)
         return _CycleExit((recorder, call))
@@ -54,7 +57,7 @@ class _Passes:
         self.resuming_lines = loop.source.pause_lines
         """The pauses after which a pass begins. A closing pause is not one of them if an opening one follows it."""
 
-    def line_of(self, frame: FrameType | None) -> int:
+    def line_of(self, frame: Frame | FrameType | None) -> int:
         """Return the line of `frame` if it runs the loop's code and the loop is the cycle; otherwise 0."""
         if frame is None or original_of(frame.f_code) is not self.loop.code or self._span.role is not Role.CYCLE:
             return 0
@@ -93,9 +96,9 @@ class _Passes:
         for cycle in list(self._recorder.open):
             if cycle.span is not self._span or not cycle.frame_id or "gevent" in sys.modules:
                 continue
-            frames, task = stack_from(top_frames().get(cycle.thread)), cycle.task
+            frames, task = stack_of(cycle.thread), cycle.task
             frames += awaiting_frames(task.get_coro()) if task else []
-            lines = (self.line_of(frame) for frame in frames if id(frame) == cycle.frame_id)
+            lines = (self.line_of(frame) for frame in frames if frame.id == cycle.frame_id)
             # A task that resumes during the search can be missed, so one search is not enough.
             was_missed, cycle.is_missed = cycle.is_missed, not any(line in self.loop.source.lines for line in lines)
             if was_missed and cycle.is_missed:
@@ -211,7 +214,7 @@ class ChosenCycle:
         if span is not None:
             self._undo.append(partial(setattr, span, "role", span.role))
             self._installer.note_framework(span)
-            span.has_cycled, span.state, span.role = False, State.TIMED, Role.CYCLE
+            span.has_cycled, span.is_chosen, span.state, span.role = False, True, State.TIMED, Role.CYCLE
 
     def _pin(self, target: Any, block: Callable[[Hook, Recorder], StageBlock]) -> Hook | None:
         self._undo.append(partial(self._installer.pin, target, None))

@@ -6,11 +6,11 @@ import os
 import sys
 from collections import deque
 from importlib.machinery import SourceFileLoader
-from time import perf_counter_ns as now_ns
 from types import CodeType, FrameType, FunctionType
 
 from . import lookup
 from .carriers import CARRIERS, carry_greenlets
+from .clocks import now_ns
 from .hooks import FOLDER, Hook, hide_frames
 from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder

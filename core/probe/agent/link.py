@@ -34,10 +34,9 @@ import json
 import os
 import sys
 from _struct import pack
-from time import perf_counter_ns as now_ns
-from time import time_ns
 
 from . import marks
+from .clocks import now_ns, time_ns
 from .recording import Recorder
 from .sampler import Sampler
 from .spans import OUTSIDE, Cycle, Role, Span

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from types import CodeType
     from typing import Any
 
-Site = namedtuple("Site", "lines path is_awaited")
+Site = namedtuple("Site", "lines path is_awaited has_arguments", defaults=[False])
 """A call in the source. `path` is the dotted name of what is called, with "" for a part that is not a name."""
 NEXT_ITEM = "<next>"
 """The name of whichever coroutine an `async for` waits in."""
@@ -29,7 +29,8 @@ _DEFINITIONS = (_ast.FunctionDef, _ast.AsyncFunctionDef, _ast.ClassDef, _ast.Lam
 _CONDITIONAL = (_ast.ListComp, _ast.SetComp, _ast.DictComp, _ast.GeneratorExp, _ast.IfExp, _ast.BoolOp)
 _WRAPPERS = (_ast.Try, _ast.With, _ast.AsyncWith)
 _CLOSING_PAUSE = r"(?i)(^|[._])sleep\w*$|(?<!asyncio)(?<!futures)\.wait$|wait_?(until|(for_?)?next)\w*$"
-_OPENING_PAUSE = _CLOSING_PAUSE + r"|(^|\.)_?(wait(?!_for$)|watch|recv|receive)\w*$|(q|queue|events|inbox)\w*\.get$"
+_OPENING_PAUSE = _CLOSING_PAUSE + r"|(^|\.)_?(wait(?!_for$)|watch|recv|receive)\w*$"
+_OUTPUT = r"^print$|\.(debug|info|warning)$"
 
 
 def _nodes(node: Any, skipped: tuple[type, ...] = _DEFINITIONS) -> Iterator[Any]:
@@ -50,7 +51,15 @@ def _sites(tree: Any, skipped: tuple[type, ...] = _DEFINITIONS) -> list[Site]:
     nodes = list(_nodes(tree, skipped))
     awaited = {id(each.value) for each in nodes if isinstance(each, _ast.Await)}
     calls: list[Any] = [each for each in nodes if isinstance(each, _ast.Call)]
-    return [Site(range(each.lineno, each.end_lineno + 1), _path(each.func), id(each) in awaited) for each in calls]
+    return [
+        Site(
+            range(each.lineno, each.end_lineno + 1),
+            _path(each.func),
+            id(each) in awaited,
+            bool(each.args or {key.arg for key in each.keywords} - {"timeout", "block"}),
+        )
+        for each in calls
+    ]
 
 
 def _unconditional(body: list[Any]) -> Iterator[Any]:
@@ -65,7 +74,7 @@ def _unconditional(body: list[Any]) -> Iterator[Any]:
 
 
 def _closing(body: list[Any], is_last: bool) -> Iterator[Any]:
-    """Yield the statements of a loop's `body` after which the pass makes no further call."""
+    """Yield the statements of a loop's `body` after which the pass at most prints something."""
     for each in reversed(body):
         if isinstance(each, (_ast.If, *_WRAPPERS)):
             for field in ("body", "orelse", "finalbody"):
@@ -74,7 +83,8 @@ def _closing(body: list[Any], is_last: bool) -> Iterator[Any]:
                 yield from _closing(handler.body, is_last)
         elif is_last and not hasattr(each, "body"):
             yield each
-        is_last = isinstance(each, _ast.Continue) or (is_last and not _sites(each))
+        calls = _sites(each)[: 1 if isinstance(each, _ast.Expr) else None]
+        is_last = isinstance(each, _ast.Continue) or (is_last and _named(_OUTPUT, calls) == calls)
 
 
 def _named(pattern: str, sites: list[Site]) -> list[Site]:
@@ -87,7 +97,8 @@ class LoopSource:
         test = getattr(node, "test", None)
         pauses = _named(_CLOSING_PAUSE, _sites(list(_closing(node.body, True))))
         opening = next(filter(None, map(_sites, _unconditional(node.body))), [])
-        if waits := _named(_OPENING_PAUSE, opening):
+        queues = [site for site in opening if site.path[-1] == "get" and not site.has_arguments]
+        if waits := _named(_OPENING_PAUSE, opening) + queues:
             # A pause inside `asyncio.wait_for` is not called by the loop itself.
             waits = [site for site in opening if site.is_awaited][:1] or waits
         if isinstance(node, _ast.AsyncFor):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from _thread import get_ident as thread_id
 from functools import wraps
-from time import perf_counter_ns as now_ns
 from types import CodeType
 
+from .clocks import now_ns
 from .hooks import ASYNC_GENERATOR, COROUTINE, GENERATORS, hide_frames
 from .lookup import layers_of, refusal_of
 from .recording import SPANS_MAX, SWITCHES_MAX, Recorder

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 from enum import Enum
-from time import perf_counter_ns as now_ns
 
+from .clocks import now_ns
 from .watch import ThreadLog, _cpu_ns
 
 TYPE_CHECKING = False

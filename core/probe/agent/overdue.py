@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import sys
-from time import perf_counter_ns as now_ns
 
+from .clocks import now_ns
 from .hooks import is_probe_code
 from .installer import Installer
 from .lookup import module_name
 from .recording import Recorder
 from .spans import Cycle
-from .stacks import top_frames
+from .stacks import Frame, stack_of
 from .waits import Places, awaited_tasks, callers, task_wait
 from .watch import OVERDUE_NS, ThreadLog
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from types import FrameType
 
 CYCLES_MAX = 16
 WORKERS_MAX = 32
@@ -34,7 +30,7 @@ class OverdueSampler:
         self.is_calm = False
         """Whether the cycles only compute and the last one was on time, so that the watchdog can wake less often."""
 
-    def _describe(self, frame: FrameType) -> tuple[int, str]:
+    def _describe(self, frame: Frame) -> tuple[int, str]:
         code = frame.f_code
         if is_probe_code(code):
             return -1, ""
@@ -56,16 +52,16 @@ class OverdueSampler:
         logs = [log for log in map(watch.threads.get, threads) if log is not None and log.read_ns < old_ns]
         self.is_calm = on_time_ns > 0 and not logs
         for log in logs:
-            top, cycle = top_frames().get(log.id), cycles.get(log.id)
+            stack, cycle = stack_of(log.id), cycles.get(log.id)
             if cycle is not None and cycle.task is not None:
                 for each in [each for each in list(recorder.open) if each.thread == log.id][:CYCLES_MAX]:
-                    self._sample_task(log, top, each)
-            elif top is not None:
-                watch.sample(log, callers(top, cycle.frame_id if cycle is not None else 0))
+                    self._sample_task(log, stack, each)
+            elif stack:
+                watch.sample(log, callers(stack, cycle.frame_id if cycle is not None else 0))
 
-    def _sample_task(self, log: ThreadLog, top: FrameType | None, cycle: Cycle) -> None:
+    def _sample_task(self, log: ThreadLog, stack: list[Frame], cycle: Cycle) -> None:
         """Sample a cycle that is a coroutine. A task belongs to the cycle only if the cycle awaits it."""
-        tasks, frames = awaited_tasks(cycle.task), callers(top, cycle.frame_id)
+        tasks, frames = awaited_tasks(cycle.task), callers(stack, cycle.frame_id)
         running = sys.modules["asyncio"].current_task(cycle.task.get_loop())
         if running in tasks:
             self._watch.sample(log, frames, None, "", cycle.number)

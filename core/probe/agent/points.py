@@ -9,15 +9,15 @@ from __future__ import annotations
 import sys
 from _thread import get_ident as thread_id
 from collections import deque, namedtuple
-from time import perf_counter_ns as now_ns
 
+from .clocks import now_ns
 from .spans import Call, Cycle, get_call
-from .stacks import stack_from
+from .stacks import Frame, stack_from
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
-    from types import CodeType, FrameType
+    from types import CodeType
     from typing import Any
 
     Place = tuple[CodeType, dict[str, Any], int]
@@ -33,14 +33,14 @@ the places of all frames. A task `awaits_work` if it waits for other tasks or fo
 """
 
 
-def chain_of(frames: list[FrameType], cycles: Collection[Cycle], call: Call | None) -> Chain:
+def chain_of(frames: list[Frame], cycles: Collection[Cycle], call: Call | None) -> Chain:
     """Describe `frames`, outermost first. `call` is the call for which they work, if they are not the cycle's own."""
     marked = {cycle.frame_id: cycle.stand_in for cycle in cycles}
     places = [(frame.f_code, frame.f_globals, frame.f_lineno or 0) for frame in frames]
     for index, frame in enumerate(frames):
-        if id(frame) in marked or places[index][0].co_name == "whole_cycle":
+        if frame.id in marked or places[index][0].co_name == "whole_cycle":
             code, namespace, line = places[index]
-            return Chain([(marked.get(id(frame)) or code, namespace, line), *places[index + 1 :]], (), True, places)
+            return Chain([(marked.get(frame.id) or code, namespace, line), *places[index + 1 :]], (), True, places)
     if call is not None and call.cycle.is_open:
         return Chain(places, (call.cycle.span, *call.node.path), True, places[:])
     return Chain(places, (), False, places[:])

@@ -8,7 +8,6 @@ import json
 import os
 import sys
 from importlib.machinery import ModuleSpec
-from time import perf_counter_ns as now_ns
 from time import sleep, thread_time_ns
 from types import ModuleType
 
@@ -16,6 +15,7 @@ from . import marks
 from .candidates import Candidates
 from .carriers import CHILD_VARIABLE, with_probe
 from .chosen import ChosenCycle
+from .clocks import now_ns
 from .hooks import FOLDER, Hook, hide_exchanges
 from .installer import Installer
 from .link import Link, Reporter
@@ -25,7 +25,7 @@ from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
 from .spans import Role, Span
-from .stacks import stack_from, top_frames
+from .stacks import stack_from, stack_of
 from .watch import TICK_S
 
 TYPE_CHECKING = False
@@ -89,10 +89,7 @@ class Probe:
             _block_signals()
             while self.recorder.is_dormant:
                 sleep(CHILD_WAIT_S)
-                stack = [
-                    (each.f_globals.get("__name__"), each.f_code.co_name)
-                    for each in stack_from(top_frames().get(thread))
-                ]
+                stack = [(each.f_globals.get("__name__"), each.f_code.co_name) for each in stack_of(thread)]
                 is_server = ("multiprocessing.forkserver", "main") in stack and (
                     "multiprocessing.spawn",
                     "_main",
@@ -173,12 +170,14 @@ class Probe:
             warnings.filterwarnings("ignore", FORK_WARNING, DeprecationWarning)
 
     def after_fork(self) -> None:
-        """A child that is forked before the first cycle may be the bot itself. Any later one is only a worker."""
+        """A child that is forked before a named cycle has begun may be the bot. Any later one is only a worker."""
         recorder, modules = self.recorder, (each.f_globals.get("__name__") for each in stack_from(sys._getframe()))
-        recorder.is_dormant = bool(recorder.pid) and not recorder.begun and "_tradetui_trial" not in modules
+        recorder.is_dormant = bool(recorder.pid) and recorder.follows_children() and "_tradetui_trial" not in modules
         recorder.pid, self.lock = os.getpid() * recorder.is_dormant, _thread.allocate_lock()
         recorder.watch.forget_watchdog()
         self.disconnect()
+        if recorder.is_dormant:
+            recorder.forget_cycles()
         recorder.guarded(self.wake_child_later)
 
     def connect(self) -> None:

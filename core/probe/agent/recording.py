@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from _thread import get_ident as thread_id
 from collections import deque
-from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
+from .clocks import now_ns
 from .hooks import Hook
 from .points import Chain, Points
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, set_call
@@ -339,6 +339,17 @@ class Recorder:
         """Count the run so far as start-up, and time the next cycles without a rest, because the cycle has changed."""
         clock, self.rest, self._burst = self.clock, 0, FIRST_CYCLES
         clock.first_cycle_ns, clock.covered_ns, clock.period_ns, clock.period_first = 0, -self.skipped_ns, 0, self.begun
+
+    def follows_children(self) -> bool:
+        """Return whether a child process may be the bot: no cycle has begun here, or only one that nobody named."""
+        return all(span.is_chosen or not span.has_cycled for span in list(self.spans.values()))
+
+    def forget_cycles(self) -> None:
+        """Discard the parent's cycles in a forked child."""
+        self.begun = self.timed = self.skipped = self.skipped_ns = self.dropped = 0
+        self.finished.clear()
+        self.watched = WatchedCycles()
+        self.start_over()
 
     def watch_skipped(self, number: int, start: int, end: int, switches: int) -> None:
         """Report a long cycle between two bursts. Its stages were not timed, but its cause can still be found."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 from _thread import get_ident as thread_id
-from time import perf_counter_ns as now_ns
 from types import CodeType
 
 from .candidates import Candidates
+from .clocks import now_ns
 from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_name, name_of, refusal_of
@@ -15,7 +15,13 @@ from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
 from .spans import CURRENT_CALL, Cycle, Role, State
-from .stacks import attribute, awaiting_frames, stack_from, top_frames
+from .stacks import (
+    awaiting_frames,
+    stack_from,
+    stack_of,
+    thread_ids,
+    variables_of,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -180,18 +186,19 @@ class Sampler:
 
     def _chains(self, with_tasks: bool) -> tuple[dict[int, Chain], list[Chain]]:
         """Return the stacks of the program's threads by thread id, and those of its waiting asyncio tasks."""
-        recorder, tops, chains = self._recorder, top_frames(), {}
-        if tops.pop(thread_id(), None) is None:
+        recorder, threads, chains = self._recorder, thread_ids(), {}
+        if not threads:
             recorder.notice("most stack samples are left out while the program has subinterpreters")
         cycles = list(recorder.open)
         loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
-        for thread, top in tops.items():
-            frames = stack_from(top)[::-1]
+        for thread in threads:
+            if thread == thread_id() or not (frames := stack_of(thread)[::-1]):
+                continue
             chains[thread] = chain_of(frames, cycles, recorder.workers.get(thread))
             for each in frames[:20] if self.candidates else ():
                 name = each.f_code.co_name
                 if name in ("run", "run_forever") and each.f_globals.get("__package__") == "asyncio":
-                    names = attribute(each, "f_locals")
+                    names = variables_of(thread, each)
                     owner = names.get("self")
                     loops.add(owner if name == "run_forever" else names.get("loop") or getattr(owner, "_loop", None))
         return chains, [each for loop in loops - {None} if with_tasks for each in self._waiting_tasks(loop, cycles)]

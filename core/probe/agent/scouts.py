@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
-from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 from types import FunctionType
 
+from .clocks import now_ns
 from .hooks import GENERATORS, exchange_code, running_code, with_object
 from .installer import Installer
 from .lookup import layers_of, members_of, timed_layer, vars_of

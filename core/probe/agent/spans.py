@@ -56,7 +56,7 @@ class Span:
         self.background_ns = 0
         self.sent_background = (0, 0)
         self.recursion = 0
-        self.has_cycled = False
+        self.has_cycled = self.is_chosen = False
         self.calls = 0
         self.is_pinned = False
         """Whether the function separates the passes of a loop, and so must be intercepted even between bursts."""

@@ -2,26 +2,37 @@
 
 Reading a stack allocates frame objects. Before Python 3.12 an allocation can start a garbage collection, whose
 finalisers let the other thread run on while the interpreter still points into its stack; that crashes the process.
+
+A frame that is held while its thread runs on keeps its variables alive after the function has returned, so a file
+would be closed late. Frames are therefore copied and released by chains of iterators, during which no bytecode runs.
 """
 
 from __future__ import annotations
 
 import gc
 import sys
+from collections import namedtuple
 from functools import partial
-from itertools import accumulate, chain, repeat, takewhile
-from operator import methodcaller
+from itertools import accumulate, chain, compress, repeat, takewhile, tee
+from operator import add, attrgetter, methodcaller
+from types import FrameType
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
-    from typing import Any
+    from collections.abc import Callable, Iterable, Iterator
+    from typing import Any, TypeVar
+
+    T = TypeVar("T")
+
+Frame = namedtuple("Frame", "f_code f_globals f_lineno id")
+"""A copy of a frame, without its variables."""
 
 _CALL = methodcaller("__call__")
+_FIELDS = attrgetter(*Frame._fields[:3])
+_NEW_FRAME = partial(tuple.__new__, Frame)
 
 
-def _without_collections(read: Callable[[], Any]) -> Any:
+def _without_collections(read: Callable[[], T]) -> T:
     """Return `read()`, which must run only C code and raise nothing, with the garbage collector off meanwhile.
 
     No bytecode runs from the check of the collector's state to its restoration, so no other thread sees the change.
@@ -29,28 +40,50 @@ def _without_collections(read: Callable[[], Any]) -> Any:
     if sys.version_info >= (3, 12):
         return read()
     steps = {True: (gc.disable, read, gc.enable), False: (int, read, int)}
-    return list(map(_CALL, chain.from_iterable(map(steps.__getitem__, map(_CALL, (gc.isenabled,))))))[1]
+    result: T = list(map(_CALL, chain.from_iterable(map(steps.__getitem__, map(_CALL, (gc.isenabled,))))))[1]
+    return result
 
 
-def top_frames() -> dict[int, FrameType]:
-    """Return the innermost frame of every thread, by thread id; nothing while there are subinterpreters.
-
-    Python would also read their threads, which may run under other locks.
-    """
+def _tops() -> Iterator[dict[int, FrameType]]:
+    """Yield the threads' innermost frames once; never while there are subinterpreters, which have their own locks."""
     interpreters = sys.modules.get("_interpreters") or sys.modules.get("_xxsubinterpreters")
-    if interpreters and len(interpreters.list_all()) > 1:
-        return {}
-    tops: dict[int, FrameType] = _without_collections(sys._current_frames)
-    return tops
+    return map(_CALL, () if interpreters and len(interpreters.list_all()) > 1 else (sys._current_frames,))
 
 
-def stack_from(top: FrameType | None) -> list[FrameType]:
-    """Return `top` and all its callers, innermost first."""
+def _upwards(top: Iterable[Any]) -> Iterator[FrameType]:
     names: Any = repeat("f_back")
-    frames: list[FrameType] = _without_collections(
-        partial(list, takewhile(bool, accumulate(names, getattr, initial=top)) if top else ())
-    )
-    return frames
+    return takewhile(FrameType.__instancecheck__, accumulate(chain(top, names), getattr))
+
+
+def _copier(frames: Iterable[FrameType]) -> Callable[[], list[Frame]]:
+    first, second = tee(frames)
+    # The outer `chain` is the only owner of the other iterators, and drops them when they are exhausted.
+    return partial(list, chain(map(_NEW_FRAME, map(add, map(_FIELDS, first), zip(map(id, second))))))
+
+
+def thread_ids() -> list[int]:
+    return _without_collections(partial(list, chain.from_iterable(_tops())))
+
+
+def stack_of(thread: int) -> list[Frame]:
+    """Return a thread's stack, innermost frame first."""
+    return _without_collections(_copier(_upwards(map(methodcaller("get", thread), _tops()))))
+
+
+def stack_from(top: FrameType | None) -> list[Frame]:
+    """Return `top`, a frame of the calling thread, and all its callers, innermost first."""
+    return _copier(_upwards((top,)))()
+
+
+def variables_of(thread: int, frame: Frame) -> Any:
+    """Return the variables of a frame that runs for as long as its thread or event loop does."""
+
+    def finder() -> Callable[[], list[FrameType]]:
+        first, second = tee(_upwards(map(methodcaller("get", thread), _tops())))
+        return partial(list, chain(compress(first, map(frame.id.__eq__, map(id, second)))))
+
+    found = [each for each in _without_collections(finder()) if each.f_code is frame.f_code]
+    return attribute(found[0], "f_locals") if found else {}
 
 
 def attribute(owner: object, name: str) -> Any:
@@ -58,17 +91,21 @@ def attribute(owner: object, name: str) -> Any:
     return _without_collections(partial(getattr, owner, name, None))
 
 
-def awaiting_frames(awaited: Any) -> list[FrameType]:
-    """Return the frames of a coroutine and of the coroutines and asynchronous generators that it awaits."""
-    frames: list[FrameType] = []
-    root = awaited
+def awaited_by(coroutine: Any) -> dict[Any, str]:
+    """Map a coroutine, and the coroutines and generators that it awaits, to the names of their frame attributes."""
+    found, awaited = {}, coroutine
     while True:
         if type(awaited).__name__ == "async_generator_asend":  # It has no attribute for its generator.
-            generator = gc.get_referents(awaited)[0]
-            frame = attribute(generator, "ag_frame")
-            awaited = None if root.cr_running else generator.ag_await
-        elif (frame := attribute(awaited, "cr_frame")) is not None:
-            awaited = None if awaited.cr_running else awaited.cr_await
-        if frame is None:
-            return frames
-        frames.append(frame)
+            awaited, prefix = gc.get_referents(awaited)[0], "ag"
+        elif hasattr(awaited, "cr_running"):
+            prefix = "cr"
+        else:
+            return found
+        found[awaited] = f"{prefix}_frame"
+        awaited = None if coroutine.cr_running else getattr(awaited, f"{prefix}_await")
+
+
+def awaiting_frames(coroutine: Any) -> list[Frame]:
+    """Return the stack of a suspended coroutine, outermost frame first."""
+    owners = awaited_by(coroutine)
+    return _without_collections(_copier(filter(None, map(getattr, owners, owners.values(), repeat(None)))))

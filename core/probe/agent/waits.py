@@ -7,12 +7,12 @@ import sys
 from _stat import S_ISREG, S_ISSOCK
 from enum import IntEnum
 
-from .stacks import attribute, awaiting_frames, stack_from
+from .stacks import Frame, attribute, awaited_by, awaiting_frames
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
-    from types import CodeType, FrameType
+    from types import CodeType
     from typing import Any
 
 TASKS_MAX = 50
@@ -59,24 +59,24 @@ _EVENT_LOOPS = ("asyncio.events", "asyncio.runners", "uvloop")
 _LOOP_FUNCTIONS = ("_run_once", "run_forever", "run_until_complete")
 
 
-def module_of(frame: FrameType) -> str:
+def module_of(frame: Frame) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
-def callers(top: FrameType | None, outermost_id: int = 0) -> list[FrameType]:
-    """Return `top` and its callers, innermost first, as far as the cycle's function or the event loop's callback.
+def callers(stack: list[Frame], outermost_id: int = 0) -> list[Frame]:
+    """Return the innermost frames of `stack`, as far as the cycle's function or the event loop's callback.
 
-    The list ends with the frame of `outermost_id` if that comes first. It is empty if `top` is an idle event loop.
+    The list ends with the frame of `outermost_id` if that comes first. It is empty for an idle event loop.
     """
-    frames: list[FrameType] = []
-    for frame in stack_from(top):
+    frames: list[Frame] = []
+    for frame in stack:
         module, name = module_of(frame), frame.f_code.co_name
         if module == "asyncio.base_events" and name in _LOOP_FUNCTIONS:
             return []  # The loop is waiting for events: a callback's stack ends earlier, at `asyncio.events`.
         if module in _EVENT_LOOPS or name == "whole_cycle":
             break
         frames.append(frame)
-        if id(frame) == outermost_id:
+        if frame.id == outermost_id:
             break
     return frames
 
@@ -84,13 +84,13 @@ def callers(top: FrameType | None, outermost_id: int = 0) -> list[FrameType]:
 class Places:
     """Names the most telling frame of a stack as `MODULE:FUNCTION:LINE`."""
 
-    def __init__(self, describe: Callable[[FrameType], tuple[int, str]]) -> None:
+    def __init__(self, describe: Callable[[Frame], tuple[int, str]]) -> None:
         """`describe(frame)` returns a rank and the module's name. The innermost frame of the highest rank is named."""
         self._describe = describe
         self._known: dict[int, tuple[int, str, CodeType]] = {}
         """Rank and `MODULE:FUNCTION` by the id of a code object, which the entry keeps alive."""
 
-    def name(self, frames: Iterable[FrameType]) -> str:
+    def name(self, frames: Iterable[Frame]) -> str:
         """Return the place of a stack, innermost frame first; empty if every frame has a negative rank."""
         best_rank, place = -1, ""
         for frame in frames:
@@ -118,7 +118,7 @@ def read_task_file(native_id: int, name: str) -> bytes:
         return b""
 
 
-def thread_wait(native_id: int, frames: list[FrameType]) -> Wait:
+def thread_wait(native_id: int, frames: list[Frame]) -> Wait:
     """Return what a thread is blocked in: from its system call on Linux, and otherwise from its stack."""
     modules = [module_of(frame) for frame in frames[:3]]
     fields = read_task_file(native_id, "syscall").split() if _CALLS else []
@@ -133,7 +133,7 @@ def thread_wait(native_id: int, frames: list[FrameType]) -> Wait:
     return wait
 
 
-def awaits_worker(frames: list[FrameType]) -> bool:
+def awaits_worker(frames: list[Frame]) -> bool:
     """Return whether a stack, innermost frame first, waits for a future's result or for the end of a thread."""
     if not frames or module_of(frames[0]) != "threading":
         return False
@@ -156,13 +156,13 @@ def _call_wait(kind: str, first_argument: int, modules: list[str]) -> Wait:
     return Wait.NETWORK if S_ISSOCK(mode) else Wait.DISK if S_ISREG(mode) else Wait.UNKNOWN
 
 
-def awaited_tasks(task: Any) -> dict[Any, list[FrameType]]:
+def awaited_tasks(task: Any) -> dict[Any, list[Frame]]:
     """Return `task` and the tasks that it awaits, directly or not, with their stacks, innermost frame first.
 
     A task's stack continues with that of the task which awaits it. The last entry awaits no other task.
     """
-    found: dict[Any, list[FrameType]] = {}
-    pending: list[tuple[Any, list[FrameType]]] = [(task, [])]
+    found: dict[Any, list[Frame]] = {}
+    pending: list[tuple[Any, list[Frame]]] = [(task, [])]
     while pending and len(found) < TASKS_MAX:
         task, above = pending.pop()
         frames = awaiting_frames(task.get_coro())
@@ -171,16 +171,17 @@ def awaited_tasks(task: Any) -> dict[Any, list[FrameType]]:
     return found
 
 
-def _children(task: Any, frames: list[FrameType]) -> Iterator[Any]:
+def _children(task: Any, frames: list[Frame]) -> Iterator[Any]:
     waiter = getattr(task, "_fut_waiter", None)
     candidates = [waiter, *getattr(waiter, "_children", ())]
     if waiter is not None and frames and module_of(frames[-1]) in ("asyncio.tasks", "asyncio.taskgroups"):
-        names = attribute(frames[-1], "f_locals")  # `wait`, `wait_for` and task groups await a future of their own.
+        # `wait`, `wait_for` and task groups await a future of their own.
+        names = attribute(attribute(*awaited_by(task.get_coro()).popitem()), "f_locals") or {}
         candidates += [names.get("fut"), *names.get("fs", ()), *getattr(names.get("self"), "_tasks", ())]
     return (each for each in candidates if isinstance(each, sys.modules["asyncio"].Task) and not each.done())
 
 
-def task_wait(frames: list[FrameType]) -> Wait:
+def task_wait(frames: list[Frame]) -> Wait:
     """Return what a suspended task is waiting for, from its stack, innermost frame first."""
     if frames and module_of(frames[0]) == "asyncio.tasks" and frames[0].f_code.co_name == "sleep":
         return Wait.SLEEP

@@ -16,16 +16,15 @@ from collections import deque
 from enum import IntEnum
 from functools import partial
 from itertools import repeat
-from time import perf_counter_ns as now_ns
 from time import process_time_ns, sleep, thread_time_ns
 
-from .stacks import top_frames
+from .clocks import now_ns
+from .stacks import Frame, stack_of, thread_ids
 from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from types import FrameType
     from typing import Any
 
 TICK_S = 0.01
@@ -161,7 +160,7 @@ class Watch:
         """Start, end and length of apparent freezes. The watchdog may only have been waiting for a processor."""
         self._watchdog_queue = (0, 0)
         """When the watchdog's own wait for a processor was last read, and its value."""
-        self._unfinished: list[tuple[ThreadLog, list[FrameType], list[Any]]] = []
+        self._unfinished: list[tuple[ThreadLog, list[Frame], list[Any]]] = []
         self._cpu_by_thread: dict[int, int] = {}
         self._used_by_thread: dict[int, int] | None = None
 
@@ -256,7 +255,7 @@ class Watch:
         if short_ns > NOTABLE_NS // 10:
             self.intervals.append((end, end - short_ns, Pause.COLLECTION, thread))
 
-    def sample(self, log: ThreadLog, frames: list[FrameType], wait: Wait | None = None, *details: Any) -> None:
+    def sample(self, log: ThreadLog, frames: list[Frame], wait: Wait | None = None, *details: Any) -> None:
         """Record a sample of a watched thread, whose stack is `frames`.
 
         `wait` is what its event loop is waiting for, if the loop is idle. `details` are the last fields of a `Reading`.
@@ -275,7 +274,7 @@ class Watch:
             return
         self._add_sample(log, row)
 
-    def _finish_sample(self, log: ThreadLog, frames: list[FrameType], row: list[Any]) -> None:
+    def _finish_sample(self, log: ThreadLog, frames: list[Frame], row: list[Any]) -> None:
         # After each read, another thread may keep the interpreter lock for long. Later values would mislead.
         stale_ns, blocked = row[0] + 2e9 * TICK_S, Wait.RUNNING
         row[3:5] = log.scheduler_counters() if now_ns() < stale_ns else (row[3], -1)
@@ -295,7 +294,7 @@ class Watch:
 
     def _busiest_thread(self, except_id: int) -> tuple[str, str]:
         """Return the name and place of the other thread that has recently used the most processor time."""
-        tops = top_frames()
+        tops = thread_ids()
         if self._used_by_thread is None:  # All samples of a tick share one measurement.
             threads, before = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_by_thread
             native_ids = {key: getattr(threads.get(key), "native_id", None) for key in tops if key != get_ident()}
@@ -305,7 +304,7 @@ class Watch:
         used_ns, key = max(used, default=(0, 0))
         if used_ns <= NOTABLE_NS:
             return "", ""
-        place = self.places.name(callers(tops[key]))
+        place = self.places.name(callers(stack_of(key)))
         return _thread_name(key), "" if place.startswith("threading:") else place  # There, its work has ended.
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from _thread import get_ident as thread_id
 from contextvars import ContextVar
 from functools import partial
-from time import perf_counter_ns as now_ns
 from time import thread_time_ns
 
 from .carriers import CARRIERS
+from .clocks import now_ns
 from .hooks import COROUTINE, Hook
 from .recording import Recorder
 from .spans import Role, get_call

@@ -14,12 +14,11 @@ from collections import OrderedDict
 from collections.abc import Coroutine, Generator, Iterable, Iterator, Sequence
 from operator import itemgetter
 from time import perf_counter_ns
-from types import FrameType
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from core.probe.agent.stacks import top_frames
+from core.probe.agent.stacks import Frame, stack_of
 from core.probe.agent.waits import Places, Wait, callers, module_of
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch
 from core.tracing.causes.alarm import Alarm
@@ -50,7 +49,7 @@ _SENT, _RECEIVED, _REQUESTED, _SERVED, _SUSPENDED, _QUORUM = map(int, EventKind)
 _Result = TypeVar("_Result")
 
 
-def _describe(frame: FrameType) -> tuple[int, str]:
+def _describe(frame: Frame) -> tuple[int, str]:
     module, file = module_of(frame), frame.f_code.co_filename
     if module.startswith(_UNNAMED_MODULES):
         return -1, ""
@@ -61,7 +60,7 @@ def _describe(frame: FrameType) -> tuple[int, str]:
     return _USERS, module.removeprefix(STRATEGY_PREFIX)
 
 
-def _other_task(frames: Sequence[FrameType]) -> str:
+def _other_task(frames: Sequence[Frame]) -> str:
     """Return the name of the task or callback whose stack is `frames`; empty if it works for the cycle."""
     root = next((frame for frame in reversed(frames) if _describe(frame)[0] >= _OURS), None)
     return "" if root is None or module_of(root).startswith(_CYCLE_MODULES) else root.f_code.co_qualname
@@ -100,7 +99,7 @@ class FlightRecorder:
         self._is_idle = False
         for log in (self._loop, *tuple(self._jobs)):
             if log is not None and (is_late or perf_counter_ns() - log.read_ns > OVERDUE_NS):
-                frames = callers(top_frames().get(log.id))
+                frames = callers(stack_of(log.id))
                 if log is self._loop:
                     self._is_idle = not frames and not self._jobs
                     self._watch.sample(log, frames, None if frames else Wait.IDLE, _other_task(frames))
@@ -151,9 +150,9 @@ class FlightRecorder:
             place = ""
             if end_ns - start_ns > NOTABLE_NS:
                 frame = sys._getframe(1)
-                while module_of(frame) == "net.storage.files" and frame.f_back:
+                while frame.f_globals.get("__name__") == "net.storage.files" and frame.f_back:
                     frame = frame.f_back
-                place = self._watch.places.name((frame,))
+                place = self._watch.places.name((Frame(frame.f_code, frame.f_globals, frame.f_lineno, 0),))
             self._watch.intervals.append((end_ns, start_ns, Pause.DISK, loop.id, place))
 
     @contextlib.contextmanager

@@ -152,3 +152,20 @@ def test_jobs_of_pools_and_their_callbacks_are_stages(tmp_path):
         assert calls(seen.cycles[-1]) == {"mapped": 1, "lazy": 1, "submitted": 2, "": 1, "send": 1, "fetch": 1}
         times = {probed.program.spans[row[0]].name: row[3:] for row in probed.cycles[-1].intervals.tolist()}
         assert times["bot:mapped"][1] <= times["bot:lazy"][1] <= times["bot:fetch"][0]
+
+
+def test_sampling_delays_no_destructor_and_survives_replaced_clocks(tmp_path):
+    source = """
+        import sys, weakref
+        for module in [each for each in sys.modules.values() if type(each) is type(os) and each is not time]:
+            vars(module).update({name: int for name, value in vars(module).items() if value is time.perf_counter_ns})
+        def hold():
+            value = set()
+            time.sleep(0.015)
+            return weakref.ref(value)
+        while True:
+            assert hold()() is None
+    """
+    with observed(tmp_path, source) as (probed, seen):
+        probed.until(lambda: len(seen.cycles) > 20 or probed.stderr)
+        assert min(each.wall_ms for each in seen.cycles) > 0

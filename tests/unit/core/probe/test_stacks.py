@@ -2,10 +2,11 @@
 
 import gc
 import threading
+import weakref
 
 import pytest
 
-from core.probe.agent.stacks import attribute, stack_from, top_frames
+from core.probe.agent.stacks import attribute, stack_from, stack_of
 
 
 def descend(depth, arrived, done):
@@ -26,7 +27,7 @@ def test_a_deep_stack_is_read_whole_without_collections(is_enabled):
     gc.set_threshold(50, 10**6, 10**6)
     (gc.enable if is_enabled else gc.disable)()
     try:
-        frames = stack_from(top_frames()[thread.ident])
+        frames = stack_of(thread.ident)
         assert gc.isenabled() is is_enabled
     finally:
         gc.callbacks.pop()
@@ -39,6 +40,18 @@ def test_a_deep_stack_is_read_whole_without_collections(is_enabled):
     assert phases.count("start") <= 2
 
 
+def test_a_stack_that_was_read_keeps_no_variable_alive():
+    arrived, done = threading.Event(), threading.Event()
+    thread = threading.Thread(target=descend, args=(1, arrived, done))
+    thread.start()
+    arrived.wait()
+    frames, arrived = stack_of(thread.ident), weakref.ref(arrived)
+    done.set()
+    thread.join()
+    assert descend.__code__ in [frame.f_code for frame in frames]
+    assert arrived() is None
+
+
 def test_what_does_not_exist_is_empty():
-    assert stack_from(None) == []
+    assert stack_from(None) == stack_of(0) == []
     assert attribute(None, "cr_frame") is None
