@@ -11,7 +11,7 @@ import sys
 from functools import partial
 from types import CodeType, FunctionType
 
-from .rewriting import BLOCK
+from .rewriting import BLOCK, building_tree
 from .spans import Span
 
 TYPE_CHECKING = False
@@ -127,7 +127,7 @@ def _stub_code(code: CodeType, hook: Hook) -> CodeType:
         await_="await " * is_async,
     )
     # With everything on one line, a stack that shows the stub points at the function's `def`.
-    tree: Any = compile(source, "", "exec", _ast.PyCF_ONLY_AST, dont_inherit=True)
+    (tree,) = building_tree(partial(compile, source, "", "exec", _ast.PyCF_ONLY_AST, dont_inherit=True))
     parts = [tree]
     for part in parts:
         if isinstance(part, list):

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import _ast
 import _warnings
+import gc
 import os
 import re
 import sys
 from functools import lru_cache, partial
-from operator import methodcaller
+from itertools import chain, compress, islice, starmap
+from operator import methodcaller, ne
+from time import sleep
 from types import CodeType
 
 TYPE_CHECKING = False
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
 
 BLOCK = "<tradetui block>"
 """The constant that stands for the object whose `enter()` returns the block's context manager."""
+_CALL = methodcaller("__call__")
 _FILE = "<tradetui source>"
 _NO_SOURCE = (OSError, SyntaxError, ValueError, IndexError, RecursionError)
 _FUTURE_ANNOTATIONS = 0x1000000
@@ -76,12 +80,33 @@ def _compile(source: Any, code: CodeType, flags: int = 0) -> Any:
     quiet = ("ignore", None, Warning, re.compile(_FILE), 0)
     filters: Any = getattr(sys.modules.get("warnings"), "filters", _warnings.filters)
     run = partial(compile, source, _FILE, "exec", flags | code.co_flags & _FUTURE_ANNOTATIONS, dont_inherit=True)
-    steps = (partial(filters.insert, 0, quiet), run, partial(filters.remove, quiet))
     try:  # No bytecode runs between the steps, so no other thread sees the filter.
-        return list(map(methodcaller("__call__"), steps))[1]
+        steps = (partial(filters.insert, 0, quiet), run, partial(filters.remove, quiet))
+        return (building_tree(*steps) if flags else list(map(_CALL, steps)))[1]
     finally:
         if quiet in filters:
             filters.remove(quiet)
+
+
+def building_tree(*steps: Any) -> list[Any]:
+    """Return the results of `steps`, which run only C code and build a syntax tree.
+
+    Before Python 3.11.8, that raises SystemError in any thread that is building one too (CPython issue 106905). Such a
+    thread can pause only within a garbage collection, and there is none in progress if this thread can run one.
+    """
+    if not (3, 11) <= sys.version_info < (3, 11, 8) or not gc.isenabled():
+        return list(map(_CALL, steps))
+    for _ in range(1_000):
+        counts = islice(map(_CALL, (gc.get_stats, partial(gc.collect, 0), gc.get_stats)), 0, 3, 2)
+        allowed = chain.from_iterable(compress([(gc.disable, *steps, gc.enable)], starmap(ne, [counts])))
+        try:
+            if results := list(map(_CALL, allowed)):
+                return results[1:-1]
+        except BaseException:
+            gc.enable()
+            raise
+        sleep(0.001)
+    raise ValueError("a garbage collection does not end")
 
 
 def statements_of(code: CodeType) -> list[Any]:

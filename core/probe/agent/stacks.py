@@ -93,7 +93,8 @@ def attribute(owner: object, name: str) -> Any:
 
 def awaited_by(coroutine: Any) -> dict[Any, str]:
     """Map a coroutine, and the coroutines and generators that it awaits, to the names of their frame attributes."""
-    found, awaited = {}, coroutine
+    found: dict[Any, str] = {}
+    awaited = coroutine
     while True:
         if type(awaited).__name__ == "async_generator_asend":  # It has no attribute for its generator.
             awaited, prefix = gc.get_referents(awaited)[0], "ag"

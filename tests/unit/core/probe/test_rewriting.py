@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
+import gc
 import runpy
 import sys
+import threading
 from contextlib import nullcontext
 from types import FunctionType
 
@@ -98,3 +101,24 @@ def test_each_statement_outside_loops_passes_a_checkpoint_on_its_line(tmp_path):
     code, counter = runpy.run_path(str(tmp_path / "bot.py"))["step"].__code__, Counter()
     assert FunctionType(with_object(with_block(code, True), BLOCK, counter, code), {})(3) == 7
     assert counter.lines == [3, 5, 6, 7]
+
+
+def test_a_syntax_tree_that_another_thread_is_building_is_not_disturbed():
+    results = []
+    thread = threading.Thread(target=lambda: results.append(with_block(Counter.enter.__code__)))
+
+    def pause(phase, _):
+        if thread.ident is None and sys._getframe(1).f_code is ast.parse.__code__:
+            thread.start()
+            thread.join(0.05)
+
+    thresholds = gc.get_threshold()
+    gc.set_threshold(500)
+    gc.callbacks.append(pause)
+    try:
+        assert len(ast.parse("x = [[1]]\n" * 1_000).body) == 1_000
+    finally:
+        gc.callbacks.remove(pause)
+        gc.set_threshold(*thresholds)
+    thread.join()
+    assert results[0] is not None
