@@ -37,8 +37,11 @@ BUSY_SEND_NS = 250_000_000
 """The interval for cycles that only compute: each system call of the probe's thread costs them an interruption."""
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
-COMPUTING_WAKES = 4
-"""The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes."""
+COMPUTING_WAKES = 25
+"""The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes.
+
+Fewer would include programs with brief waits, after each of which this thread misses a switch interval.
+"""
 CHILD_WAIT_S = 0.3
 """Without a named cycle, a child that has lived this long may be the bot, unless its stack has one of `_HELPERS`."""
 _HELPERS = {"multiprocessing.pool", "concurrent.futures.process", "subprocess"}
