@@ -1,7 +1,6 @@
 """A freqtrade strategy that analyses its pairs in every cycle, and then stops the bot."""
 
 import itertools
-import signal
 
 from freqtrade.freqtradebot import FreqtradeBot
 from freqtrade.strategy import IStrategy
@@ -18,7 +17,7 @@ class Planted(IStrategy):
 
     def bot_loop_start(self, current_time, **kwargs):
         if next(cycles) == 8:
-            signal.raise_signal(signal.SIGINT)
+            raise KeyboardInterrupt
 
     def populate_indicators(self, dataframe, metadata):
         dataframe["margin"] = sum(slow_score(price) - threshold(price) for price in dataframe["close"].tail(10))
