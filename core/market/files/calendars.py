@@ -16,6 +16,8 @@ from core.market.layout import STEPS_LEAST
 
 _NAMED_MOST: Final = 5
 _SPLITS: Final = np.array([1.5, 2.5, *range(2, 11), 12, 15, 20, 25, 30, 35, 40, 50, 60, 75, 100, 200], dtype=np.float64)
+_ANY_RATIO: Final = 3.0
+"""A larger jump is reported whatever its ratio: reverse splits have odd ones, and move the price too."""
 _SPLIT_TOLERANCE: Final = 0.06
 """Relative tolerance around a split ratio, because the jump also includes that day's return."""
 
@@ -139,7 +141,9 @@ def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.i
         factors = np.maximum(ratios, 1.0 / ratios)
         for row in np.flatnonzero(factors > 1.4):
             nearest = _SPLITS[np.abs(_SPLITS / factors[row] - 1.0).argmin()]
-            if abs(nearest / factors[row] - 1.0) < _SPLIT_TOLERANCE * min(1.0, nearest - 1.0):
+            if factors[row] > _ANY_RATIO and abs(nearest / factors[row] - 1.0) >= _SPLIT_TOLERANCE:
+                found.append(f"{symbol} on {day(ts_ns[row + 1])} (price × {ratios[row]:.3g})")
+            elif abs(nearest / factors[row] - 1.0) < _SPLIT_TOLERANCE * min(1.0, nearest - 1.0):
                 more, fewer = Fraction(nearest).as_integer_ratio()
                 ratio = f"{fewer}:{more}" if ratios[row] < 1.0 else f"{more}:{fewer}"
                 found.append(f"{symbol} on {day(ts_ns[row + 1])} ({ratio})")

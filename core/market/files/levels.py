@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from core.market.choices import Choices
+from core.market.files.calendars import named
 from core.market.files.recognise import (
     ADJUSTED,
     CLOSES,
@@ -51,9 +52,12 @@ def with_column_levels(sheet: Sheet, choices: Choices) -> Sheet:
     price, notice = _price_field(sheet, places, "" if choices.as_released else choices.price)
     if not price or not all(tickers) or any(map(is_value, tickers)):
         return sheet
+    close = next((each for field, each in places.items() if plain_name(field) == "close"), {})
+    if not choices.as_released and (lacking := [ticker for ticker in close if ticker not in places[price]]):
+        places[price], notice = close | places[price], f"the close is read for {named(lacking)}, for lack of {price}"
     names = [re.sub(r"^\('(.*)', ''\)$", r"\1", name) for name in sheet.names]
     for place, field, ticker in zip(pairs, fields, tickers, strict=True):
-        names[place] = ticker if field == price else f"{field} {ticker}"
+        names[place] = ticker if place == places[price].get(ticker) else f"{field} {ticker}"
     plain = {plain_name(names[place]): place for place in reversed(rest)}
     time = next((plain[name] for name in TIMES if name and name in plain), rest[0])
     chosen = places[price]

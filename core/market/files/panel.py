@@ -63,6 +63,10 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
     price = files[0].price
     times, instrument = table["time"], table["instrument"]
+    longer = _longer_bars_ns(table) if recording.wanted.for_trading else {}
+    shift_ns = _shift_ns(files[0], table, choices, longer) if recording.wanted.for_trading or choices.times else 0
+    if shift_ns and longer:
+        times = times + np.array([longer.get(at, shift_ns) - shift_ns for at in range(len(symbols))])[instrument]
     if (times[1:] < times[:-1]).any():
         steps, row_of_time = np.unique(times, return_inverse=True)
     else:
@@ -106,7 +110,11 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         column[row, instrument[played]] = table[_OWN + name][played]
     if len(columns) < len(names):
         said += (f"ignored columns, beyond the limit of {len(columns)}: {', '.join(names[len(columns) :])}",)
-    shift_ns = _shift_ns(files[0], table, choices) if recording.wanted.for_trading or choices.times else 0
+    if longer:
+        outcome = (
+            "each is stamped with its own end" if shift_ns else "if times mark their start, closes appear too early"
+        )
+        said += (f"the bars of {named([symbols[at] for at in longer])} are longer than the others; {outcome}",)
     if shift_ns and not choices.times:
         said += ("each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)",)
     ts_ns += shift_ns
@@ -114,11 +122,13 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     return replace(data, columns=columns, causes=causes, shift_ns=shift_ns), said
 
 
-def _shift_ns(prices: Prices, table: Table, choices: Choices) -> int:
+def _shift_ns(prices: Prices, table: Table, choices: Choices, longer: Mapping[int, int]) -> int:
     """Return the length of a bar if the file's times mark the start of each, as those of most vendors do; else 0."""
     name = plain_name(prices.time)
     is_start = name == "open_time" or (bool(prices.bars) and name != "ts_ns")
-    ts_ns = np.sort(table["time"][table["instrument"] == np.bincount(table["instrument"]).argmax()])
+    counts = np.bincount(table["instrument"])
+    counts[list(longer)] = 0
+    ts_ns = np.sort(table["time"][table["instrument"] == counts.argmax()])
     if len(ts_ns) < 2 or not (choices.times == "start" if choices.times else is_start):
         return 0
     gaps, counts = np.unique(np.diff(ts_ns), return_counts=True)
@@ -126,6 +136,19 @@ def _shift_ns(prices: Prices, table: Table, choices: Choices) -> int:
     # Daily bars keep their date, except those of exchanges that never close, which are also traded live.
     is_exchange = (prices.has_unix_times or name == "open_time") and counts.max() > 0.9 * counts.sum()
     return length_ns if choices.times or length_ns < NS_PER_DAY or (length_ns == NS_PER_DAY and is_exchange) else 0
+
+
+def _longer_bars_ns(table: Table) -> dict[int, int]:
+    """Return the bar length of each instrument whose bars are regular, and at least twice as long as another's."""
+    counts, lengths = np.bincount(table["instrument"]), {}
+    if len(counts) < 2:
+        return {}
+    for at, times in enumerate(np.split(table["time"][table["instrument"].argsort(kind="stable")], counts.cumsum())):
+        gaps = np.diff(np.sort(times))
+        if len(gaps) > 2:
+            lengths[at] = int(gaps.min()), int(np.median(gaps))
+    shortest = min((usual for _, usual in lengths.values()), default=0)
+    return {at: usual for at, (least, usual) in lengths.items() if least >= 2 * shortest > 0 and usual < 1.2 * least}
 
 
 def _adjust_for_splits(table: Table, ratios: NDArray[np.float64], symbols: Sequence[str]) -> list[str]:

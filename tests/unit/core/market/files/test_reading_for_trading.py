@@ -187,3 +187,17 @@ def test_an_inferred_tick_does_not_widen_the_spread(tmp_path: Path, price: float
     bids, asks = ladder(close, data.spec.quantum, LiquiditySettings(spread_bps=2))
     assert (asks[0][0] - bids[0][0]) / close * 1e4 == pytest.approx(2, abs=0.02)
     assert data.spec.lot_sizes == read(path, rules=3).spec.lot_sizes
+
+
+def test_a_longer_bar_appears_only_at_its_own_end(tmp_path: Path) -> None:
+    def lines(row: int) -> str:
+        closes = {"A": 10 + row} | ({} if row % 4 else {"B": 13 + row})
+        return "\n".join(f"{START + timedelta(hours=row)},{name},{c},{c},{c},{c},1" for name, c in closes.items())
+
+    data = read(write(tmp_path, f"time,symbol,{BARS}", lines))
+    assert [bar(data, row, 1)[3] for row in (6, 7)] == pytest.approx([bar(data, row)[3] for row in (3, 7)])
+
+
+def test_a_ticker_without_adjusted_closes_is_read_too(tmp_path: Path) -> None:
+    data = read(write(tmp_path, "Price,Adj Close,Close,Close\nTicker,C,C,KO", lambda row: f"{day(row)},9,10,20"))
+    assert [bar(data, 0, at)[3] for at in (0, 1)] == pytest.approx([9, 20])
