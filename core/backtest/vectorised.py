@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 import numpy as np
@@ -11,11 +12,12 @@ from core.backtest.signals import Signals
 from core.backtest.skipping import Holdings
 from core.strategy.api import Market, Targets, _by_bar, _is_table
 from core.strategy.ensemble import Said
+from core.strategy.load import StrategyError
 from core.strategy.user.answers import Answer, AnswerError, checked_answer, table_of, unset
 from core.strategy.user.history import HistoryError, strict_window
 
 SAMPLES: Final = 50
-"""Number of bars of each kind that are recomputed: any bars, bars with a change, and bars before a change."""
+"""Number of bars of each kind that are recomputed: any, at a change, before a change, and before the largest moves."""
 
 
 class _Prices(Market):
@@ -39,6 +41,9 @@ class SignalTable:
         self._signals, self._strategy, self._symbols = signals, signals.simple, signals.data.spec.symbols
         self._length = max(length, signals.simple.history)
         first, stop = signals.data.layout.first_trading_row, signals.data.layout.steps_total
+        # Whatever the strategy caches or fits at its first call must come from the past, as in a swarm.
+        with suppress(StrategyError):
+            self._answer(first, self._length)
         try:
             market = self._market(stop - 1, stop)
             self._fields = _by_bar(signals.simple.strategy.all_signals(market), market)._asdict()
@@ -54,7 +59,9 @@ class SignalTable:
         differs = np.any([(each[1:] != each[:-1]).any(axis=1) for each in bits], axis=0)
         changes = first + np.flatnonzero(np.append(True, differs))
         self._changes, self._change = map(int, changes[1:]), first
-        for rows in (range(first, stop), changes, changes[1:] - 1):
+        moves = np.abs(np.diff(np.log(market.closes[:, first:]))).max(axis=0)  # Look-ahead gains the most there.
+        largest = first + np.sort(moves.argpartition(-min(SAMPLES, len(moves)))[-SAMPLES:])
+        for rows in (range(first, stop), changes, changes[1:] - 1, largest):
             for index in np.linspace(0, len(rows) - 1, min(SAMPLES, len(rows)), dtype=int):
                 if self._difference(int(rows[index]), self._length):
                     self._refuse(range(first, rows[index] + 1))
@@ -79,12 +86,16 @@ class SignalTable:
         pairs = zip(Targets._fields, _values(self._answer(row)), _values(self._answer(row, length)), strict=True)
         for name, whole, cut in pairs:
             if whole.tobytes() != cut.tobytes():
-                for at in np.flatnonzero(~np.isclose(whole, cut, rtol=1e-7, atol=1e-9, equal_nan=True)):
+                for at in np.flatnonzero(
+                    ~np.isclose(whole, cut, rtol=1e-7, atol=1e-7 * (name == "signals") + 1e-9, equal_nan=True)
+                ):
                     return f"`{name}` of {self._symbols[at]} is {whole[at]:.8g} on all bars, but {cut[at]:.8g}"
         return ""
 
     def _refuse(self, rows: range) -> NoReturn:
-        row = next((row for row in rows if self._difference(row, self._length)), rows[-1])
+        row = rows[-1]
+        if self._difference(row, row + 1):  # The search is slow, and only look-ahead is worth it.
+            row = next((row for row in rows if self._difference(row, self._length)), row)
         if difference := self._difference(row, row + 1):
             problem = f"looks ahead or is random: {difference} without the later ones; use only bars up to the signal's"
         else:

@@ -86,3 +86,17 @@ def test_a_data_frame_is_aligned_by_symbol() -> None:
     expected = run(strategy_of(lambda market: rises(market).iloc[-1]), "us-stocks", start="2022-01-01").orders
     assert set(expected["instrument"]) == {2, 5}
     assert run(vectorised(rises), "us-stocks", start="2022-01-01").orders.tolist() == expected.tolist()
+
+
+def test_a_value_fitted_at_the_first_call_comes_from_the_past(walk: Path) -> None:
+    lengths = []
+    run(vectorised(lambda market: lengths.append(market.closes.shape[1]) or market.closes * 0), walk)
+    assert lengths[0] == HISTORY + 1
+
+
+def test_look_ahead_at_the_one_large_move_of_a_busy_strategy_is_found(tmp_path: Path) -> None:
+    def peeking(market: Market) -> Any:
+        return np.where(np.diff(market.closes, append=0) > 20, 1, market.closes % 2 / 2)
+
+    with pytest.raises(StrategyError, match=f"at {day(332)}: .*looks ahead"):
+        run(vectorised(peeking), write_bars(tmp_path / "a.csv", [100 + k % 2 + 30 * (k > 332) for k in range(999)]))
