@@ -26,6 +26,7 @@ from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.load import load_market
 from core.model.cuts import Cut
+from core.model.instrument_state import Cause
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
@@ -157,6 +158,8 @@ class _Run:
         self._changes = TradeChanges()
         self._cuts = Counter[int]()
         self._levels = Levels()
+        self._waiting: dict[int, tuple[Plan, Said]] = {}
+        """By instrument, a plan with the one order that waits for the open after a gap in its bars."""
         self._limits = starting_limits(settings, spec, self._ledger.portfolio.starting_cash)
         self._planner = Planner(spec, settings)
         self._signals = Signals(self._data, settings, backtester.sources, backtester.classes, parameters)
@@ -172,7 +175,7 @@ class _Run:
         plan: Plan
 
         def due_row(until: int) -> int:
-            return skipper.due_row(held, said, plan, windows, held.row - first, until)
+            return held.row if self._waiting else skipper.due_row(held, said, plan, windows, held.row - first, until)
 
         for first, stop, windows in self._blocks():
             recents = windows.closes
@@ -185,12 +188,17 @@ class _Run:
                 if books.equity <= 0:
                     self._period = Period(period.first, row + 1)
                 self._planner.use_window(recent, windows, row - first)
+                was_waiting = bool(self._waiting)
                 plan = self._step(row, books, said, recent)
                 if books.equity <= 0:
                     return self._outcome()
                 steps = [books.step] * len(held.lots)
                 tracks = books.tracks.after(steps, books.closes, plan.targets, plan.sides, plan.reasons, held.lots)
-                held = self._holdings(row + 1, tracks) if plan.orders else Holdings(row + 1, *held[1:4], tracks)
+                held = (
+                    self._holdings(row + 1, tracks)
+                    if plan.orders or was_waiting
+                    else Holdings(row + 1, *held[1:4], tracks)
+                )
             if progress is not None:
                 progress(stop - period.first, len(period))
         return self._outcome()
@@ -218,7 +226,11 @@ class _Run:
                 vetoes = planner.vetoes(plan.orders, books, limits, recent, *times_ns)
             self._execute(plan, vetoes, said, books.step, books.closes)
         if absent:
-            plan = _holding(plan, absent, books.held_lots)
+            plan = _holding(plan, absent, books)
+        for at in absent:
+            if at in self._waiting:
+                earlier, earlier_said = self._waiting.pop(at)
+                self._execute(earlier, [0], earlier_said, books.step, books.closes)
         self._levels.set_exits(books.step, said.options)
         for cut, instruments in plan.cut_instruments.items():
             self._cuts[cut] += len(instruments)
@@ -251,14 +263,18 @@ class _Run:
         if self._books is not None:
             self._books.advance_to(step)
         recorded_book = None if self._books is None else self._books.recorded_book
-        for (_, lots, limit, _, _, at, side, reason), veto in zip(plan.orders, vetoes, strict=True):
+        for proposal, veto in zip(plan.orders, vetoes, strict=True):
+            _, lots, limit, _, _, at, side, reason = proposal
             if veto and not is_final:
                 self._changes.add_vetoes((veto,))
                 continue
             is_market = is_final or (at_open and not _has_own_limit(said, at, reason))
             order = Order(step, at, side, lots, 0 if is_market else limit)
             refusal = "" if is_final else self._broker.refusal(order, prices)
-            if causes is not None and causes[self._period.first + step + at_open, at]:
+            if causes is not None and (cause := causes[self._period.first + step + at_open, at]):
+                if at_open and cause != Cause.DELISTED:
+                    self._waiting[at] = replace(plan, orders=[proposal]), said
+                    continue
                 refusal = "venue: market closed"
             fills = [] if refusal else self._broker.fill(order, prices[at], recorded_book, is_final=is_final)
             state = OrderState.FILLED
@@ -305,11 +321,12 @@ def _grids(order_lots: tuple[int, ...], *absent: int) -> list[OrderGrid]:
     return [OrderGrid(lots, is_stopped=at in absent) for at, lots in enumerate(order_lots)]
 
 
-def _holding(plan: Plan, absent: list[int], lots: list[int]) -> Plan:
-    """Return the plan in which the instruments without a bar keep their positions, like a node's `Prices.held`."""
+def _holding(plan: Plan, absent: list[int], books: Books) -> Plan:
+    """Return the plan in which the instruments without a bar keep their targets and stops, as on a node."""
     targets, signals, reasons = list(plan.targets), list(plan.signals), list(plan.reasons)
     for at in absent:
-        targets[at], signals[at], reasons[at] = lots[at], max(-1, min(lots[at], 1)), 0
+        targets[at], reasons[at] = books.tracks.repeated(at, books.held_lots[at])
+        signals[at] = max(-1, min(targets[at], 1))
     cuts = {cut: each.difference(absent) for cut, each in plan.cut_instruments.items()}
     return Plan(plan.step, plan.closes, targets, signals, reasons, plan.sides, plan.orders, cuts)
 

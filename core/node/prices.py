@@ -180,6 +180,15 @@ class PricesWithGaps(RecordedPrices):
         # A lap's last step closes every position, or the jump back to the first prices would count as profit.
         return () if self._trader.begins_lap(step + 1) else self._recorded(step)
 
+    def held(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
+        """Also keep the target and stop of an instrument without a bar, as the log does on a live market."""
+        rows, step = super().held(proposals), int(proposals["step"][0])
+        causes, tracks = self._causes(step), self._state.tracks.before(step)
+        for row, at in enumerate(rows["instrument"].tolist() if any(causes) else ()):
+            if causes[at]:
+                rows["target"][row], rows["reason"][row] = tracks.repeated(at, int(rows["target"][row]))
+        return rows
+
     def decided(self, leads: bool = False) -> None:
         """If `leads`, report each instrument that was just delisted, with the value of its position."""
         step, data = int(self._state.decided_step.max()), self._data

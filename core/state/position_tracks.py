@@ -83,6 +83,10 @@ class Tracks(NamedTuple):
         # Twice as fast as `Tracks(...)`.
         return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
 
+    def repeated(self, at: int, held_lots: int) -> tuple[int, int]:
+        """Return the target and reason of a decision that keeps an instrument's target and stop as they are."""
+        return self.targets[at] if self.steps[at] >= 0 else held_lots, self.stops[at]
+
     def of(self, instruments: Sequence[int]) -> Tracks:
         return Tracks._make([values[at] for at in instruments] for values in self)
 

@@ -191,7 +191,7 @@ def add_order_benchmark(subjects: Commands) -> None:
 
 def add_probe_bench(subjects: Commands) -> None:
     probe = subjects.add_parser(
-        "probe", help="measure what `tradetui profile` costs the profiled program, compared with OpenTelemetry's SDK"
+        "probe", help="measure what `tradetui profile` costs the profiled program, compared with other profilers"
     )
     probe.add_argument(
         "--cases",
@@ -208,7 +208,7 @@ def add_probe_bench(subjects: Commands) -> None:
 def add_backtest_bench(subjects: Commands) -> None:
     bench = subjects.add_parser(
         "backtest",
-        help="compare backtest speed with backtesting.py and vectorbt, and measure time and memory on years of minute bars",
+        help="compare backtests with backtesting.py and vectorbt, and measure time and memory on years of minute bars",
     )
     add_number(
         bench,

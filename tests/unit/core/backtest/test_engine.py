@@ -156,8 +156,7 @@ def test_an_instrument_is_traded_only_while_it_has_bars(tmp_path: Path) -> None:
 
     assert orders_of(run(strategy_of(signals), file), "instrument", "market_time", "state") == [
         ("AA", day(HISTORY), "filled"),
-        ("BB", day(80), "rejected"),
-        ("BB", day(82), "filled"),
+        ("BB", day(81), "filled"),  # The order of day 80 is sent just before the next open.
         ("AA", day(ROWS - 1), "filled"),
     ]
     assert [seen[row] for row in (79, 80, 81, 120)] == [("halted", 0), ("trading", 1), ("late", 0), ("delisted", 0)]
@@ -180,3 +179,21 @@ def test_own_columns_end_at_the_current_bar_and_are_refused_on_a_live_market(tmp
         run(strategy_of(lambda market: market.columns["score"]), file)
     with pytest.raises(ConfigError, match="a live market has no extra columns"):
         check_classes([StrategySource(Path(__file__), "", "Forecast")], [Forecast], "", live=True)
+
+
+@pytest.mark.parametrize("fill", ["next-open", "close"])
+def test_an_untraded_instrument_with_more_days_changes_no_fill(tmp_path: Path, fill: str) -> None:
+    header, *bars = write_walk(tmp_path / "a.csv").read_text(encoding="utf-8").splitlines()
+    weekdays = [bar for row, bar in enumerate(bars) if row % 7 < 5]
+
+    def signals(market: Market) -> Any:
+        side = 1 if market.time.astype("datetime64[D]").astype(int) // 17 % 2 else -1
+        return Targets({"A": side}, sizes=0.2, stop_loss=0.01, rebalance=False)
+
+    fills = []
+    for others in ([], [bar.replace(",A,", ",Z,") for bar in bars]):
+        file = tmp_path / f"{len(others)}.csv"
+        file.write_text("\n".join([header, *weekdays, *others]), encoding="utf-8")
+        fills.append(orders_of(run(strategy_of(signals), file, fill, day(63)), *FILL[1:]))
+    assert fills[0] == fills[1]
+    assert sum(row[-1] == "stop loss" for row in fills[0]) > 3
