@@ -135,4 +135,6 @@ def test_a_planted_function_and_its_line_are_named_within_three_points_without_f
 
     share = spans[slowest]["exclusive_ms"] / next(iter(spans.values()))["total_ms"]
     assert share == pytest.approx(true_s["function"] / true_s["cycles"], abs=0.03)
-    assert share * line["share"] == pytest.approx(true_s["line"] / true_s["cycles"], abs=0.03)
+    calls = [each for each in result["sampled_lines"] if (each["stage"], each["line"]) == (slowest, line["line"])]
+    line_share = sum(each["share"] for each in calls)
+    assert share * line_share == pytest.approx(true_s["line"] / true_s["cycles"], abs=0.03)

@@ -1,6 +1,7 @@
 """A lumibot backtest or, with the argument `live`, its live scheduler with a broker that only holds cash."""
 
 import sys
+import threading
 import time
 from datetime import datetime
 
@@ -14,7 +15,7 @@ from lumibot.traders import Trader
 from signals import bars, slow_score, threshold, time_cycles
 
 STOCK = Asset("KO")
-is_stopping = False
+is_stopping, is_idle = False, threading.Event()
 
 
 class Planted(Strategy):
@@ -25,6 +26,7 @@ class Planted(Strategy):
 
     def on_trading_iteration(self):
         if is_stopping:
+            is_idle.set()
             return
         price = float(self.get_last_price(STOCK))
         for _ in range(1 if self.is_backtesting else 15):
@@ -45,8 +47,9 @@ if "live" in sys.argv:
     trader = Trader(strategies=[Planted(broker=broker)])
     trader.run_all(async_=True)
     time.sleep(25)
-    is_stopping = True  # Stop between two iterations.
-    time.sleep(3.5 - time.time() % 1)
+    is_stopping = True  # lumibot can hang if it is stopped during an iteration.
+    is_idle.wait()
+    time.sleep(0.5)
     trader.stop_all()
 else:
     Planted.run_backtest(
