@@ -175,7 +175,7 @@ def _ending_job(remove: Function, recorder: Recorder) -> Function:
 def _carrying_popen(execute: Function, recorder: Recorder) -> Function:
     def carrying(popen: Any, args: Any, *rest: Any) -> Any:
         words = list(map(str, args)) if type(args) in (list, tuple) else []
-        is_python = words and re.match(r"python(?!2|3\.[0-8]$)", os.path.basename(words[0]))
+        is_python = bool(words and re.match(r"python(?!2|3\.[0-8]$)", os.path.basename(words[0])))
         is_python = is_python and not any(re.match("-[A-Za-z]*[IES]", word) for word in words)
         env = os.environ if rest[5] is None else rest[5]
         if is_python and recorder.active and recorder.follows_children() and all(type(name) is str for name in env):
