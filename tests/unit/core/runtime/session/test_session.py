@@ -106,7 +106,7 @@ def test_a_session_keeps_its_instruments_and_their_units_whatever_its_data_becom
     path = sheet.write(tmp_path / "mine.csv")
     session = create_session(load_settings(data=str(path)), tmp_path / "one")
     traded = session.instruments()
-    assert traded == Instruments(("AAA", "BBB"), tick_size=0.01, lot_size=1.0)
+    assert traded == Instruments(("AAA", "BBB"), tick_size=1e-5, lot_size=1.0)
     sheet.rows[-1][-1] += 0.001
     sheet.write(path)
     assert load_market(path).spec.tick_size == 0.001
