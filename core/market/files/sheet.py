@@ -409,7 +409,7 @@ def _top(rows: Sequence[Sequence[str]], start: int) -> int:
 
 
 def _is_title(row: Sequence[str], later: Sequence[Sequence[str]]) -> bool:
-    """Return whether a row such as `Details,Values,,,,` stands above a fuller row that names the columns."""
+    """Return whether a row such as `Details,Values,,,,` precedes a fuller row that names the columns."""
     if "close" in map(plain_name, row) or (later and [row[0], *later[0][:1]] == ["Ticker", "Price"]):
         return False
     return any(
