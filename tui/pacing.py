@@ -11,6 +11,8 @@ from typing import Final
 
 from textual import events
 
+from core.market.live.quiet_period import QUIET
+
 REST_FACTOR: Final = 15
 """The longest pause after a frame, as a multiple of the time that the frame waited for a CPU."""
 REST_MAX_S: Final = 6.0
@@ -65,7 +67,7 @@ class FramePacer:
         clock = asyncio.get_running_loop().time
         free_s = 0.0
         while True:
-            due_s = clock() + self.rest_s
+            due_s = clock() + QUIET.extend(self.rest_s)
             try:
                 async with asyncio.timeout_at(due_s):
                     await self._requested.wait()

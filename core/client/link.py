@@ -24,6 +24,7 @@ from core.client.questions import is_to_be_repeated as is_to_be_repeated
 from core.client.questions import obeyed as obeyed
 from core.client.questions import with_field
 from core.client.slow_cycles import SwarmTracer
+from core.market.live.quiet_period import QUIET
 from core.model.book_ladder import BookLadder
 from core.model.messages import Control, Telemetry, application
 from core.model.orders.history import DeniedDecision, OrderHistory, denied_decisions
@@ -282,6 +283,7 @@ class SwarmLink:
         if self._endpoint is not None:
             await self._endpoint.close()
         self._place.close()
+        QUIET.clear()
 
     @property
     def operator(self) -> int | None:
@@ -460,6 +462,9 @@ class SwarmLink:
                 self._dial(dict.fromkeys((*report.status.replica.voters, *report.status.replica.learners)))
                 if report.status.replica.leader == sender:  # a follower may lag behind a change
                     self._follow_toggles(LinkToggles.of(report.toggles))
+                    if (market := report.status.market) is not None and market.step_ms > 0:
+                        # The timing matters only on a trading host, whose clock is probably the leader's.
+                        QUIET.follow(market.step_ms, lambda: time.time() * 1e3 - market.clock_skew_ms)
 
     def _follow_toggles(self, toggles: LinkToggles) -> None:
         if toggles != self._link_toggles and self._endpoint is not None:
@@ -485,7 +490,7 @@ class SwarmLink:
                 self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
             is_starting = not (self._ready or self.is_remote) and time.monotonic() < self._connecting_s + STARTING_S
-            await asyncio.sleep(STARTING_INTERVAL_S if is_starting else FOLLOW_INTERVAL_S)
+            await QUIET.sleep(STARTING_INTERVAL_S if is_starting else FOLLOW_INTERVAL_S)
 
     @property
     def phase(self) -> str:

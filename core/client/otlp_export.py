@@ -20,6 +20,7 @@ from urllib.parse import unquote, urlsplit
 
 from rich.console import Console
 
+from core.market.live.quiet_period import QUIET
 from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
 from core.runtime.masking import mask_text
@@ -82,7 +83,7 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
         while not seconds or time.monotonic() < began + seconds:
             if is_remote:
                 await client.must_reach()
-            await asyncio.sleep(INTERVAL_S)
+            await QUIET.sleep(INTERVAL_S)
             trace = await client.trace_after(marks)
             snapshot = client.snapshot()
             backlog.hear(trace, snapshot.cycles)

@@ -14,6 +14,7 @@ import msgspec
 
 from core.client.pushes import SwarmNews
 from core.client.questions import Questions
+from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import EventRow, Severity
 from core.model.traced_cycles import TracedCycle, worth_keeping
@@ -76,7 +77,7 @@ class SwarmTracer:
 
     async def run(self) -> None:
         while True:
-            await asyncio.sleep(INTERVAL_S)
+            await QUIET.sleep(INTERVAL_S)
             await self.catch_up()
 
     async def finish(self) -> None:

@@ -11,6 +11,7 @@ from core.gateway.connector import Connector, ConnectorError, VenueUpdate
 from core.gateway.placement import Placement
 from core.gateway.reconcile import Reconciler
 from core.gateway.settings import GatewaySettings
+from core.market.live.quiet_period import QUIET
 from core.model.records import VenueState
 from core.runtime.process_care import essential
 
@@ -134,7 +135,7 @@ class VenueLink:
             early = early + 1 if retry_s and early < EARLY_RUNS_MAX else 0
             with contextlib.suppress(TimeoutError):
                 pause_s = min(interval_s, retry_s) if early else interval_s
-                async with asyncio.timeout(pause_s or None):
+                async with asyncio.timeout(QUIET.extend(pause_s) if pause_s else None):
                     await self._wake.wait()
             if self._wake.is_set():
                 early = 0  # this run may come too soon to confirm anything

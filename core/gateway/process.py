@@ -28,6 +28,7 @@ from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.listing_watch import watch_listings
 from core.market.live.opening import source_for, source_of
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
@@ -119,6 +120,7 @@ class GatewayProcess:
         """Nodes that have reported a log version with gateway failover. Their orders are refused while this gateway
         runs under an earlier version, as it does with a lost or restored folder until f + 1 voters report the upgrade.
         It could otherwise send old decisions again."""
+        self._step_ms = data.spec.step_ms
         self._drain_s = settings.gateway_drain_s
         self._timekeeping = contextlib.AsyncExitStack()
         self._following: asyncio.Task[None] | None = None
@@ -157,6 +159,8 @@ class GatewayProcess:
         self._switch.obey()
         if self._source is not None:
             await self._timekeeping.enter_async_context(keeping_time(self._source))
+            QUIET.follow(self._step_ms, self._source.clock.now_ms)
+            self._timekeeping.callback(QUIET.clear)
         await self._endpoint.start()
         self._feed.start()
         if self._quotes is not None:

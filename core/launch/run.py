@@ -18,6 +18,7 @@ from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, worst_skew
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
+from core.market.live.quiet_period import QUIET
 from core.market.spec import Instruments
 from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
@@ -207,7 +208,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 await client.trade_on(goal.cycles)
                 asked_s = time.monotonic()
             progress.update(task, completed=len(snapshot.cycles), description=_doing(client, snapshot))
-            await asyncio.sleep(POLL_S)
+            await QUIET.sleep(POLL_S)
         progress.update(task, completed=cycles)
     await asyncio.gather(_settle(client), tracer.finish())
     snapshot = client.snapshot()

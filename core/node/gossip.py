@@ -6,7 +6,6 @@ same entries but reached a different state. That must never happen, and is repor
 
 from __future__ import annotations
 
-import asyncio
 import struct
 import time
 from collections import OrderedDict
@@ -17,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 import msgpack
 
+from core.market.live.quiet_period import QUIET
 from core.model.node_status import PeerNews
 from core.model.rules import NEWEST_RULES
 from core.node.faults import Wire
@@ -134,7 +134,7 @@ class NodeGossip:
             self._compare()
             for send in self._gossip.tick(time.monotonic()):
                 self._wire.send(send.to, send.message)
-            await asyncio.sleep(max(0.01, self._gossip.next_deadline() - time.monotonic()))
+            await QUIET.sleep(max(0.01, self._gossip.next_deadline() - time.monotonic()))
 
     def _publish(self) -> None:
         newest = [(index, self._hashes[index]) for index in list(self._hashes)[-HASHES_TOLD:]]

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import Duty, done
 from core.model.records import CycleRecord, Severity, VenueState
@@ -439,7 +440,7 @@ class Leader:
             return
         if (batch := self._orders.take_reports(self._state.last_report)) is not None:
             await self._commit_batch(batch)
-        if time.monotonic() >= self._next_request_s:
+        if time.monotonic() >= self._next_request_s and not QUIET.left_s():
             self._next_request_s = time.monotonic() + REPORTS_INTERVAL_S
             self._orders.request_reports(self._state.last_report)
 

@@ -20,6 +20,7 @@ from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import HISTORY_ROWS
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, application
@@ -382,6 +383,8 @@ class Node(FormerNodeMethods):
         await self._trader.start()
         if isinstance(self._prices, LivePrices):
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
+            QUIET.follow(self._state.spec.step_ms, self._prices.now_ms)
+            self._timekeeping.callback(QUIET.clear)
         await self._endpoint.start()
         if self._settings.http_port:
             await self._http.start(self._settings.http_port + self._node)
@@ -479,14 +482,14 @@ class Node(FormerNodeMethods):
 
     async def _learn_forever(self) -> None:
         while True:
-            await asyncio.sleep(LESSONS_INTERVAL_S)
+            await QUIET.sleep(LESSONS_INTERVAL_S)
             self._trader.learn()
 
     async def _check_peers_forever(self) -> None:
         """Every second, request missing proofs and check whether this node is isolated."""
         alone = 0
         while True:
-            await asyncio.sleep(LEARN_INTERVAL_S)
+            await QUIET.sleep(LEARN_INTERVAL_S)
             peers = self._observer.peers()
             alone = 0 if 2 * sum(map(self._endpoint.connected, peers)) >= len(peers) else alone + 1
             if alone == ALONE_INTERVALS:

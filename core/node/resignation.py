@@ -11,7 +11,6 @@ A leader resigns in three cases:
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
 from collections import Counter
@@ -19,6 +18,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from core.market.live.quiet_period import QUIET
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Veto, veto_quorum
 from core.model.records import Severity
@@ -207,7 +207,7 @@ async def resign_when_unfit(
 ) -> None:
     """Gossip whether this node reaches the gateway, and resign when `policy` requires. Runs on every node."""
     while True:
-        await asyncio.sleep(CHECK_INTERVAL_S)
+        await QUIET.sleep(CHECK_INTERVAL_S)
         reaches_gateway = gateways.reaches_gateway()
         gossip.publish_gateway_link(reaches_gateway)
         due = policy.check(
@@ -235,7 +235,7 @@ async def resign_without_strategy(
         own = faults if agreement.leads() else []
         failed = {peer: gossip.failed_strategies(peer) for peer in gossip.peers_with_gateway_link()} if own else {}
         _hand_over(policy.check_strategies(time.monotonic(), own, state.membership.voters, failed), agreement, event)
-        await asyncio.sleep(CHECK_INTERVAL_S)
+        await QUIET.sleep(CHECK_INTERVAL_S)
 
 
 def _hand_over(due: Resignation | None, agreement: Agreement, event: Callable[[Severity, str], None]) -> None:

@@ -15,6 +15,7 @@ from core.market.live.live_market import LiveMarket
 from core.market.live.market_file import NAME, MarketFile
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
 from core.model.records import Severity
@@ -95,7 +96,7 @@ async def _keep(session: Session, market: LiveMarket, source: MarketSource, paus
                         "recorder",
                         f"the live price history {NAME} could not be written and will be retried: {problem}",
                     )
-            await asyncio.sleep(WRITE_EVERY_S)
+            await QUIET.sleep(WRITE_EVERY_S)
     finally:
         listening.cancel()
         await asyncio.gather(listening, return_exceptions=True)

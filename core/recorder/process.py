@@ -22,6 +22,7 @@ import duckdb
 from core.client.alerts import Alert
 from core.client.client import SwarmClient
 from core.client.pushes import OrderChanges
+from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import CycleRecord, EventRow, OrderRow, Severity, SwarmSnapshot
 from core.recorder.coordination_samples import CoordinationSampler
@@ -328,7 +329,7 @@ async def run_recorder_process(
         sampler = CoordinationSampler(client.recent_trace)
         is_last = False
         while not is_last:
-            is_last = await is_set_within(stopping, PUSH_INTERVAL_S)
+            is_last = await is_set_within(stopping, QUIET.extend(PUSH_INTERVAL_S))
             if is_last:
                 await tracer.finish()
             (changed, lost), snapshot = changes.take(), client.snapshot()

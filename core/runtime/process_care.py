@@ -13,6 +13,8 @@ from typing import Any, Final, NoReturn
 
 import psutil
 
+from core.market.live.quiet_period import QUIET
+
 EXIT_STOPPED: Final = 79
 """Exit code of a process that an operator stopped with `tradetui stop`; a service manager must not restart it."""
 
@@ -92,7 +94,7 @@ async def collect_in_small_steps() -> None:
     blocks = sys.getallocatedblocks()
     while True:
         for _ in range(GROWTH_CHECK_STEPS):
-            await asyncio.sleep(COLLECT_INTERVAL_S)
+            await QUIET.sleep(COLLECT_INTERVAL_S)
             gc.collect(1)
         if sys.getallocatedblocks() > blocks + GROWTH_BLOCKS_MAX:
             gc.collect()

@@ -1,6 +1,7 @@
 """Schedules pushed updates on ticks of 0.1 s of the wall clock, so that all processes push at the same instants.
 
-A monitor then wakes once for the updates of the whole swarm, and reads and acknowledges them together.
+A monitor then wakes once for the updates of the whole swarm, and reads and acknowledges them together. A push
+that is due at the close of a live bar waits for the end of the quiet period.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import asyncio
 import time
 from collections.abc import Callable, Iterable
 
+from core.market.live.quiet_period import QUIET
 from core.model.records import EventRow
 from core.runtime.process_care import essential
 
@@ -70,7 +72,7 @@ class PushSchedule:
         while True:
             until_next_s = (last + 1) * PUSH_INTERVAL_S - time.time()
             # capped in case the clock was set back
-            await asyncio.sleep(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S))
+            await QUIET.sleep(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S))
             tick = _tick_now()
             by_size = min(1 + self._push_bytes() // BYTES_A_TICK, _ticks(LARGEST_INTERVAL_S))
             at_least = by_size if self._leads() else max(by_size, _ticks(BESIDE_INTERVAL_S))

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.gateway.connector import ConnectorError, RulesSource
+from core.market.live.quiet_period import QUIET
 from core.market.symbol_rules import TRADING, SymbolRules
 from core.model.orders import ExecutionReport
 from core.model.orders.ends import may_follow_rule_change
@@ -60,7 +61,7 @@ class RulesWatch:
             self._wanted.clear()
             has_changed = await self._read(is_connected)
             pause_s = min(2 * pause_s, self._interval_s) if was_wanted and not has_changed else FIRST_PAUSE_S
-            await asyncio.sleep(pause_s)
+            await QUIET.sleep(pause_s)
 
     async def _until_due(self) -> None:
         """Wait until the order rules should be fetched again.

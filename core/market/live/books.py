@@ -9,6 +9,7 @@ from typing import Final, NoReturn
 
 from core.market.live.link import cancel_all, keep_linked
 from core.market.live.listing_watch import ListingWatch
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import Book as Book
 from core.market.live.source import BookTeller, Level, MarketSource
 
@@ -86,7 +87,7 @@ class LiveBooks:
     async def _doubt_forever(self, listings: ListingWatch) -> NoReturn:
         """Have the symbols' status checked early when a book freezes, or when a halted symbol's book changes."""
         while True:
-            await asyncio.sleep(CHECK_S)
+            await QUIET.sleep(CHECK_S)
             for at, changed_s in enumerate(self._changed_s if self.is_fresh else ()):
                 is_frozen = time.monotonic() - changed_s > FROZEN_S
                 if is_frozen != bool(listings.obstacles[at]):

@@ -14,6 +14,7 @@ from typing import Final, NoReturn, TypeAlias
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import source_of
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import DELISTED, Listing, MarketSource, SourceError, UnknownSymbolError
 
 BINANCE_INTERVALS_S: Final = (2.0, 60.0)
@@ -147,7 +148,7 @@ class ListingWatch:
             if self.is_due:
                 with contextlib.suppress(SourceError):
                     await self.read()
-            await asyncio.sleep(CHECK_S)
+            await QUIET.sleep(CHECK_S)
 
 
 def watch_listings(market: LiveMarket, source: MarketSource, pause: Pause | None = None) -> ListingWatch:

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Final, NoReturn
 
 from core.market.live.link import cancel_all
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, SourceError
 
 FIRST_WAIT_S: Final = 3.0
@@ -35,7 +36,7 @@ async def keeping_time(source: MarketSource) -> AsyncIterator[None]:
 async def _check_forever(source: MarketSource) -> NoReturn:
     # The first check is immediate, and is more precise than the request that had to open the connection.
     while True:
-        await asyncio.sleep(LOOK_S)
+        await QUIET.sleep(LOOK_S)
         if source.clock.begin_check():
             with contextlib.suppress(SourceError):  # the clock keeps running, and the streams report the outage
                 await source.clock_ms()
