@@ -11,6 +11,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Final
 
 from core.model.orders import TimeInForce
@@ -33,7 +34,7 @@ from core.venue.events import (
 )
 from core.venue.instrument_rules import InstrumentRules, Status
 from core.venue.journal import BEGINNING, VenueJournal
-from core.venue.liquidity import Level, ladder, ladder_side
+from core.venue.liquidity import Level, ladder_side
 from core.venue.order_book import BUY, SELL, BookTrade, Match, OrderBook, Outcome
 from core.venue.settings import ExchangeSettings
 from core.venue.state import ExchangeState
@@ -249,7 +250,7 @@ class Exchange(ExchangeState):
         is_moving = instrument not in self._stopped
         if is_moving and self._quoted[instrument] != self._price_number and not self._resting[instrument]:
             # The book has no account's orders, so the house's quotes need not be posted until someone trades.
-            bids, asks = self._house_levels(instrument)
+            bids, asks = self._house_levels(instrument, None if instrument in self._changed else levels)
             return bids[:levels], asks[:levels]
         self._quote(instrument, now_ms)
         book = self._books[instrument]
@@ -546,18 +547,18 @@ class Exchange(ExchangeState):
             if 0 < enough_lots <= posted:
                 return
 
-    def _house_levels(self, instrument: int) -> tuple[list[Level], list[Level]]:
-        """Return the bids and asks of the venue's own liquidity at the current price."""
+    def _house_levels(self, instrument: int, levels: int | None = None) -> tuple[list[Level], list[Level]]:
+        """Return the bids and asks of the venue's own liquidity at the current price; `levels` are enough."""
         if self.is_halted(instrument):
             return [], []
-        bids, asks = (
-            ladder(self.closes[instrument], self._quantum_value, self.settings.liquidity)
-            if self._recorded_book is None
-            else self._recorded_book(instrument)
-        )
+        if self._recorded_book is None:
+            terms = self.closes[instrument], self._quantum_value, self.settings.liquidity
+            bids, asks = list(islice(ladder_side(-1, *terms), levels)), list(islice(ladder_side(1, *terms), levels))
+        else:
+            bids, asks = map(list, self._recorded_book(instrument))
         if instrument in self._changed:
             return self.rules[instrument].fit(BUY, bids), self.rules[instrument].fit(SELL, asks)
-        return list(bids), list(asks)
+        return bids, asks
 
     def _emit(self, event: VenueEvent) -> None:
         order = self.apply(event)

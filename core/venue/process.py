@@ -244,8 +244,11 @@ class Venue:
     async def _beat(self) -> None:
         """Every 100 ms, advance the market to the clock, requote any live order books and update the streams."""
         with contextlib.suppress(JournalError):  # `serve_until` raises it
+            now_ms = self._clock_ms()
             while True:
-                await asyncio.sleep((BEAT_MS - self._clock_ms() % BEAT_MS) / 1e3)
+                # The deadline follows from the time last published. A beat that began early may have ended after it.
+                due_ms = now_ms - now_ms % BEAT_MS + BEAT_MS
+                await asyncio.sleep(min(due_ms - self._clock_ms(), BEAT_MS) / 1e3)
                 now_ms = self.now_ms()
                 if self._live is not None:
                     self.advance_to(self._live.market.step_at(now_ms))

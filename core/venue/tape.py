@@ -134,11 +134,14 @@ class Tape:
         self._depth = events.depth
         self._book_row = -1
         self._edits: dict[int, _Edits] = {}
+        self.revisions = [0] * len(self._prints)
+        """By instrument, a number that changes whenever its trades, past or future, may have changed."""
 
     # Halts and changes of tick or lot size
 
     def set_trading(self, instrument: int, is_trading: bool) -> None:
         """Halt or resume an instrument. Recorded trades that fall within a halt are skipped."""
+        self.revisions[instrument] += 1
         gaps = self._edits.setdefault(instrument, _Edits()).gaps
         position = self._position(instrument, self.now_ms + 1)
         is_halted = bool(gaps) and gaps[-1][1] == _NEVER
@@ -150,6 +153,7 @@ class Tape:
     def set_grid(self, instrument: int, ticks: int, lots: int, *, rewrite_history: bool = False) -> None:
         """Round the instrument's recorded trades from now on to multiples of `ticks` and `lots`."""
         position = 0 if rewrite_history else self._position(instrument, self.now_ms + 1)
+        self.revisions[instrument] += 1
         grids = self._edits.setdefault(instrument, _Edits()).grids
         if not grids or grids[-1][1:] != (ticks, lots):
             grids.append((position, ticks, lots))
@@ -227,6 +231,7 @@ class Tape:
         own = self._own[instrument]
         time_ms = max(time_ms, own.time_ms[-1]) if own.time_ms else time_ms
         trade_id = self.count(instrument, time_ms)
+        self.revisions[instrument] += 1
         own.ids.append(trade_id)
         own.time_ms.append(time_ms)
         own.price.append(price)

@@ -8,10 +8,12 @@ and publishes each at its documented update speed: `beat` is called every 100 ms
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 from urllib.parse import unquote
+
+import msgspec
 
 from core.market.intervals import INTERVALS, length_ms, next_opening_ms, opening_ms, zone_offset_ms
 from core.venue.binance.public_market import PublicMarket, aggregate
@@ -35,6 +37,8 @@ _SLOW_MS: Final = 1_000
 """Update interval of the depth and statistics streams."""
 _KLINE_MS: Final = 2_000
 """Update interval of klines longer than one second."""
+_PREPARE_MS: Final = 300
+"""How long before its close a kline is built. The tape already knows the recorded trades until then."""
 EAST: Final = "+08:00"
 
 Levels = tuple[dict[int, int], dict[int, int]]
@@ -95,6 +99,8 @@ class MarketStreams:
         """For each depth stream, the update id and the book as last published."""
         self._last: dict[Stream, Any] = {}
         """For each stream other than depth, the last published value or position, used to detect a change."""
+        self._prepared: dict[Stream, tuple[int, int, msgspec.Raw]] = {}
+        """The klines that are about to close, encoded early: (end, the tape's revision, kline)."""
         self._beaten_ms = 0
 
     @property
@@ -168,6 +174,7 @@ class MarketStreams:
             del self._followed[stream]
             self._told.pop(stream, None)
             self._last.pop(stream, None)
+            self._prepared.pop(stream, None)
 
     def forget(self, subscriber: Subscriber) -> None:
         if subscriber in self._listeners:
@@ -296,18 +303,27 @@ class MarketStreams:
         """Publish each kline that has closed, then the open kline if the stream's update interval is due."""
         at, interval, offset_ms = stream.instrument, stream.detail, _offset_ms(stream)
         opening, known_ms = self._last[stream], now_ms - market.late_ms.get(at, 0)
-        if opening < market.tape.began_ms(at):
+        end, revision, kline = self._prepared.get(stream, (0, -1, None))
+        is_prepared = revision == market.tape.revisions[at] and opening < end
+        if is_prepared and end <= known_ms:
+            self._send_kline(stream, kline, now_ms)
+            opening = end
+        elif not is_prepared and opening < market.tape.began_ms(at):
             opening = opening_ms(interval, now_ms, offset_ms)
         while (end := next_opening_ms(interval, opening, offset_ms)) <= known_ms:
             if market.break_around(at, opening, end) is None:
                 self._send_kline(stream, market.stream_kline(at, interval, opening, end, known_ms), now_ms)
             opening = end
         self._last[stream] = opening
+        is_near = not is_prepared and end - known_ms <= _PREPARE_MS and opening >= market.tape.began_ms(at)
+        if is_near and market.break_around(at, opening, end) is None:
+            kline = msgspec.Raw(_json(market.stream_kline(at, interval, opening, end, end)))
+            self._prepared[stream] = end, market.tape.revisions[at], kline
         is_due = interval != "1s" and now_ms // stream.every_ms != self._beaten_ms // stream.every_ms
         if is_due and opening <= known_ms and market.break_around(at, known_ms, known_ms + 1) is None:
             self._send_kline(stream, market.stream_kline(at, interval, opening, end, known_ms), now_ms)
 
-    def _send_kline(self, stream: Stream, kline: Mapping[str, Any], now_ms: int) -> None:
+    def _send_kline(self, stream: Stream, kline: object, now_ms: int) -> None:
         self._send(stream, {"e": "kline", "E": now_ms, "s": self._symbol(stream.instrument), "k": kline})
 
     def _tell_best(self, stream: Stream, now_ms: int) -> None:
@@ -448,4 +464,4 @@ def _property(listener: _Listener, method: str, params: list[Any]) -> bool | Non
 
 
 def _json(value: Any) -> bytes:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
+    return msgspec.json.encode(value)

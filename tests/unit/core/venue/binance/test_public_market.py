@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from core.venue.binance.rest import RestRequest, RestServer
 from core.venue.binance.streams import MarketStreams
 from core.venue.exchange import Exchange
 from core.venue.faults import FaultSource
+from core.venue.instrument_rules import Status
 from core.venue.rate_limits import LimitSettings, RateLimit, RateLimits
 from core.venue.settings import AccountKind, Commission, ExchangeSettings, FeeSchedule, Injection
 from core.venue.tape import Pace, Tape
@@ -148,6 +150,21 @@ def test_klines_of_history_and_stream_are_the_same_and_none_is_missing() -> None
     running = [e["data"]["k"] for e in listener.heard if e["stream"] == "btcusdt@kline_1m"]
     assert [kline["x"] for kline in running] == [False] * 2
     assert running[-1]["c"] == told[-2][4]
+
+
+@pytest.mark.parametrize("change", [{}, {"status": Status.HALT}, {"order_ticks": 30}])
+def test_a_kline_includes_what_happened_just_before_its_close(change) -> None:
+    market, listener = Market(), Listener()
+    market.streams.opened(listener, "/ws/btcusdt@kline_1s", "")
+    market.wait(900)
+    if change:
+        market.market.change_rules(0, replace(market.exchange.rules[0], **change))
+    else:
+        market.order("BUY", 10)
+    market.wait(100)
+    expected = market.market.stream_kline(0, "1s", NOW, NOW + 1_000, NOW + 1_000)
+    assert expected != Market().market.stream_kline(0, "1s", NOW, NOW + 1_000, NOW + 1_000)
+    assert [event["k"] for event in listener.heard] == [expected]
 
 
 def test_klines_by_time_and_by_number() -> None:
