@@ -13,6 +13,7 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import Duty, done
 from core.model.records import CycleRecord, Severity, VenueState
+from core.model.rules import RULES_OF_SINGLE_ROUND
 from core.model.toggles import Toggles, differences, in_words
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
@@ -25,7 +26,7 @@ from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
-from core.state.entries import ReportBatch, encode_reports, encode_toggle_change
+from core.state.entries import LateOpinions, ReportBatch, encode_late_opinions, encode_reports, encode_toggle_change
 from core.state.machine import SwarmState
 from core.state.signed_changes import CONSENSUS_OF, ToggleChange, TradingState
 from core.state.snapshot import is_proven
@@ -42,6 +43,9 @@ SWITCH_TIMEOUT_S = 10.0
 PROOFS_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
+BATCHED_ENTRIES = 6
+"""Log entries that a cycle with batching may take: its batches, reports and late opinions."""
+NO_PART = 0xFFFF
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,10 +266,25 @@ class Leader:
                     self._cycle.learn()
                 else:
                     await self._poll_reports()
+                while self._is_checkpoint_near() and not (coming.done() or QUIET.left_s()):
+                    await self._commit_filler()
                 await asyncio.wait({coming}, timeout=CHECK_INTERVAL_S)
             return coming.result()
         finally:
             coming.cancel()
+
+    def _is_checkpoint_near(self) -> bool:
+        """Return whether the next cycle could reach a checkpoint's log index, and so wait for the checkpoint."""
+        interval, state = self._settings.checkpoint_interval_entries, self._state
+        if not interval or state.rules < RULES_OF_SINGLE_ROUND:
+            return False
+        entries = BATCHED_ENTRIES + (0 if state.toggles.batching else len(state.spec.symbols))
+        return 0 < -state.applied_index % interval <= min(entries, interval // 4)
+
+    async def _commit_filler(self) -> None:
+        """Commit an entry that changes nothing: no opinions, on a payload that does not exist."""
+        nothing = LateOpinions(self._state.applied_index, NO_PART, ())
+        await self._agreement.commit(encode_late_opinions(nothing, self._state.toggles.serialization))
 
     async def _between_cycles(self) -> None:
         """Apply toggle changes, wait while trading is paused (with the reason in `activity`), and keep the pace."""

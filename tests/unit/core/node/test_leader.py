@@ -1,4 +1,4 @@
-"""The leader commits the gateway's reports even while it runs no cycles."""
+"""What the leader commits between cycles."""
 
 from __future__ import annotations
 
@@ -33,3 +33,20 @@ def test_a_transfer_is_committed_during_a_halt() -> None:
     with pytest.raises(LeadershipLostError):
         asyncio.run(asyncio.wait_for(leader.run(), 10))
     assert decode(agreement.commit.await_args.args[0]).reports.tolist() == batch.reports.tolist()
+
+
+@pytest.mark.parametrize(("index", "reached"), [(40, 40), (61, 64), (63, 64), (64, 64)])
+def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) -> None:
+    log = Log()
+    log.state.applied_index = index
+
+    async def commit(payload):
+        assert log.state.content_is_valid(payload)
+        assert not log.apply(payload).problem
+
+    settings, orders = Settings(checkpoint_interval_entries=64), Mock(take_reports=lambda since: None)
+    prices = Mock(next_step=AsyncMock(return_value=7))
+    leader = Leader(settings, log.state, Mock(), orders, Mock(commit=commit), Mock(), Mock(), Mock(), prices)
+    leader.venue = VenueState.CONNECTED
+    assert asyncio.run(leader._next_live_step()) == 7
+    assert log.state.applied_index == reached
