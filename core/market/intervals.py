@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 import re
+from functools import lru_cache
 from typing import Final
 
 _MS: Final = {"s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
@@ -19,6 +20,7 @@ _MONDAY_MS: Final = 4 * 86_400_000
 _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
+@lru_cache
 def length_ms(text: str) -> int:
     """Convert a duration such as `15m`, `24h` or `1w` to milliseconds. Raises ValueError if it is invalid."""
     found = re.fullmatch(r"(\d{1,9})(ms|[smhdw])", text)

@@ -11,6 +11,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from itertools import compress
 from typing import Final, TypeVar
 
 import numpy as np
@@ -64,6 +65,7 @@ OUTAGE_STEPS_MIN: Final = 3
 _OLD_RULES: Final = (
     "one symbol's missing bar stops all trading under this session's rules; run `tradetui members rules`"
 )
+_STATES: Final = {cause: cause.state.value for cause in Cause}
 _WANTED: Final = struct.Struct("<Q")  # the first step wanted; the message's `step` is the last
 _Result = TypeVar("_Result")
 
@@ -111,7 +113,9 @@ class LivePrices(Prices):
         then."""
         self._overruled: tuple[int, dict[int, Cause]] = (-1, {})
         self._prepared = (-1, b"")
-        """The step that the trader was last prepared for, and which of that step's bars were known then."""
+        """The step that the trader was last prepared for, and which of that step's bars were known, unless all were."""
+        self._built = (-1, b""), np.zeros(0, BAR_DTYPE)
+        """The step and the bars that `_rows` last converted, and the result. A cycle needs it several times."""
         self._reported = [Cause.NONE for _ in self._instruments]
         self._last_opposed = -RECENT_STEPS - 1
         self._ask_again_s = 0.0
@@ -125,7 +129,7 @@ class LivePrices(Prices):
         self._missed_closes: dict[int, list[int]] = {}
         """By held instrument, the closes that passed undecided before the step in `_leading`."""
         feed.pass_on = self._pass_on
-        trader.live_states = lambda step: [cause.state.value for cause in self._causes(step)]
+        trader.live_states = lambda step: [_STATES[cause] for cause in self._causes(step)]
 
     @property
     def _agreed(self) -> AgreedBars:
@@ -184,6 +188,12 @@ class LivePrices(Prices):
         """
         if self._leading[0] == step:
             return self._leading[1]
+        return self._own_causes(step)
+
+    def _own_causes(self, step: int) -> list[Cause]:
+        listings = self._feed.listings
+        if self._feed.has(step) and not any(self._agreed.causes) and (listings is None or not any(listings.obstacles)):
+            return [Cause.NONE] * len(self._instruments)
         return [self._own_cause(step, instrument) for instrument in self._instruments]
 
     @property
@@ -213,7 +223,7 @@ class LivePrices(Prices):
         The trader then restarts its step, so never call this during a cycle.
         """
         row = self._bars.first + step
-        seen = step, self._bars.known(row, row + 1).tobytes()
+        seen = step, b"" if self._bars.is_whole(row) else self._bars.known(row, row + 1).tobytes()
         if seen != self._prepared:
             self._prepared = seen
             self._feed.carry(step)
@@ -239,7 +249,7 @@ class LivePrices(Prices):
             if is_due and self._feed.newest_closed() <= step and not self._feed.is_far_ahead(step):
                 self.prepare(step)
                 imposed = self._overruled[1] if self._overruled[0] == step else {}
-                self._leading = step, [imposed.get(at, self._own_cause(step, at)) for at in self._instruments]
+                self._leading = step, [imposed.get(at, own) for at, own in enumerate(self._own_causes(step))]
                 if self._trader.strategies:
                     self._missed_closes = self._missed.closes(step, lambda at: not self._leading[1][at])
                     self._trader.missed = step, self._missed_closes
@@ -259,7 +269,7 @@ class LivePrices(Prices):
             soon_ms = self._feed.now_ms() + min(self._market.step_ms // 10, LATE_MS_MAX)
             if await self._until_settled(step, min(soon_ms, closing_ms)):
                 return True
-            if self._is_outage(step) and [self._own_cause(step, at) for at in self._instruments] != self._agreed.causes:
+            if self._is_outage(step) and self._own_causes(step) != self._agreed.causes:
                 return True
             return await self._until_settled(step, closing_ms)
         finally:
@@ -324,7 +334,7 @@ class LivePrices(Prices):
 
     def question(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
         step = int(proposals["step"][0])
-        rows: NDArray[np.void] = self._rows(step, step)[proposals["instrument"]]
+        rows: NDArray[np.void] = self._rows(step, step).take(proposals["instrument"])
         return rows
 
     def question_of_step(self, step: int) -> NDArray[np.void]:
@@ -342,13 +352,16 @@ class LivePrices(Prices):
         row, count = self._bars.first, len(self._instruments)
         self._feed.carry(last)
         table = self._bars.table(row + first, row + last + 1)
-        for instrument, cause in enumerate(self._causes(last)):
-            if cause:
-                table[-1, instrument] = absent_bar(cause)
+        causes = self._causes(last)
+        for instrument in compress(self._instruments, causes):
+            table[-1, instrument] = absent_bar(causes[instrument])
+        if first == last and self._has_states:
+            if (key := (last, table.tobytes())) != self._built[0]:
+                self._built = key, bar_rows(np.array(last), np.arange(count), table[0])
+                self._built[1].setflags(write=False)
+            return self._built[1]
         steps = np.repeat(np.arange(first, last + 1), count)
         rows = bar_rows(steps, np.tile(np.arange(count), last + 1 - first), table.reshape(-1, 5))
-        if first == last and self._has_states:
-            return rows
         return rows.compress(self._bars.known(row + first, row + last + 1).ravel() | is_absent(rows))
 
     def overruled(self, rows: NDArray[np.void]) -> bool:
@@ -413,6 +426,12 @@ class LivePrices(Prices):
             return None
         if int(asked["instrument"].max()) >= len(self._market.traded.symbols):
             return None
+        is_all_trading = first == step and not any(self._own_causes(step)) and self._has_states
+        if is_all_trading and not any(self._causes(step)):
+            own: NDArray[np.void] = self._rows(step, step).take(asked["instrument"])
+            if own.tobytes() == asked.tobytes():
+                self.prepare(step)
+                return own
         priced = set(asked["instrument"][(asked["step"] == step) & ~is_absent(asked)].tolist())
         is_due = not priced and (await self._until_settled(step, self._patience_ms(step)) or self._is_outage(step))
         if not (is_due or await self._until_settled(step, self._market.closing_ms(step + 1), priced)):
@@ -487,7 +506,9 @@ class LivePrices(Prices):
 
     def decided(self, leads: bool = False) -> None:
         """Adopt the bars of the decisions just applied. If `leads`, report instruments that halt or resume."""
-        self.adopt(self._agreed.rows(1))
+        agreed = self._agreed.newest_bars
+        if agreed is None or not self._bars.confirm(self._bars.first + self._agreed.newest_step, agreed):
+            self.adopt(self._agreed.rows(1))
         listings, causes, marks = self._feed.listings, self._agreed.causes, self._state.marks
         if any(causes):  # `marks` values a holding without any bar at its cost; the tracks hold only real closes.
             marks = np.array(self._state.tracks.before(self._agreed.newest_step + 1).closes, np.int64)

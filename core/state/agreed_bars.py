@@ -49,6 +49,11 @@ class AgreedBars:
         return self._steps[-1].number if self._steps else -1
 
     @property
+    def newest_bars(self) -> NDArray[np.int64] | None:
+        """The bars of `newest_step`, as in `_Step.bars`."""
+        return self._steps[-1].bars if self._steps else None
+
+    @property
     def steps_missed(self) -> int:
         """Number of steps without a decision between the first step and the newest."""
         return self.newest_step - self.first_step + 1 - self.steps_traded if self._steps else 0
@@ -66,9 +71,12 @@ class AgreedBars:
         step = next((each for each in reversed(self._steps) if each.number == number), None)
         if step is None:
             return
-        fresh = rows[step.bars[rows["instrument"], 0] == _UNKNOWN]
-        step.bars[fresh["instrument"]] = np.stack([fresh[name] for name in BAR_VALUES], axis=1)
-        for at, volume in zip(fresh["instrument"].tolist(), fresh["volume"].tolist(), strict=True):
+        fresh = rows.compress(step.bars[rows["instrument"], 0] == _UNKNOWN)
+        step.bars[fresh["instrument"]] = np.array([fresh[name] for name in BAR_VALUES]).T
+        volumes = fresh["volume"].tolist()
+        if min(volumes, default=0) >= 0 and not any(self.causes):
+            return
+        for at, volume in zip(fresh["instrument"].tolist(), volumes, strict=True):
             if (volume < 0) != bool(self.causes[at]):
                 self.since_steps[at] = number if volume < 0 else 0
             self.causes[at] = Cause(-volume) if volume < 0 else Cause.NONE

@@ -8,8 +8,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from core.market.layout import HISTORY
@@ -112,11 +113,14 @@ class Punctuality:
         """By recent step that has a bar: (deadline for its other bars, instruments that met the deadline)."""
 
     def arrived(self, step: int, instrument: int, now_ms: int) -> None:
+        self.all_arrived(step, (instrument,), now_ms)
+
+    def all_arrived(self, step: int, instruments: Iterable[int], now_ms: int) -> None:
         if step not in self._steps:
             self._steps[step] = max(now_ms, self._market.closing_ms(step)) + self._grace_ms, set()
         deadline_ms, on_time = self._steps[step]
         if now_ms <= deadline_ms:
-            on_time.add(instrument)
+            on_time.update(instruments)
         if len(self._steps) > _STEPS_KEPT:
             del self._steps[min(self._steps)]
 
@@ -204,19 +208,56 @@ class BarFeed:
 
     def closed(self, instrument: int, opened: OpenedBar) -> None:
         step = self._step_of(opened)
-        if step is None:
+        if step is not None:
+            self._compare_with_previous(step, instrument, opened.bar)
+            self._offer(step, instrument, opened)
+
+    def closed_together(self, opening_ms: int, bars: Mapping[int, Bar]) -> None:
+        """Handle bars of one step like `closed`, but store those that are on time and follow no gap in one write."""
+        now_ms, step = self.now_ms(), self._market.step_at(opening_ms)
+        is_current = step == self._market.step_at(now_ms) - 1 and opening_ms == self._market.opening_ms(step)
+        is_current = is_current and 0 <= step - self._wanted() < ROWS_KEPT
+        passed: dict[int, Bar] = {}
+        is_collecting = True
+
+        def take(instrument: int, bar: Bar) -> None:
+            if is_collecting:
+                passed[instrument] = bar
+            else:  # An injected fault has delayed the bar.
+                self._take(step, instrument, bar)
+
+        for instrument, bar in bars.items():
+            gap = self._gaps[instrument]
+            if not (is_current and gap.first == gap.complete == step and min(bar[:4]) > 0 and bar[4] >= 0):
+                self.closed(instrument, OpenedBar(opening_ms, bar))
+                continue
+            if not bar[4] or gap.due_ms > now_ms or self._is_halted(instrument):
+                self._compare_with_previous(step, instrument, bar)
+            self.pass_on(partial(take, instrument), bar)
+        is_collecting = False
+        if not (passed and self._bars.put_newest(self._bars.first + step, passed)):
+            for instrument, bar in passed.items():
+                self._take(step, instrument, bar)
             return
+        for instrument in passed:
+            gap = self._gaps[instrument]
+            gap.first = gap.complete = step + 1
+            gap.restart(gap.due_ms if gap.stalled_ms is None else 0)
+        self.punctuality.all_arrived(step, passed, now_ms)
+        self._changed.set()
+
+    def _compare_with_previous(self, step: int, instrument: int, bar: Bar) -> None:
+        """Request missing bars at once if a streamed bar ends a gap, and the symbol's status if it may have changed."""
         before = self._bars.bar(self._bars.first + step - 1, instrument) if step >= 0 else None
         if before is None:
             self._gaps[instrument].restart()
         if self.listings is not None:
             # Binance streams empty bars during a HALT, so an empty bar may indicate a halt, but not its end.
             if self._is_halted(instrument):
-                if opened.bar[4] or before is None:
-                    self.listings.doubt(instrument, "trade" if opened.bar[4] else "bar", may_be_back=True)
-            elif not opened.bar[4] and (before is None or not before[4]):
+                if bar[4] or before is None:
+                    self.listings.doubt(instrument, "trade" if bar[4] else "bar", may_be_back=True)
+            elif not bar[4] and (before is None or not before[4]):
                 self.listings.doubt(instrument, "no trade")
-        self._offer(step, instrument, opened)
 
     def began(self, instrument: int, opening_ms: int) -> None:
         """Record that a bar is open. Some streams report a bar's end only with the symbol's next trade."""
@@ -275,16 +316,17 @@ class BarFeed:
         return step < self._gaps[instrument].complete and not self._bars.lacks(self._bars.first + step, instrument)
 
     def has(self, step: int) -> bool:
-        return all(self.is_ready(step, instrument) for instrument in self._instruments)
+        return self._bars.is_whole(self._bars.first + step) and step < min([gap.complete for gap in self._gaps])
 
     def is_settled(self, step: int, also: Collection[int] = ()) -> bool:
         """Return whether a step has some bars and need not wait for more.
 
         The step waits for the instruments in `also` even if they were late recently.
         """
-        deadline_ms = self.punctuality.deadline_ms(step)
-        if deadline_ms is None:
-            return self.has(step)
+        if self.has(step):
+            return True
+        if (deadline_ms := self.punctuality.deadline_ms(step)) is None:
+            return False
         missing = (instrument for instrument in self._instruments if not self.is_ready(step, instrument))
         return self.now_ms() >= deadline_ms or not any(at in also or self._is_awaited(step, at) for at in missing)
 
@@ -390,6 +432,8 @@ class BarFeed:
 
     async def _ask_for_missing(self) -> None:
         """Request the bars that the stream has not delivered in time, one instrument after another."""
+        if min([gap.first for gap in self._gaps]) >= self._market.step_at(self.now_ms() - LATE_MS):
+            return
         for instrument in self._instruments:
             now_ms, gap = self.now_ms(), self._gaps[instrument]
             last = self._market.step_at(now_ms - LATE_MS) - 1

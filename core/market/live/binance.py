@@ -13,15 +13,18 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
+import msgspec
+
 from core.market.intervals import INTERVALS, length_ms
 from core.market.live.exchange_address import REST_ADDRESS as REST_ADDRESS
 from core.market.live.exchange_address import STREAM_ADDRESS as STREAM_ADDRESS
 from core.market.live.exchange_clock import ExchangeClock
 from core.market.live.link import cancel_all
+from core.market.live.live_bars import Bar
 from core.market.live.pause import Pause
 from core.market.live.public_client import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
 from core.market.live.public_client import TIMEOUT_S as TIMEOUT_S
-from core.market.live.public_client import PublicClient
+from core.market.live.public_client import PublicClient, StreamMessage
 from core.market.live.renewal import NewestLink, StreamLink, follow_renewed
 from core.market.live.responses import RESPONSE_BYTES_MAX, symbol_rules_of, time_ms_of
 from core.market.live.source import (
@@ -60,6 +63,34 @@ _INVALID_SYMBOL: Final = re.compile(r'"code":\s*-(1121|1100)\b')
 """Error codes for a symbol that does not exist, and for one with illegal characters."""
 
 
+class _Kline(msgspec.Struct, gc=False):
+    """The fields of a kline that we read. They are validated when a closed kline is converted."""
+
+    is_closed: Any = msgspec.field(name="x", default=None)
+    opening_ms: Any = msgspec.field(name="t", default=None)
+    open: str | float = msgspec.field(name="o", default="")
+    high: str | float = msgspec.field(name="h", default="")
+    low: str | float = msgspec.field(name="l", default="")
+    close: str | float = msgspec.field(name="c", default="")
+    volume: str | int | float = msgspec.field(name="v", default="")
+
+
+class _Event(msgspec.Struct, gc=False):
+    """An event of a kline, best-quote or depth stream."""
+
+    sent_ms: Any = msgspec.field(name="E", default=0)
+    kline: _Kline | None = msgspec.field(name="k", default=None)
+    bid: str | float | None = msgspec.field(name="b", default=None)
+    bid_quantity: str | int | float = msgspec.field(name="B", default="")
+    ask: str | float | None = msgspec.field(name="a", default=None)
+    ask_quantity: str | int | float = msgspec.field(name="A", default="")
+    bids: Any = None
+    asks: Any = None
+
+
+_decode_events: Final = msgspec.json.Decoder(list[_Event]).decode
+
+
 class BinanceMarket:
     """The `core.market.live.source.MarketSource` for Binance Spot's own protocol."""
 
@@ -87,6 +118,10 @@ class BinanceMarket:
 
     async def close(self) -> None:
         await self._client.close()
+
+    def avoid_closes(self) -> None:
+        """Read streams only outside the quiet period around each close."""
+        self._client.avoids_closes = True
 
     # Requests
 
@@ -161,13 +196,24 @@ class BinanceMarket:
     # Streams
 
     async def follow_bars(self, teller: BarTeller) -> None:
+        assert self._scale is not None
+        to_bar, closed_together = self._scale.bar, getattr(teller, "closed_together", None)
 
-        def take(instrument: int, event: Mapping[str, Any]) -> None:
-            kline = event["k"]
-            if kline["x"]:
-                prices = [kline[name] for name in "ohlc"]
-                teller.closed(instrument, self._opened(instrument, kline["t"], prices, kline["v"]))
-            teller.heard()
+        def take(events: list[tuple[int, _Event]]) -> None:
+            steps: dict[int, dict[int, Bar]] = {}
+            for instrument, event in events:
+                if (kline := event.kline) is None or kline.is_closed is None:
+                    raise ValueError("the event holds no kline")
+                if kline.is_closed:
+                    bar = to_bar(instrument, (kline.open, kline.high, kline.low, kline.close), kline.volume)
+                    steps.setdefault(kline.opening_ms, {})[instrument] = bar
+                teller.heard()
+            for opening_ms in sorted(steps, key=time_ms_of):
+                if closed_together is not None:
+                    closed_together(time_ms_of(opening_ms), steps[opening_ms])
+                    continue
+                for instrument, bar in steps[opening_ms].items():
+                    teller.closed(instrument, OpenedBar(time_ms_of(opening_ms), bar))
 
         # A symbol without trades has no event until its bar closes.
         step_s = length_ms(self._step) / 1e3
@@ -178,15 +224,17 @@ class BinanceMarket:
         assert self._scale is not None
         scale, first_quotes = self._scale, FirstQuotes(self._best_quotes, told)
 
-        def take(instrument: int, event: Mapping[str, Any]) -> None:
-            heard()
-            first_quotes.streamed(instrument, is_quote="k" not in event)
-            self._book_heard_s[instrument] = time.monotonic()
-            self._has_heartbeats |= "k" in event
-            if "bids" in event:
-                told(instrument, *scale.book(instrument, event["bids"], event["asks"]))
-            elif "b" in event and "a" in event:
-                told(instrument, *scale.book(instrument, [[event["b"], event["B"]]], [[event["a"], event["A"]]]))
+        def take(events: list[tuple[int, _Event]]) -> None:
+            now_s = time.monotonic()
+            for at, event in events:
+                heard()
+                first_quotes.streamed(at, is_quote=event.kline is None)
+                self._book_heard_s[at] = now_s
+                self._has_heartbeats |= event.kline is not None
+                if event.bids is not None:
+                    told(at, *scale.book(at, event.bids, event.asks))
+                elif event.bid is not None and event.ask is not None:
+                    told(at, *scale.book(at, [(event.bid, event.bid_quantity)], [(event.ask, event.ask_quantity)]))
 
         deep = next((depth for depth in _DEPTHS if depth >= levels), _DEPTHS[-1])
         # Books arrive only on changes; klines arrive every second and serve as a heartbeat.
@@ -218,9 +266,9 @@ class BinanceMarket:
         return time.monotonic() - self._book_heard_s.get(instrument, 0.0) if self._has_heartbeats else 0.0
 
     async def _follow(
-        self, kinds: Iterable[str], take: Callable[[int, Mapping[str, Any]], None], silence_s: float
+        self, kinds: Iterable[str], take: Callable[[list[tuple[int, _Event]]], None], silence_s: float
     ) -> NoReturn:
-        """Pass every event to `take` with its instrument. Raises SourceError when the connection is lost."""
+        """Pass each burst of (instrument, event) to `take`. Raises SourceError when the connection is lost."""
         assert self._traded is not None
         # A session's own venue may use any exchange's symbols. Some contain a slash, which stream names must not.
         symbols = [symbol.lower().replace("/", "") for symbol in self._traded.symbols]
@@ -233,12 +281,17 @@ class BinanceMarket:
         newest = NewestLink()
 
         async def read(link: StreamLink) -> NoReturn:
-            def received(name: str, event: Mapping[str, Any]) -> None:
-                if sent_ms := event.get("E"):
+            def received(messages: list[StreamMessage]) -> None:
+                events = _decode_events(b"[%b]" % b",".join([each.data for each in messages]))
+                for sent_ms in filter(None, dict.fromkeys([each.sent_ms for each in events])):
                     self.clock.heard(time_ms_of(sent_ms))
                 # Duplicate klines are harmless, but an old book must not overwrite a newer one.
-                if "k" in event or newest.accepts(link, name):
-                    take(names[name], event)
+                fresh = [
+                    (names[message.stream], event)
+                    for message, event in zip(messages, events, strict=True)
+                    if event.kline is not None or newest.accepts(link, message.stream)
+                ]
+                take(fresh)
 
             try:
                 await self._client.read_stream(link, names, received, silence_s)

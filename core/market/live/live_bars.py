@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -70,6 +71,27 @@ class LiveBars:
             self._revised = row if self._revised is None else min(self._revised, row)
         return changed
 
+    def put_newest(self, row: int, bars: Mapping[int, Bar]) -> bool:
+        """Store bars by instrument in one write, and return True.
+
+        Store nothing if one of them is known, the row has been carried, or the next row has begun.
+        """
+        slot, instruments = row % ROWS_KEPT, np.array(list(bars), np.intp)
+        if self._rows[(row + 1) % ROWS_KEPT] > row or not self._occupy(row):
+            return False
+        if self._is_filled[slot] or any(self._known[slot, instruments].tolist()):
+            return False
+        self._bars[slot, instruments] = list(bars.values())
+        self._known[slot, instruments] = True
+        return True
+
+    def confirm(self, row: int, agreed: NDArray[np.int64]) -> bool:
+        """Mark a whole row as agreed if it equals `agreed`, int64 [instruments, 5]. Return whether it does."""
+        is_same = row >= self.first and self.is_whole(row) and self._row(row).tobytes() == agreed.tobytes()
+        if is_same:
+            self._agreed[row % ROWS_KEPT] = True
+        return is_same
+
     def _occupy(self, row: int) -> bool:
         """Assign `row` its slot in the ring buffer. Return False if the row is too old."""
         slot = row % ROWS_KEPT
@@ -85,7 +107,7 @@ class LiveBars:
         for row in range(max(first, self._carried_until), stop):
             slot = row % ROWS_KEPT
             if self._occupy(row):
-                if not self._known[slot].all():
+                if not self.is_whole(row):
                     missing = ~self._known[slot]
                     closes = self._row(row - 1)[:, 3] if self._is_readable(row - 1) else self.last_closes
                     self._bars[slot, missing] = np.outer(closes[missing], (1, 1, 1, 1, 0))
@@ -129,7 +151,7 @@ class LiveBars:
 
     def is_whole(self, row: int) -> bool:
         slot = row % ROWS_KEPT
-        return row < self.first or bool(self._rows[slot] == row and self._known[slot].all())
+        return row < self.first or bool(self._rows[slot] == row and 0 not in self._known[slot].tobytes())
 
     def _is_readable(self, row: int) -> bool:
         slot = row % ROWS_KEPT
@@ -144,6 +166,8 @@ class LiveBars:
 
         Raises LookupError if a bar is missing and `carry` has not filled it.
         """
+        if stop == first + 1 and self._is_readable(first):
+            return self._row(first)[None].copy()
         missing = next((row for row in range(max(first, self.first), stop) if not self._is_readable(row)), None)
         if missing is not None:
             raise LookupError(f"the bars of row {missing} are missing or incomplete in the live price history")

@@ -6,13 +6,13 @@ Source: Binance Spot API documentation, "Limits", "HTTP Return Codes" and "WebSo
 from __future__ import annotations
 
 import asyncio
-import json
 import random
 from collections.abc import Callable, Collection, Mapping
 from math import ceil
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, TypeAlias
 
 import aiohttp
+import msgspec
 
 from core.market.live.budget.address_budget import (
     BACKFILL,
@@ -25,7 +25,9 @@ from core.market.live.budget.address_budget import (
 )
 from core.market.live.budget.counters import SharedCounters
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT, ExchangeAddress, parse_address
+from core.market.live.link import cancel_all
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import StreamLink
 from core.market.live.request_budget import DOCUMENTED_LIMITS, WEIGHTS, RequestBudget
 from core.market.live.responses import MALFORMED, check_value_count, describe_web_page, read_body, retry_after_s
@@ -47,6 +49,17 @@ _SHUTDOWN: Final = "!serverShutdown"
 _INTERCEPTED: Final = "check the address, and whether the exchange is under maintenance or your network needs a login"
 
 
+class StreamMessage(msgspec.Struct, gc=False):
+    """A message of a combined stream. Its event is not decoded yet."""
+
+    stream: str = ""
+    data: msgspec.Raw = msgspec.Raw(b"null")
+
+
+TakeBurst: TypeAlias = Callable[[list[StreamMessage]], None]
+_decode_message: Final = msgspec.json.Decoder(StreamMessage).decode
+
+
 class PublicClient:
     """One process's HTTP session with the exchange."""
 
@@ -64,6 +77,8 @@ class PublicClient:
             AddressBudget(SharedCounters(None)) if self._is_own_venue else AddressBudget.of(self._place().exchange)
         )
         self._session: aiohttp.ClientSession | None = None
+        self.avoids_closes = False
+        """Whether to leave streams unread during the quiet period, in a process that does not trade."""
         self._streams = 0
         self._stream_problem = ""
         """Why the latest connection of a stream ended or failed."""
@@ -155,9 +170,9 @@ class PublicClient:
     # Streams
 
     async def read_stream(
-        self, link: StreamLink, names: Collection[str], take: Callable[[str, Any], None], silence_s: float
+        self, link: StreamLink, names: Collection[str], take: TakeBurst, silence_s: float
     ) -> NoReturn:
-        """Open one connection, and pass each event to `take` with its stream's name.
+        """Open one connection, and call `take` once for all messages that arrived together.
 
         Raises SourceError when the connection ends, or has had no event for `silence_s`.
         """
@@ -176,7 +191,7 @@ class PublicClient:
             raise
 
     async def _connect_and_read(
-        self, address: str, link: StreamLink, names: Collection[str], take: Callable[[str, Any], None], silence_s: float
+        self, address: str, link: StreamLink, names: Collection[str], take: TakeBurst, silence_s: float
     ) -> NoReturn:
         try:
             async with self._client().ws_connect(
@@ -195,7 +210,7 @@ class PublicClient:
             raise SourceError(f"the exchange refuses the stream of market data: HTTP status {error.status}") from None
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise SourceError(f"the exchange's stream ended: {_describe(error)}") from None
-        except MALFORMED as error:
+        except (*MALFORMED, msgspec.DecodeError) as error:
             raise SourceError(f"the exchange's stream sent an invalid event: {shorten(repr(error))}") from None
 
     async def _read_events(
@@ -203,32 +218,56 @@ class PublicClient:
         socket: aiohttp.ClientWebSocketResponse,
         link: StreamLink,
         names: Collection[str],
-        take: Callable[[str, Any], None],
+        take: TakeBurst,
         silence_s: float,
     ) -> NoReturn:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + silence_s
-        while True:
-            try:
-                # The timeout of `receive` would start again at each ping.
-                async with asyncio.timeout_at(deadline_s):
-                    message = await socket.receive()
-            except TimeoutError:
-                raise SourceError(f"the exchange's stream sent no market data for {silence_s:g} s") from None
-            if getattr(message.data, "code", None) == aiohttp.WSCloseCode.MESSAGE_TOO_BIG:
-                raise SourceError(f"the exchange's stream sent a message larger than {size_text(MESSAGE_BYTES_MAX)}")
-            if message.type is not aiohttp.WSMsgType.TEXT:
-                raise SourceError(f"the exchange closed the stream ({socket.close_code})")
-            check_value_count(message.data)
-            event = json.loads(message.data)
-            if (name := event.get("stream")) in names:
-                deadline_s = loop.time() + silence_s
-                take(name, event["data"])
-                if not link.ready.is_set():
-                    link.ready.set()  # The URL subscribes to all streams at once.
-                    self._budget.note_success()
-            elif name == _SHUTDOWN:
-                link.expiring.set()
+        texts: list[str] = []
+        arrived = asyncio.Event()
+        receiving = asyncio.create_task(self._receive(socket, texts, arrived))
+        try:
+            while not receiving.done() or texts:
+                try:
+                    # The timeout of `receive` would start again at each ping.
+                    async with asyncio.timeout_at(deadline_s):
+                        await arrived.wait()
+                except TimeoutError:
+                    raise SourceError(f"the exchange's stream sent no market data for {silence_s:g} s") from None
+                messages = list(map(_decode_message, texts))
+                texts.clear()
+                arrived.clear()
+                if wanted := [each for each in messages if each.stream in names]:
+                    deadline_s = loop.time() + silence_s
+                    take(wanted)
+                    if not link.ready.is_set():
+                        link.ready.set()  # The URL subscribes to all streams at once.
+                        self._budget.note_success()
+                if len(wanted) < len(messages) and any(each.stream == _SHUTDOWN for each in messages):
+                    link.expiring.set()
+            await receiving
+        finally:
+            await cancel_all(receiving)
+
+    async def _receive(
+        self, socket: aiohttp.ClientWebSocketResponse, texts: list[str], arrived: asyncio.Event
+    ) -> NoReturn:
+        """Append each message to `texts`. Set `arrived` after each, and before raising SourceError.
+
+        `receive` yields to the event loop only when its buffer is empty, so `texts` grows by one buffer at a time.
+        """
+        try:
+            while (message := await socket.receive()).type is aiohttp.WSMsgType.TEXT:
+                if self.avoids_closes and not texts:
+                    await QUIET.sleep(0)
+                check_value_count(message.data)
+                texts.append(message.data)
+                arrived.set()
+        finally:
+            arrived.set()
+        if getattr(message.data, "code", None) == aiohttp.WSCloseCode.MESSAGE_TOO_BIG:
+            raise SourceError(f"the exchange's stream sent a message larger than {size_text(MESSAGE_BYTES_MAX)}")
+        raise SourceError(f"the exchange closed the stream ({socket.close_code})")
 
 
 def _describe(error: Exception) -> str:

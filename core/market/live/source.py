@@ -22,6 +22,8 @@ DELISTED: Final = "delisted"
 """The reason given for not trading a symbol that the exchange no longer lists (compare `Listing.obstacle`)."""
 _EXPONENT_MAX: Final = 18
 """A number with a smaller decimal exponent fits in 64 bits. Testing the exponent is cheaper than the value."""
+_FLOAT_TICKS_MAX: Final = 1e12
+"""Below this, a quotient of floats is within a thousandth of a tick of the exact one."""
 
 
 class SourceError(RuntimeError):
@@ -146,10 +148,15 @@ class UnitScale:
 
     def __init__(self, traded: Instruments) -> None:
         self._ticks = [Decimal(str(tick)) for tick in traded.tick_sizes]
+        self._float_ticks = list(map(float, self._ticks))
         self._lots = [Decimal(str(lot)) for lot in traded.lot_sizes]
 
     def price(self, instrument: int, text: str | float) -> int:
         """Round a price to ticks. Raises ArithmeticError or ValueError if it is not a number or exceeds 64 bits."""
+        # Almost every price is a whole number of ticks. Floating point finds that number exactly, and sooner.
+        near = float(text) / self._float_ticks[instrument] if type(text) is str else 0.0
+        if 1 <= near < _FLOAT_TICKS_MAX and abs(near - (whole := int(near + 0.5))) < 0.25:
+            return whole
         ticks = Decimal(str(text)) / self._ticks[instrument]
         if ticks.adjusted() >= _EXPONENT_MAX and ticks.copy_abs() >= INTEGER_BOUND - 1:
             raise ValueError(f"the exchange's price {text!r:.40} is too large")
@@ -163,12 +170,9 @@ class UnitScale:
         return int(lots)
 
     def bar(self, instrument: int, prices: Sequence[str | float], volume: str | float) -> Bar:
-        first, high, low, close = (self._bar_price(instrument, each) for each in prices)
+        # A price never rounds down to 0, which would invalidate the step for every instrument.
+        first, high, low, close = [self.price(instrument, each) or int(Decimal(str(each)) > 0) for each in prices]
         return first, high, low, close, self.quantity(instrument, volume)
-
-    def _bar_price(self, instrument: int, text: str | float) -> int:
-        """Round a price to ticks, but never down to 0, which would invalidate the step for every instrument."""
-        return self.price(instrument, text) or int(Decimal(str(text)) > 0)
 
     def book(
         self, instrument: int, bids: Sequence[Sequence[str | float]], asks: Sequence[Sequence[str | float]]

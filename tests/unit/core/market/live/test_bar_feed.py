@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from itertools import pairwise
+from random import Random
 
 import numpy as np
 import pytest
@@ -12,7 +13,7 @@ from core.market.live import bar_feed, link
 from core.market.live.bar_feed import BarFeed
 from core.market.live.books import LiveBooks
 from core.market.live.live_bars import LiveBars
-from core.market.live.source import SourceError
+from core.market.live.source import OpenedBar, SourceError
 from tests.support.market.live_exchange import STEP_MS, Exchange, market_now
 
 
@@ -111,3 +112,32 @@ def test_a_book_counts_while_its_link_says_anything(monkeypatch: pytest.MonkeyPa
     books._lost("cut")
     books._heard()
     assert books.middle(0) is None, "what changed while the link was away was not told"
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_bars_that_arrive_together_have_the_same_effect_as_single_bars(seed) -> None:
+    random, market = Random(seed), market_now(0)
+    exchange, now_ms = Exchange(market), market.start_ms
+    exchange.clock.now_ms = lambda: now_ms
+    stores = [LiveBars(np.full((400, 2, 5), 90)) for _ in range(2)]
+    single, together = feeds = [BarFeed(market, exchange, bars, lambda text: None, history=3) for bars in stores]
+    for current in range(40):
+        for delay_ms in (5, 10, 400):
+            now_ms = market.closing_ms(current) + delay_ms
+            opening_ms = market.opening_ms(current + random.choice([0] * 8 + [-1, 1])) + random.choice([0] * 20 + [7])
+            instruments = random.sample(range(2), random.choice([1, 2, 2]))
+            burst = {at: (*[random.randrange(20)] * 4, random.randrange(-1, 9)) for at in instruments}
+            together.closed_together(opening_ms, burst)
+            for at, bar in burst.items():
+                single.closed(at, OpenedBar(opening_ms, bar))
+            is_carried, seen = random.random() < 0.3, []
+            for feed, bars in zip(feeds, stores, strict=True):
+                if is_carried:
+                    feed.carry(current)
+                states = [
+                    (bars.bar(bars.first + step, at), feed.is_ready(step, at), feed.punctuality.was_on_time(step, at))
+                    for step in range(max(0, current - 2), current + 2)
+                    for at in range(2)
+                ]
+                seen.append((states, feed.is_settled(current), bars.take_revised()))
+            assert seen[0] == seen[1]
