@@ -41,7 +41,7 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
     log.state.applied_index = index
 
     async def commit(payload):
-        assert log.state.content_is_valid(payload)
+        assert log.state.content_is_valid(payload, signatures=True)
         assert not log.apply(payload).problem
 
     settings, orders = Settings(checkpoint_interval_entries=64), Mock(take_reports=lambda since: None)
