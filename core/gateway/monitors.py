@@ -202,9 +202,7 @@ class MonitorAnswers:
     def answer(self, monitor: int, message: Application) -> None:
         """Respond in a background task. The request is ignored if this monitor already has one pending."""
         if monitor not in self._asked:
-            task = asyncio.get_running_loop().create_task(self._answer(monitor, message))
-            self._asked[monitor] = task
-            task.add_done_callback(lambda _: self._asked.pop(monitor, None))
+            self._asked[monitor] = asyncio.get_running_loop().create_task(self._answer(monitor, message))
 
     async def close(self) -> None:
         tasks = list(self._asked.values())
@@ -217,6 +215,9 @@ class MonitorAnswers:
             reply = await self._reply(message)
         except (ConnectorError, ValueError, KeyError, TypeError) as error:
             reply = {"text": f"{self.refusal}: {error}", "refused": True}
+        finally:
+            # The monitor's next request can arrive before a callback of this task would run.
+            del self._asked[monitor]
         self._wire.send(monitor, application(Channel.CONTROL, Control.REPLY, reply, request_id=message.request_id))
 
     async def _reply(self, message: Application) -> dict[str, object]:
