@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
+
+import numpy as np
 
 from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
-from core.model.proposals import absent_bar, is_absent
+from core.model.proposals import BAR_DTYPE, absent_bar
 from core.model.rules import (
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
@@ -89,12 +92,20 @@ def bars_are_valid(batch: DecisionBatch, spec: MarketSpec, rules: int) -> bool:
         return not spec.is_live
     if not spec.is_live and rules < RULES_OF_OWN_UNITS:
         return False
-    if bars.size != rows.size or (bars["instrument"] != rows["instrument"]).any() or (bars["step"] != batch.step).any():
+    if bars["instrument"].tolist() != rows["instrument"].tolist():
         return False
-    if spec.is_live and rules >= RULES_OF_INSTRUMENT_STATES and (absent := is_absent(bars)).any():
-        if rows["side"][absent].any() or not _ABSENT_BARS.issuperset(row[1:6] for row in bars[absent].tolist()):
+    may_be_absent = spec.is_live and rules >= RULES_OF_INSTRUMENT_STATES
+    return _are_plausible(bars.tobytes(), tuple(rows["side"].tolist()), batch.step, may_be_absent)
+
+
+@lru_cache(maxsize=4)  # A leader checks the same bars six times before its orders leave.
+def _are_plausible(bars: bytes, sides: tuple[int, ...], batch_step: int, may_be_absent: bool) -> bool:
+    rows = np.frombuffer(bars, BAR_DTYPE).tolist()
+    for (step, first, high, low, close, volume, _), side in zip(rows, sides, strict=True):
+        if volume < 0:
+            is_valid = may_be_absent and not side and (first, high, low, close, volume) in _ABSENT_BARS
+        else:
+            is_valid = 1 <= low <= first <= high < PRICE_MAX and low <= close <= high
+        if not is_valid or step != batch_step:
             return False
-        bars = bars[~absent]
-    return bool((bars["low"] >= 1).all() and (bars["high"] < PRICE_MAX).all() and (bars["volume"] >= 0).all()) and all(
-        bool(((bars["low"] <= bars[name]) & (bars[name] <= bars["high"])).all()) for name in ("open", "close")
-    )
+    return True

@@ -192,6 +192,10 @@ class Windows:
 
 
 def _slid(values: NDArray[np.float64], length: int) -> NDArray[np.float64]:
+    if values.shape[1] == length:  # A node has one window, and numpy's general function takes 0.1 ms.
+        window = values[None]
+        window.setflags(write=False)
+        return window
     return sliding_window_view(values, length, axis=1).swapaxes(0, 1)
 
 
