@@ -24,17 +24,21 @@ from typing import Final
 import numpy as np
 
 from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.overhead.monitor import Screen
 from core.bench.rows import ROUNDS_MIN, Row, median_interval
 from core.bench.speed.installation import Installation, python_of
+from core.bench.swarm import process_ids
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import KEY_VARIABLES
-from core.runtime.session import SessionError
+from core.runtime.session import Session, SessionError
 from core.venue.process import TRADER, Venue
 from net.transport.loopback import host_port
 
 BAR_NS: Final = 1_000_000_000
 WARM_UP_BARS: Final = 2
 """Number of bars, starting with that of a client's first order, that are excluded from the results."""
+MONITOR_FRAMES_MIN: Final = 8
+"""Number of frames after which a monitor has finished starting."""
 FIRST_ORDER_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 20.0
 
@@ -63,9 +67,11 @@ class Client:
     ed25519: bool = False
     """Whether the client needs an Ed25519 API key instead of a shared secret."""
     blocks_ms: list[list[float]] = field(default_factory=list)
+    monitor: Installation | None = None
+    """The installation whose monitor is attached to the client's session, if any."""
 
 
-def swarm_client(installation: Installation) -> Client:
+def swarm_client(installation: Installation, *, monitor: bool = False) -> Client:
     """Return the client that runs a swarm of four nodes with all toggles on."""
 
     def command(block: Block) -> list[str]:
@@ -81,7 +87,7 @@ def swarm_client(installation: Installation) -> Client:
         }
         return installation.command("tui.entry", "run", *(f"--{name}={value}" for name, value in flags.items()))
 
-    return Client(installation.name, command)
+    return Client(installation.name, command, monitor=installation if monitor else None)
 
 
 def script_client(name: str, python: str, script: str, *, ed25519: bool = False) -> Client:
@@ -138,7 +144,8 @@ async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> Non
                     env=_client_environment(),
                 )
             try:
-                latencies_ms = await _watch(venue, process, bars)
+                screen = client.monitor and Screen(Session(folder / "session"), installation=client.monitor)
+                latencies_ms = await _watch(venue, process, bars, screen)
                 exited = process.returncode is not None
             finally:
                 await _stop(process)
@@ -151,13 +158,35 @@ async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> Non
     client.blocks_ms.append(latencies_ms)
 
 
-async def _watch(venue: Venue, process: asyncio.subprocess.Process, bars: int) -> list[float]:
+async def _watch(venue: Venue, process: asyncio.subprocess.Process, bars: int, screen: Screen | None) -> list[float]:
     deadline_s = time.monotonic() + FIRST_ORDER_TIMEOUT_S
     while not (arrivals_ns := _arrivals_ns(venue)):
         if process.returncode is not None or time.monotonic() > deadline_s:
             return []
         await _sleep_until_middle_of(int(time.time() + 0.6))
-    first = min(arrivals_ns) // BAR_NS + WARM_UP_BARS
+    if screen is None:
+        return await _time_bars(venue, min(arrivals_ns) // BAR_NS + WARM_UP_BARS, bars)
+    screen.start()
+    try:
+        await _until_drawn(screen, MONITOR_FRAMES_MIN)
+        latencies_ms = await _time_bars(venue, time.time_ns() // BAR_NS + WARM_UP_BARS, bars)
+        await _until_drawn(screen, screen.frames + 1)  # A monitor that has died would flatter the result.
+        if "recorder" not in process_ids(screen.session):
+            raise SessionError("the swarm ran without a recorder; set recording_mb_max above 0")
+        return latencies_ms
+    finally:
+        await screen.stop()
+
+
+async def _until_drawn(screen: Screen, frames: int) -> None:
+    deadline_s = time.monotonic() + FIRST_ORDER_TIMEOUT_S
+    while screen.frames < frames:
+        if time.monotonic() > deadline_s:
+            raise SessionError(f"the monitor of {screen.installation.name} is not drawing; check `tradetui attach`")
+        await asyncio.sleep(0.1)
+
+
+async def _time_bars(venue: Venue, first: int, bars: int) -> list[float]:
     await _sleep_until_middle_of(first + bars - 1)
     return first_orders_ms(_arrivals_ns(venue), range(first, first + bars))
 
@@ -199,12 +228,21 @@ def rows_of(clients: Sequence[Client]) -> list[Row]:
 
 
 async def bench_latency(
-    run: Run, open_venue: OpenVenue, rounds: int, bars: int, against: str | None, name: str, nautilus: str | None
+    run: Run,
+    open_venue: OpenVenue,
+    rounds: int,
+    bars: int,
+    against: str | None,
+    name: str,
+    nautilus: str | None,
+    symbols: int = 20,
+    monitor: bool = False,
 ) -> Rows:
+    """Time each client in turn. `symbols` is the number of symbols that `open_venue` lists."""
     run.title = "From the close of a bar to the first order at the exchange (ratio above 1: this tradetui is faster)"
-    run.settings = {"rounds": rounds, "bars": bars}
+    run.settings = {"rounds": rounds, "bars": bars, "symbols": symbols, "monitor": monitor}
     installations = [Installation(), *([] if against is None else [Installation(name, python_of(against))])]
-    clients = [swarm_client(installation) for installation in installations]
+    clients = [swarm_client(installation, monitor=monitor) for installation in installations]
     if find_spec("ccxt") is None:
         run.say("ccxt.pro is not measured: install tradetui's extra `ccxt`")
     else:

@@ -22,6 +22,7 @@ from functools import partial
 from core.bench.harness import Rows, Run
 from core.bench.overhead.blocks import COUNTING_PUSH_S, switched, throughput, throughput_rows
 from core.bench.rows import Figure, Row
+from core.bench.speed.installation import Installation
 from core.bench.swarm import process_ids, trading_swarm
 from core.bench.worker import running_worker
 from core.recorder.process import recording_file
@@ -59,9 +60,10 @@ class Screen:
     _fd: int = -1
     _tail: bytes = b""
     _waiting: list[tuple[bytes, asyncio.Future[float]]] = field(default_factory=list)
+    installation: Installation = field(default_factory=Installation)
 
     def start(self) -> None:
-        command = module_command("tui.cli.commands", "attach", "--session", str(self.session.directory))
+        command = self.installation.command("tui.entry", "attach", "--session", str(self.session.directory))
         self.pid, self._fd = pty.fork()
         if self.pid == 0:
             os.environ.update({"TERM": "xterm-256color", "COLORTERM": "truecolor"})

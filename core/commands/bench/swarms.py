@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +20,7 @@ BLOCK_S_MAX: Final = 10
 """Upper limit of `--seconds`, because a client keeps the records of only a limited number of cycles."""
 BARS_MAX: Final = 300
 """Upper limit of `--bars`, because the exchange keeps the arrival times of only a limited number of orders."""
+BUNDLED_SYMBOLS: Final = 20
 INSTALLATION: Final = "its virtual environment, or the `tradetui` or `python` program in that environment"
 _NAME_HELP: Final = "name of the other installation in the results"
 
@@ -150,7 +152,11 @@ def add_latency_bench(subjects: Commands) -> None:
     )
     add_number(latency, "--rounds N", 6, "number of blocks for each client; 6 or more give confidence intervals", low=1)
     add_number(latency, "--bars N", 20, "number of one-second bars in each block", low=1, high=BARS_MAX)
-    measured_by(latency, "latency.measure:bench_latency", open_venue=lambda _: open_latency_exchange)
+    text = "number of symbols; any but the default are resampled from the bundled prices"
+    add_number(latency, "--symbols N", BUNDLED_SYMBOLS, text, low=2, high=200)
+    latency.add_argument("--monitor", action="store_true", help="attach each installation's monitor to its swarm")
+    function = "latency.measure:bench_latency"
+    measured_by(latency, function, open_venue=lambda given: partial(open_latency_exchange, symbols=given.symbols))
 
 
 def add_calls_bench(subjects: Commands) -> None:
@@ -164,12 +170,17 @@ def add_calls_bench(subjects: Commands) -> None:
     measured_by(calls, "speed.calls:bench_calls")
 
 
-def open_latency_exchange(folder: Path, ed25519: bool) -> Venue:
+def open_latency_exchange(folder: Path, ed25519: bool, symbols: int = BUNDLED_SYMBOLS) -> Venue:
     """Create the exchange of `tradetui exchange --bar 1s`, at which `bench latency` times its clients."""
+    from core.bench.resampled import with_resampled
     from core.commands.exchange import add_exchange_command, open_exchange
     from core.market.load import load_market
 
     parser = argparse.ArgumentParser()
     add_exchange_command(parser.add_subparsers())
     arguments = parser.parse_args(["exchange", "--bar", "1s", "--fees-in", "quote", *["--ed25519"] * ed25519])
+    if symbols != BUNDLED_SYMBOLS:
+        folder.mkdir(parents=True, exist_ok=True)
+        arguments.data = with_resampled({}, folder, symbols, 0)["data"]
+        arguments.weights = "600000/1m"  # Binance's limit would delay the nodes' requests for each symbol's history.
     return open_exchange(load_market(arguments.data), arguments, folder)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from functools import partial
 
 import pytest
 
@@ -31,5 +32,12 @@ def test_the_exchange_times_the_orders_of_a_client(name: str) -> None:
         swarm_client(Installation()) if name == "tradetui" else script_client(name, sys.executable, "ccxt_client.py")
     )
     asyncio.run(measure_block(client, 4, open_latency_exchange))
+    (latencies_ms,) = client.blocks_ms
+    assert 1 <= len(latencies_ms) <= 4
+
+
+def test_a_swarm_is_timed_on_a_resampled_market_with_a_monitor_and_a_recorder() -> None:
+    client = swarm_client(Installation(), monitor=True)
+    asyncio.run(measure_block(client, 4, partial(open_latency_exchange, symbols=24)))
     (latencies_ms,) = client.blocks_ms
     assert 1 <= len(latencies_ms) <= 4
