@@ -204,6 +204,12 @@ SCREENS: Final[dict[str, Rows]] = {
          "clearly longer than they computed and than the swarm's own processes explain, it says "
          "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
+        ("Bar close to order", "On a live market, the top of this screen and the timeline (6) run from the bar's close "
+         "until the exchange acknowledges the step's first order: waiting for the bars, analysis, consensus, the "
+         "gateway's checks and journal, and the round trip to the exchange (for paper orders, to the embedded venue). "
+         "Medians cover the steps whose acknowledgement came within a second of the cycle's end; without any, the path "
+         "ends at the decision. The exchange's clock is estimated in whole ms, and lags by the shortest network delay "
+         "from the exchange, which these times therefore omit. The other panels cover only the cycle."),
         TAIL,
         ("Time per stage", "Each stage has its median time and its share of all time; a full bar is the whole cycle. "
          f"{WAITING_BARS} "

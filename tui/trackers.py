@@ -10,6 +10,7 @@ from statistics import median, median_low
 from typing import Final, NamedTuple
 
 from core.analysis.before_after import key_between
+from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
 from core.analysis.statistics import round_latency_ms, span_table, under
@@ -208,6 +209,7 @@ class SpanFigures:
         self.round_ms = (0.0, 0.0)
         """The p50 and p99 of a consensus round."""
         self.rounds_per_cycle: int | None = None
+        self.path: OrderPath | None = None
         self.heavy: HeavyCycles | None = None
         self._key: tuple[int, Toggles, SpanTree] | None = None
         self._was_due = False
@@ -234,7 +236,7 @@ class SpanFigures:
             latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
             cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1] or cycles
         chosen = under(cycles, snapshot.toggles, WINDOW_CYCLES)
-        self.table = span_table(chosen)
+        self.table, self.path = span_table(chosen), median_path(chosen)
         self.round_ms = round_latency_ms(chosen, _CONSENSUS)
         self.rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
         longest = max(row.p99_ms for row in self.table.rows[1:])

@@ -12,6 +12,7 @@ from core.analysis.captions import CaptionKind
 from core.analysis.drift import SlowdownTracker
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.experiment_run import is_switched_in_turn
+from core.analysis.order_path import OrderPath
 from core.analysis.percentiles import Percentiles, SpanHeat
 from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than
@@ -143,6 +144,8 @@ class View:
     """The share of the latest cycles' time that was spent waiting for a CPU; None unless the machine is overloaded."""
     marks: tuple[Mark, ...] = ()
     tour: TourLine | None = None
+    path: OrderPath | None = None
+    """On a live market, the median path of the cycles in `table`."""
 
     @property
     def silent_s(self) -> float:
@@ -254,6 +257,7 @@ class ViewBuilder:
             percentiles=distributions.percentiles,
             slowest=self._slowest.get(snapshot.toggles, ()),
             heavy=spans.heavy,
+            path=spans.path,
             chosen_span=heat_of if heat_of in spans.table.tree else spans.table.tree.root,
             rounds=self._rounds.update(snapshot, spans.rounds_per_cycle),
             overload_share=self._overload_share,

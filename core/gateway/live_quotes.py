@@ -78,8 +78,11 @@ class LiveQuotes:
         found = {request.client_order_id: self._denial(request) for request in requests}
         return {name: reason for name, reason in found.items() if reason}
 
+    def since_close_ms(self, step: int) -> int:
+        return self._clock_ms() - self._market.closing_ms(step)
+
     def _denial(self, request: OrderRequest) -> str:
-        late_ms = self._clock_ms() - self._market.closing_ms(request.step)
+        late_ms = self.since_close_ms(request.step)
         if late_ms > self._market.step_ms:
             return f"decided on old prices (step {request.step} was over {late_ms / 1e3:.1f} s ago)"
         symbol = self._market.traded.symbols[request.instrument]

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from core.gateway.connector import Answer, VenueUpdate
 from core.gateway.gateway import Gateway
 from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.gateway.live_quotes import LiveQuotes
@@ -25,7 +26,7 @@ from core.model.orders import ExecutionReport, OrderRequest
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
-from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
+from core.state.order_messages import Acknowledgement, Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
 from net.messages import Application, Committed, CommittedEntries
@@ -87,7 +88,7 @@ class OrderDesk:
         self._held: deque[tuple[int, Execute, int, asyncio.TimerHandle]] = deque()
         """The requests that wait for their epoch to become known, oldest first: (sender, request, step, timeout)."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
-        self._step = -1
+        self._step = self._acknowledged_step = -1
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
         """Build, sign and encode orders ahead of their commit. `values` is an unpacked `Prepare`. Nothing is sent."""
@@ -266,6 +267,19 @@ class OrderDesk:
             self._feed.event(Severity.WARNING, f"the venue's replay clock did not move: {future.exception()}")
 
     # Outcomes
+
+    def answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
+        """Trace the venue's response to an order, and report the times of a live step's first acknowledgement."""
+        self._trace.answered(request, sent_ns, answer)
+        if self._quotes is None or request.step <= self._acknowledged_step:
+            return
+        if isinstance(answer, VenueUpdate) and answer.state is not OrderState.REJECTED:
+            self._acknowledged_step, trip_ms = request.step, (time.perf_counter_ns() - sent_ns) / 1e6
+            first = Acknowledgement(request.step, max(trip_ms, self._quotes.since_close_ms(request.step)), trip_ms)
+            # The message names no order, as the response is not journalled yet. The step's other orders go first.
+            message = Placed([], first=first).message()
+            for node in self._asked_by.get(request.client_order_id, ()):
+                asyncio.get_running_loop().call_later(RESPONSE_WAIT_S, self._wire.send, node, message)
 
     def reported(self, report: ExecutionReport) -> None:
         """Pass an execution report to the guard's portfolio, the monitors, and the nodes that requested the order."""

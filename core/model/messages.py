@@ -16,7 +16,7 @@ import numpy as np
 
 from core.model.books import BooksCheck
 from core.model.node_status import NodeStatus
-from core.model.records import CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
+from core.model.records import LIVE_TIMES, CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
 from core.model.toggles import Toggles, from_dict
 from core.model.trade_changes import ChangeCount
 from net.consensus.certificate import FIRST_RULES
@@ -259,7 +259,7 @@ def application(channel: Channel, kind: int, values: Any = None, *, request_id: 
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
-_CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord) if each.name != "tree")
+_CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord) if each.name not in ("tree", *LIVE_TIMES))
 
 
 def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
@@ -272,6 +272,8 @@ def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
         del values["market_ns"]
     if record.cpu_ms is None and record.run_queue_ms is None:
         del values["cpu_ms"], values["run_queue_ms"]
+    if record.bars_ms is not None:
+        values |= {name: getattr(record, name) for name in LIVE_TIMES}
     if record.own_spans:
         values["own_spans"] = [astuple(each) for each in record.own_spans]
     return values

@@ -90,6 +90,15 @@ class CycleRecord:
     """Part of `wall_ms` in which the cycle's thread was ready but no processor was free; None if not measured."""
     tree: SpanTree = field(default=SWARM_SPANS, repr=False)
     """The loop's spans, as of this cycle or later. A span beyond the end of the arrays took no time in this cycle."""
+    bars_ms: float | None = None
+    """Time from the close of a live bar to the cycle's start, on the exchange's clock; None if unknown."""
+    acknowledged_ms: float | None = None
+    """Time from that close until the gateway received the first acknowledgement of an order; None if none is known."""
+    exchange_ms: float | None = None
+    """Part of `acknowledged_ms` in which the gateway waited for the exchange's response."""
+
+
+LIVE_TIMES: Final = ("bars_ms", "acknowledged_ms", "exchange_ms")
 
 
 def program_cycle(

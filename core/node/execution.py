@@ -23,6 +23,7 @@ from core.model.records import OrderState
 from core.model.toggles import Toggles
 from core.model.trade_changes import VETOED
 from core.node.optimistic.single_round import SingleRound
+from core.node.order_latency import OrderLatency
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, ReportsSince, Wire
 from core.tracing.tracer import CycleTracer
@@ -111,6 +112,7 @@ class OrderFlow:
         self._last_report: Callable[[], int] | None = None
         self.reports_arrived = asyncio.Event()
         """Set when the response to `request_reports` arrives, or the gateway is lost."""
+        self.latency: OrderLatency | None = None
 
     def turn_to(self, gateway_id: int, generation: int) -> None:
         """Switch to a newly appointed gateway process, and fail all waits for the previous process."""
@@ -262,6 +264,8 @@ class OrderFlow:
             self._advance(Journaled.decode(message.body).ids, _JOURNALED)
         elif message.kind == OrderKind.PLACED:
             placed = Placed.decode(message.body)
+            if placed.first is not None and self.latency is not None:
+                self.latency.acknowledged(placed.first)
             self._advance(placed.ids, _PLACED)
             # An order with an unknown outcome can stay so for long, and must not hold up other instruments.
             self._advance(placed.in_doubt, _CLOSED, is_confirmed=False)

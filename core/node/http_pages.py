@@ -9,6 +9,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import asdict
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,7 @@ import msgspec
 
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
+from core.node.order_latency import OrderLatency
 from net.bounded import KIB, read_text
 from net.transport.endpoint import Endpoint
 from net.transport.http import HttpAnswer, HttpRequest
@@ -54,6 +56,7 @@ class ControlPages:
         self._events = events
         self.unanswered: Callable[[], int] = lambda: 0
         """Returns the number of plain HTTP requests that got no response."""
+        self.latency: OrderLatency | None = None
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
         if not hmac.compare_digest(request.authorization.encode("latin-1", "replace"), self._wanted):
@@ -79,6 +82,9 @@ class ControlPages:
         metrics.add("tradetui_decisions_total", "counter", "Decisions committed.", report.decisions_total)
         metrics.add("tradetui_decisions_denied_total", "counter", "Decisions denied.", report.denied_total)
         metrics.add("tradetui_equity", "gauge", "Equity, quote currency.", report.equity)
+        if self.latency is not None:
+            text = "Time from the close of a bar to the exchange's first acknowledgement of an order."
+            metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.counts, self.latency.total_ms)
         replica = report.status.replica
         if replica is not None:
             metrics.add("tradetui_commit_index", "gauge", "Highest committed entry.", replica.commit_index)
@@ -122,6 +128,12 @@ class _Metrics:
         lines = self._samples.setdefault(name, [f"# HELP {name} {text}", f"# TYPE {name} {kind}"])
         quoted = ",".join(f'{label}="{_escaped(content)}"' for label, content in labels.items())
         lines.append(f"{name}{{{quoted}}} {value}" if quoted else f"{name} {value}")
+
+    def add_histogram(self, name: str, text: str, counts: dict[float, int], total_ms: float) -> None:
+        """Add a histogram in seconds. `counts` are cumulative, keyed by their upper bounds in ms."""
+        lines = self._samples[name] = [f"# HELP {name} {text}", f"# TYPE {name} histogram"]
+        lines += [f'{name}_bucket{{le="{ms / 1e3 if ms < inf else "+Inf"}"}} {count}' for ms, count in counts.items()]
+        lines += [f"{name}_sum {total_ms / 1e3}", f"{name}_count {counts[inf]}"]
 
     def text(self) -> str:
         return "".join("\n".join(lines) + "\n" for lines in self._samples.values())

@@ -25,7 +25,7 @@ from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
 from core.model.messages import Control, application
 from core.model.records import CycleRecord, Fault, Severity
-from core.model.rules import RULES_OF_LOGGED_CUTS
+from core.model.rules import RULES_OF_LIVE_TIMES, RULES_OF_LOGGED_CUTS
 from core.node.accusations import Accusations
 from core.node.agreement import Agreement, recover_replica
 from core.node.chart import ChartHistory
@@ -46,6 +46,7 @@ from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.order_latency import OrderLatency
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
@@ -201,6 +202,8 @@ class Node(FormerNodeMethods):
             lambda reason: self._event(Severity.ERROR, f"the gateway refused orders: {reason}"),
             self._single_round,
         )
+        if isinstance(self._prices, LivePrices):
+            self._orders.latency = OrderLatency(self._prices.source.clock, self._telemetry.add_cycle)
         cycle = Cycle(
             self._node,
             self._settings,
@@ -339,6 +342,7 @@ class Node(FormerNodeMethods):
         )
         self._endpoint.http_answer = pages.answer
         self._http = PlainHttpServer(pages.answer)
+        pages.latency = self._orders.latency
         pages.unanswered = lambda: self._http.unanswered
 
     def _opinions_on(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void] | None:
@@ -372,7 +376,10 @@ class Node(FormerNodeMethods):
         own = self._tracer.last_own
         self._trace.cycles.append(CycleTrace(record.cycle, self._node, start_ns, end_ns, intervals, record.step, own))
         if not self._profiler.slowed(record):
-            self._telemetry.add_cycle(record)
+            if self._orders.latency is not None and self._state.rules >= RULES_OF_LIVE_TIMES:
+                self._orders.latency.add_cycle(record, start_ns)
+            else:
+                self._telemetry.add_cycle(record)
             self._chosen.add(record, self._trace.cycles[-1])
 
     async def start(self) -> None:
@@ -449,6 +456,8 @@ class Node(FormerNodeMethods):
         await asyncio.gather(*self._background, return_exceptions=True)
         await self._timekeeping.aclose()
         await self._service.close()
+        if self._orders.latency is not None:
+            self._orders.latency.release()
         await self._telemetry.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._http.close()

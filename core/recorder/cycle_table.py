@@ -17,7 +17,7 @@ import numpy as np
 
 from core.analysis.statistics import span_columns
 from core.model.loop import SPANS_MAX, SWARM_SPANS, Span, SpanTree
-from core.model.records import CycleRecord, OwnSpan
+from core.model.records import LIVE_TIMES, CycleRecord, OwnSpan
 from core.model.toggles import from_dict
 
 SCALARS = (
@@ -27,7 +27,8 @@ SCALARS = (
 )  # fmt: skip
 _PROGRAM_SCALARS: Final = ("cycle", "started_ns", "wall_ms", "untimed_ms")
 
-NULLABLE: Final = ("cpu_ms", "run_queue_ms")
+_PROGRAM_NULLABLE: Final = ("cpu_ms", "run_queue_ms")
+NULLABLE: Final = (*_PROGRAM_NULLABLE, *LIVE_TIMES)
 """Columns that are NULL for a cycle in which the value was not measured."""
 
 ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
@@ -43,7 +44,8 @@ def _prefixes(tree: SpanTree) -> Sequence[str]:
 def column_names(tree: SpanTree) -> list[str]:
     """Return the columns of the table `cycles` for a loop with these spans."""
     first = (*SCALARS, "toggles", "own_spans") if tree.is_swarm else (*_PROGRAM_SCALARS, "toggles")
-    return [*first, *(f"{prefix}_{array}" for array in ARRAYS for prefix in _prefixes(tree)), *NULLABLE]
+    last = NULLABLE if tree.is_swarm else _PROGRAM_NULLABLE
+    return [*first, *(f"{prefix}_{array}" for array in ARRAYS for prefix in _prefixes(tree)), *last]
 
 
 def column_type(column: str) -> str:
@@ -55,7 +57,7 @@ def column_type(column: str) -> str:
 def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
     """Return a 1-D array for each of `column_names`."""
     table: dict[str, Any] = {}
-    for name in (*(SCALARS if tree.is_swarm else _PROGRAM_SCALARS), *NULLABLE):
+    for name in (*SCALARS, *NULLABLE) if tree.is_swarm else (*_PROGRAM_SCALARS, *_PROGRAM_NULLABLE):
         kind = np.float64 if column_type(name) == "DOUBLE" else np.int64
         table[name] = np.array([getattr(record, name) for record in cycles], kind)  # None: NaN, stored as NULL
     table["toggles"] = np.array([json.dumps(record.toggles.as_dict()) for record in cycles], object)

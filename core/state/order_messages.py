@@ -123,6 +123,14 @@ class Journaled(OrderBody):
     ids: list[str]
 
 
+class Acknowledgement(msgspec.Struct, frozen=True):
+    """The times of the venue's first acknowledgement of an order of a live step."""
+
+    step: int
+    since_close_ms: float
+    round_trip_ms: float
+
+
 class Placed(OrderBody):
     """Tells the leader that the venue acknowledged the orders `ids`.
     The outcome of the orders `in_doubt` is unknown, and the leader must stop waiting for them."""
@@ -130,6 +138,7 @@ class Placed(OrderBody):
     kind = OrderKind.PLACED
     ids: list[str]
     in_doubt: list[str] = msgspec.field(default_factory=list)
+    first: Acknowledgement | None = None
 
 
 class Closed(OrderBody):

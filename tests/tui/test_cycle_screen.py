@@ -269,3 +269,16 @@ def test_the_labels_say_what_w_does_next_and_which_bars_the_scale_is_for():
         assert "W  slowest" in await press("left")
 
     on_screen(body, size=(80, 24))
+
+
+def test_a_live_timeline_runs_from_the_close_to_the_acknowledgement():
+    async def body(app, session, press):
+        session.advance(1)
+        for at, each in enumerate(list(session.cycles)):
+            session.cycles[at] = replace(each, bars_ms=2_000.0, acknowledged_ms=5_000.0, exchange_ms=1_000.0)
+        assert re.search(r"close to order +5.00 s +waiting for bars.*gateway.*exchange", await press())
+        assert app.screen.selection.window == (-2e9, 3e9)
+        assert "╷0 ms" in await press("plus", "left", "left", "left")
+        assert app.screen.selection.window == (-2e9, 0.5e9)
+
+    on_screen(body)

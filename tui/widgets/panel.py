@@ -31,7 +31,8 @@ from tui.view import View
 STYLES = (
     "plain", "muted", "strong", "accent", "good", "warning", "error", "own", "largest", "inside", "tick",
     "flame-even", "flame-odd", "rate", "rate-below", "time", "time-below", "loss", "key", "chosen", "alarm", "caution",
-    "cursor", "tab", *(f"{group}{form}" for group in Group for form in ("", "-label", "-past", "-past-label")),
+    "cursor", "tab", "exchange", "exchange-label",
+    *(f"{group}{form}" for group in Group for form in ("", "-label", "-past", "-past-label")),
 )  # fmt: skip
 
 

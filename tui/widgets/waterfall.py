@@ -10,6 +10,7 @@ from typing import ClassVar, Final, NamedTuple
 
 from textual import events
 
+from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES
 from core.analysis.stages import STAGES
 from core.analysis.statistics import span_table
@@ -21,6 +22,7 @@ from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
 from tui.widgets.cycle.causes import STYLE_CLASSES, cause_lane, packed, symbol
 from tui.widgets.cycle.selection import CycleSelection, ShownCycle
+from tui.widgets.order_path import path_bar, path_legend
 from tui.widgets.panel import EMPTY, Part, Row, fit, fold
 from tui.widgets.program.words import name_cell
 from tui.widgets.table import RowKey, Table
@@ -63,6 +65,7 @@ class Lane(NamedTuple):
     intervals: Intervals
     style: str
     path: Sequence[Segment] = ()
+    live: OrderPath | None = None
 
     @property
     def busy_ms(self) -> float:
@@ -120,6 +123,8 @@ class WaterfallPanel(TablePanel):
     def heading(self, view: View) -> str:
         shown, zoomed = self.selection.shown, self.selection.zoomed
         title = "Timeline" if shown is None or shown.trace else "Time per stage, without start times"
+        if shown is not None and shown.trace and shown.path:
+            title += " from the bar's close"
         return title if zoomed is None else f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
 
     def remark(self) -> str:
@@ -131,12 +136,15 @@ class WaterfallPanel(TablePanel):
             return []
         name = min(44, max(18, width // 4)) if view.snapshot.program is None else min(56, width // 3)
         self._axis_x, window = name + TIME_CELLS + 1, self.selection.window
-        room = max(8, width - self._axis_x)
+        room, zero_ns = max(8, width - self._axis_x), self.selection.whole[0]
+        ticks = axis((window[0] - zero_ns, window[1] - zero_ns), room)
         key = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None, window, width, height)
         if key != self._built_for:
             self._built_for = key
             self._build(shown, view.snapshot, room)
             self._legend = _legend(self._drawn.values(), width, lines_max=height // 4)
+            if (path := shown.path) is not None:
+                self._legend.insert(0, path_legend(path))
         lanes, height = self._lanes, height - len(self._legend)
         if not self.table.is_arranged:
             lanes = longest = _longest(lanes, height - 1)
@@ -152,7 +160,7 @@ class WaterfallPanel(TablePanel):
         columns: list[DrawnColumn[Lane]] = [
             DrawnColumn("name", lambda each: each.label.strip(), " " * name, label),
             figures("ms", lambda each: each.busy_ms, TIME_CELLS, duration, title="on path" if shown.trace else "time"),
-            drawn_only(f" {axis(window, room)}", lambda each: (Part(" "), *self._drawn[each.key])),
+            drawn_only(f" {ticks}", lambda each: (Part(" "), *self._drawn[each.key])),
         ]
         rows = table_rows(self.table, columns, lanes, height)
         self._hidden = len(self.all_rows()) - (len(rows) - 1)
@@ -166,6 +174,11 @@ class WaterfallPanel(TablePanel):
             self._lanes.append(Lane(key, label, [(each.start_ns, each.end_ns) for each in path], style, path))
             self._drawn[key] = cause_lane(path, others, window, room)
 
+        if (live := shown.path) is not None:
+            key, label = RowKey("path", "live"), f"close to {'order' if live.is_acknowledged else 'decision'}"
+            start_ms, end_ms = (ns / 1e6 + live.ends_ms[0] for ns in window)
+            self._lanes.append(Lane(key, label, [(0, round(live.ends_ms[-1] * 1e6))], "strong", live=live))
+            self._drawn[key] = path_bar(live, start_ms, end_ms, room)
         if (trace := shown.trace) is not None:
             add(RowKey("path", "shown"), "critical path", "strong", trace.path)
             if shown.usual is not None:
@@ -197,7 +210,7 @@ class WaterfallPanel(TablePanel):
 
 def path_rows(view: View, width: int, lane: Lane) -> list[Row]:
     """Return the details page of `lane`: its time on the critical path by cause, thread and place, longest first."""
-    times_ns = Counter[str]()
+    times_ns = Counter({name: round(ms * 1e6) for name, ms in lane.live.parts_ms.items()} if lane.live else {})
     for each in lane.path:
         names = (CAUSE_NAMES[each.cause], each.process.replace("-", " "), each.thread, each.where)
         times_ns[plain(" · ".join(filter(None, names)))] += each.end_ns - each.start_ns

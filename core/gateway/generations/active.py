@@ -66,7 +66,7 @@ class ActiveGateway:
             on_venue_state=on_venue_state,
             on_difference=lambda difference: feed.event(Severity.WARNING, f"reconciliation: {difference}"),
             on_error=lambda text: feed.event(Severity.ERROR, text),
-            on_answer=parts.trace.answered,
+            on_answer=lambda request, sent_ns, answer: self.desk.answered(request, sent_ns, answer),
             journal=journal,
             rules_source=parts.paper_rules,
         )

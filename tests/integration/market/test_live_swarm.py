@@ -79,6 +79,9 @@ def test_a_live_market_is_traded_on_prices_that_the_nodes_agree_on(
             await until(
                 lambda: [each.state for each in instruments_out(swarm.snapshot())] == ["halted"], 30, "GE halts"
             )
+            await until(lambda: any(each.acknowledged_ms for each in swarm.snapshot().cycles), 30, "an order is timed")
+            timed = next(each for each in swarm.snapshot().cycles if each.acknowledged_ms)
+            assert max(timed.bars_ms, timed.acknowledged_ms) < 180_000, "timed on the machine's clock"
             await swarm.rest()
             return swarm.session
 

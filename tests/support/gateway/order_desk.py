@@ -33,7 +33,7 @@ class DeskFeed(FakeFeed):
 class Desk:
     """A desk at a real gateway over a fake venue."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, quotes: Any = None) -> None:
         self.trace = OrderTrace()
         self.connector, self.feed, self.wire, self.guard = FakeConnector(), DeskFeed(), FakeWire(), make_guard()
         self.gateway: Gateway[Committed] = Gateway(
@@ -44,10 +44,10 @@ class Desk:
             on_report=lambda report: self.desk.reported(report),
             on_venue_state=lambda state, reason: None,
             on_difference=lambda difference: None,
-            on_answer=self.trace.answered,
+            on_answer=lambda *answer: self.desk.answered(*answer),
         )
         parts: tuple[Any, ...] = (self.gateway, self.guard, self.feed, self.wire)
-        self.desk = OrderDesk(*parts, replays=False, trace=self.trace, reports=self._reports)
+        self.desk = OrderDesk(*parts, replays=False, trace=self.trace, quotes=quotes, reports=self._reports)
 
     def _reports(self, since: int) -> Application:
         """Stand in for the signed reports: one byte for each."""
@@ -78,5 +78,5 @@ class Desk:
 PAYLOAD = payload_of((0, Side.BUY, 10, 5_000))
 
 
-def run(directory: Path, work: Callable[[Desk], Awaitable[None]]) -> None:
-    run_gateway(lambda: Desk(directory), work)
+def run(directory: Path, work: Callable[[Desk], Awaitable[None]], quotes: Any = None) -> None:
+    run_gateway(lambda: Desk(directory, quotes), work)

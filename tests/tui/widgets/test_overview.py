@@ -12,7 +12,7 @@ from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode
 from tui.widgets.overview.effect import EffectPanel
-from tui.widgets.overview.headline import headline, stacked_bar
+from tui.widgets.overview.headline import HeadlinePanel, headline, stacked_bar
 from tui.widgets.panel import row_cells
 from tui.widgets.throughput import ThroughputPanel
 
@@ -108,3 +108,31 @@ def test_the_total_of_rounds_survives_the_restart_of_a_leader():
     session.advance(2)
     nodes = tuple(replace(node, pid=1) for node in session.snapshot().nodes)
     assert view_of(session, builder, nodes=nodes).rounds.total == 240
+
+
+def live_headline(orders, acknowledged_ms):
+    """Return the path and the headline's text if every fourth cycle has these orders, and the others have none."""
+    session = FakeSession(cycles=40)
+    cycles = [replace(each, bars_ms=500.0, orders_sent=0) for each in session.cycles]
+    times = {"acknowledged_ms": acknowledged_ms, "exchange_ms": acknowledged_ms and 30.0}
+    cycles[::4] = [replace(each, orders_sent=orders, **times) for each in cycles[::4]]
+    view = view_of(session, cycles=tuple(cycles))
+    rows = HeadlinePanel().rows(view, 80, 4)
+    assert max(map(row_cells, rows)) <= 80
+    return view.path, text_of(*rows)
+
+
+@pytest.mark.parametrize("total_ms", [900.0, 520.0], ids=["one clock", "the gateway's clock lags"])
+def test_a_live_path_adds_up_to_the_median_of_the_steps_with_orders(total_ms):
+    path, text = live_headline(1, total_ms)
+    assert f"Bar close to order: {total_ms:.0f} ms. Slowest: waiting for bars." in text
+    assert "exchange 30 ms" in text
+    assert sum(map(abs, path.parts_ms.values())) == pytest.approx(total_ms)
+
+
+@pytest.mark.parametrize(("orders", "reason"), [(0, "no orders"), (1, "no acknowledgement known")])
+def test_a_live_path_without_an_acknowledgement_ends_at_the_decision(orders, reason):
+    _, text = live_headline(orders, None)
+    assert text.startswith("Bar close to decision")
+    assert reason in text
+    assert "exchange" not in text

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Final, NamedTuple
 
+from core.analysis.order_path import OrderPath, path_of
 from core.analysis.slow_cycles import record_of
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import TracedCycle
@@ -21,6 +22,10 @@ class ShownCycle(NamedTuple):
     trace: TracedCycle | None
     usual: TracedCycle | None
     """The usual cycle with which a slow one is compared."""
+
+    @property
+    def path(self) -> OrderPath | None:
+        return None if self.record is None else path_of(self.record)
 
 
 class CycleSelection:
@@ -108,20 +113,25 @@ class CycleSelection:
             self.select(self._ranked_last)
 
     @property
-    def _whole_ns(self) -> int:
-        shown = self.shown
-        return max(1, round(1e6 * max(shown.ms, shown.usual.ms if shown.usual else 0.0))) if shown else 1
+    def whole(self) -> tuple[int, int]:
+        """The time range without zoom, in ns from the cycle's start. On a live market it starts at the bar's close."""
+        if (shown := self.shown) is None:
+            return 0, 1
+        ends_ms = path.ends_ms if (path := shown.path) else (0.0,)
+        end_ms = max(shown.ms, shown.usual.ms if shown.usual else 0.0, ends_ms[-1] - ends_ms[0])
+        return -round(1e6 * ends_ms[0]), max(1, round(1e6 * end_ms))
 
     @property
     def window(self) -> tuple[int, int]:
         """The start and end of the visible time range, in ns from the cycle's start."""
-        return self.zoomed or (0, self._whole_ns)
+        return self.zoomed or self.whole
 
     def move_window(self, factor: float = 1.0, centre: float = 0.5) -> None:
         """Multiply the visible range by `factor` and centre it on `centre`, a fraction of the present range. This
         also selects the shown cycle."""
-        (start, end), whole = self.window, self._whole_ns
+        (start, end), (first, last) = self.window, self.whole
+        whole = last - first
         length = min(whole, max(WINDOW_NS_MIN, round((end - start) * factor)))
-        start = min(whole - length, max(0, round(start + (end - start) * centre - length / 2)))
+        start = min(last - length, max(first, round(start + (end - start) * centre - length / 2)))
         self.zoomed = (start, start + length) if length < 0.99 * whole else None
         self.is_selected = self.shown is not None

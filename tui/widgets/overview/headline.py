@@ -7,6 +7,7 @@ from typing import Final
 
 from core.analysis.advice import suggestion
 from core.analysis.before_after import LOOKS
+from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES, NO_TRACES, Tail, tail
 from core.analysis.stages import CONSENSUS, STAGES, Group
 from core.model.loop import UNTIMED
@@ -14,6 +15,7 @@ from core.runtime.plain_text import duration
 from tui.figures import percent, plain
 from tui.view import View
 from tui.widgets.chrome import Mode, trading_word
+from tui.widgets.order_path import path_bar, path_legend, segment
 from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
 from tui.widgets.program.run import outside_line
 from tui.widgets.program.words import label
@@ -29,6 +31,8 @@ class HeadlinePanel(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
+        if view.path is not None:
+            return [sentence, self._tail_line(view, width), *_path_rows(view.path, width)]
         bars = _bars(view, width) if height > 2 else ()
         return [sentence, self._tail_line(view, width), *bars, legend(LABEL_CELLS)]
 
@@ -72,18 +76,41 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         row = max(table.rows[1:], key=lambda row: row.exclusive_ms)
         name = "code outside the timed stages" if row.name == UNTIMED else label(plain(row.name), width - 36)
         share, step = row.exclusive_share, None
-    found = (Part("Slowest: ", "strong"), Part(name, "strong"), Part(f", {percent(share)} of the cycle.", "strong"))
+    found: Row = (
+        Part("Slowest: ", "strong"),
+        Part(name, "strong"),
+        Part(f", {percent(share)} of the cycle.", "strong"),
+    )
+    if view.path is not None:
+        found = _path_sentence(view.path, width)
     if step is not None and not (mode.read_only or mode.experimenting or view.is_experiment_elsewhere):
         key, purpose = key_part(step.key, f"app.press('{step.key}')"), step.purpose
     elif step is None and mode.may_export and not mode.replaying:
-        key, purpose = key_part("e", "app.export"), "profile its code"
+        key, purpose = key_part("e", "app.export"), "profile the leader" if view.path else "profile its code"
     else:
         return found
     action = (Part(" Next: press "), key, Part(f" to {purpose}."))
     # The followers run the user's strategy too, so a slow strategy shows here as well as in its own stage.
     is_judging = program is None and row.name == CONSENSUS.span and row.exclusive_ms > row.inclusive_ms / 2
-    reason = Part(" Mostly it waits for other nodes to judge." * is_judging)
-    return first_fitting(width, (*found, reason, *action), (*found, *action), found)
+    reason = Part(" Mostly it waits for other nodes to judge." * (is_judging and view.path is None))
+    return first_fitting(
+        width,
+        (*found, reason, *action),
+        (*found, *action),
+        (*found, *action[:2]) if view.path and step else found,
+        found,
+    )
+
+
+def _path_sentence(path: OrderPath, width: int) -> Row:
+    name = max(path.parts_ms, key=path.parts_ms.__getitem__).replace("bars", "waiting for bars")
+    end = "acknowledged " * (width >= 110) + "order" if path.is_acknowledged else "decision"
+    return (Part(f"Bar close to {end}: {duration(path.ends_ms[-1])}. Slowest: {name}.", "strong"),)
+
+
+def _path_rows(path: OrderPath, width: int) -> list[Row]:
+    bar, keys = path_bar(path, 0.0, path.ends_ms[-1] or 1.0, width), path_legend(path)
+    return [bar, first_fitting(width, (*keys, Part(" (median)", "muted")), keys)]
 
 
 def _bars(view: View, width: int) -> list[Row]:
@@ -118,10 +145,7 @@ def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = Fa
         total += share
         length = min(cells, round(total * cells)) - filled
         filled += length
-        style = f"{group}-past" if is_past else str(group)
-        name = f" {group}" if length >= len(group) + 2 else ""
-        if length:
-            parts += [Part(name, f"{style}-label"), Part("█" * (length - len(name) - 1) + "▉", style)]
+        parts += segment(length, f"{group}-past" if is_past else str(group), group)
     return parts
 
 

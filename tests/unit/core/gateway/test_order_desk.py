@@ -6,11 +6,12 @@ import asyncio
 import sqlite3
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from core.gateway.connector import ConnectorError, VenueUpdate
+from core.gateway.connector import ConnectorError, Refusal, VenueUpdate
 from core.gateway.journal import OrderJournal
 from core.model.messages import OrderKind
 from core.model.proposals import Side
@@ -19,6 +20,7 @@ from core.model.records import Severity
 from core.model.toggles import Serialization
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import LateOpinions, encode_decisions, encode_late_opinions
+from core.state.order_messages import Placed
 from net.consensus.membership import all_voters
 from net.consensus.payload_batch import PAYLOADS_MAX
 from net.messages import Committed, CommittedEntries, Mode
@@ -40,6 +42,26 @@ def test_a_decided_order_is_journalled_and_sent_once(tmp_path: Path) -> None:
         assert [each.client_order_id for each in desk.connector.placed] == values["ids"]
 
     run(tmp_path, work)
+
+
+@pytest.mark.parametrize(("is_live", "is_accepted"), [(True, True), (True, False), (False, True)])
+def test_only_the_first_acknowledgement_of_a_live_step_is_timed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_live: bool, is_accepted: bool
+) -> None:
+    monkeypatch.setattr("core.gateway.order_desk.RESPONSE_WAIT_S", 0.0)
+
+    async def work(desk: Desk) -> None:
+        desk.desk.execute(LEADER, desk.message(PAYLOAD), STEP)
+        ((name, answered),) = desk.connector.answers.items()
+        for _ in range(2):
+            answered(VenueUpdate(name, 7, 0, S.ACCEPTED, 0, (), "", 1) if is_accepted else Refusal(-2010, "no"))
+        await asyncio.sleep(0.01)
+        placed = [Placed.decode(each.body) for _, each in desk.wire.sent if each.kind == OrderKind.PLACED]
+        timed = [(each.ids, each.first.since_close_ms) for each in placed if each.first]
+        assert timed == [([], 60_000)] * (is_live and is_accepted)
+
+    quotes = SimpleNamespace(denials=lambda requests: {}, since_close_ms=lambda step: 60_000)
+    run(tmp_path, work, quotes if is_live else None)
 
 
 def test_the_leader_gets_the_outcome_of_an_order_that_another_node_asked_for_too(tmp_path: Path) -> None:
