@@ -39,7 +39,7 @@ WARM_UP_BARS: Final = 2
 """Number of bars, starting with that of a client's first order, that are excluded from the results."""
 MONITOR_FRAMES_MIN: Final = 8
 """Number of frames after which a monitor has finished starting."""
-FIRST_ORDER_TIMEOUT_S: Final = 90.0
+FIRST_ORDER_TIMEOUT_S: Final = 180.0
 STOP_TIMEOUT_S: Final = 20.0
 
 _HERE: Final = Path(__file__).parent
@@ -56,6 +56,9 @@ class Block:
     symbols: Sequence[str]
     keys_file: Path
     folder: Path
+    orders_address: str = ""
+    """A second port for a swarm's orders. tradetui counts its requests by port, and assumes Binance's rate limit until
+    the first response. On one port, checking the fees of 200 symbols would leave no budget to open the market."""
 
 
 @dataclass(slots=True)
@@ -82,7 +85,7 @@ def swarm_client(installation: Installation, *, monitor: bool = False) -> Client
             "strategy": _HERE / "rotation.py",
             "market": f"binance:{','.join(block.symbols)}",
             "market-address": f"http://{block.address}",
-            "venue-address": f"ws://{block.address}",
+            "venue-address": f"ws://{block.orders_address or block.address}",
             "venue-keys": block.keys_file,
         }
         return installation.command("tui.entry", "run", *(f"--{name}={value}" for name, value in flags.items()))
@@ -133,8 +136,10 @@ async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> Non
     with scratch() as folder:
         venue = open_venue(folder / "exchange", client.ed25519)
         address = host_port(venue.settings.host, await venue.start())
+        orders = await asyncio.get_running_loop().create_server(venue.server.accept, venue.settings.host, 0)
         try:
-            block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder)
+            second = host_port(venue.settings.host, orders.sockets[0].getsockname()[1])
+            block = Block(address, venue.exchange.scale.instruments, venue.settings.keys_file, folder, second)
             with (folder / "output").open("wb") as output:
                 process = await asyncio.create_subprocess_exec(
                     *client.command(block),
@@ -144,12 +149,13 @@ async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> Non
                     env=_client_environment(),
                 )
             try:
-                screen = client.monitor and Screen(Session(folder / "session"), installation=client.monitor)
+                screen = Screen(Session(folder / "session"), installation=client.monitor) if client.monitor else None
                 latencies_ms = await _watch(venue, process, bars, screen)
                 exited = process.returncode is not None
             finally:
                 await _stop(process)
         finally:
+            orders.close()
             await venue.stop()
         if exited or not latencies_ms:
             last = (folder / "output").read_text(encoding="utf-8", errors="replace").strip()[-600:]
