@@ -16,6 +16,7 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from core.market.intervals import INTERVALS, length_ms
+from core.market.live.deferred_quotes import DeferredQuotes
 from core.market.live.exchange_address import REST_ADDRESS as REST_ADDRESS
 from core.market.live.exchange_address import STREAM_ADDRESS as STREAM_ADDRESS
 from core.market.live.exchange_clock import ExchangeClock
@@ -25,6 +26,7 @@ from core.market.live.pause import Pause
 from core.market.live.public_client import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
 from core.market.live.public_client import TIMEOUT_S as TIMEOUT_S
 from core.market.live.public_client import PublicClient, StreamMessage
+from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import NewestLink, StreamLink, follow_renewed
 from core.market.live.responses import RESPONSE_BYTES_MAX, symbol_rules_of, time_ms_of
 from core.market.live.source import (
@@ -115,6 +117,7 @@ class BinanceMarket:
         self._scale = None if traded is None else UnitScale(traded)
         self._book_heard_s: dict[int, float] = {}
         self._has_heartbeats = False
+        self._quotes: DeferredQuotes | None = None
 
     async def close(self) -> None:
         await self._client.close()
@@ -223,9 +226,10 @@ class BinanceMarket:
         """See `MarketSource.follow_books`. One level is sent on every change, deeper books ten times per second."""
         assert self._scale is not None
         scale, first_quotes = self._scale, FirstQuotes(self._best_quotes, told)
+        quotes = self._quotes = DeferredQuotes(scale, told)
 
         def take(events: list[tuple[int, _Event]]) -> None:
-            now_s = time.monotonic()
+            now_s, delay_s = time.monotonic(), QUIET.left_s()
             for at, event in events:
                 heard()
                 first_quotes.streamed(at, is_quote=event.kline is None)
@@ -234,7 +238,7 @@ class BinanceMarket:
                 if event.bids is not None:
                     told(at, *scale.book(at, event.bids, event.asks))
                 elif event.bid is not None and event.ask is not None:
-                    told(at, *scale.book(at, [(event.bid, event.bid_quantity)], [(event.ask, event.ask_quantity)]))
+                    quotes.add(at, (event.bid, event.bid_quantity, event.ask, event.ask_quantity), delay_s)
 
         deep = next((depth for depth in _DEPTHS if depth >= levels), _DEPTHS[-1])
         # Books arrive only on changes; klines arrive every second and serve as a heartbeat.
@@ -243,7 +247,13 @@ class BinanceMarket:
         try:
             await self._follow(kinds, take, SILENCE_S)
         finally:
+            quotes.flush()
             await cancel_all(*requesting)
+
+    def update_book(self, instrument: int) -> None:
+        """Pass on the instrument's quotes that `follow_books` has put off."""
+        if self._quotes is not None:
+            self._quotes.catch_up(instrument)
 
     async def _best_quotes(self, instruments: Sequence[int]) -> dict[int, Book]:
         assert self._traded is not None

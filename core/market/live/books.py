@@ -43,6 +43,7 @@ class LiveBooks:
         """Call `event` with the reason whenever the stream is lost. The `listings` watch runs during `follow()`."""
         self.listings = listings
         self._silence_s: Callable[[int], float] | None = getattr(source, "book_silence_s", None)
+        self._update: Callable[[int], None] = getattr(source, "update_book", lambda instrument: None)
         self._changed_s = [time.monotonic()] * instruments
         self._source = source
         self._levels = levels
@@ -67,6 +68,7 @@ class LiveBooks:
 
     def book(self, instrument: int) -> Book:
         """Return the bids and asks, best first. Both are empty if the book is stale or the symbol is halted."""
+        self._update(instrument)
         return self._books[instrument] if self.is_usable(instrument) else NO_BOOK
 
     def middle(self, instrument: int) -> float | None:

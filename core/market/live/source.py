@@ -147,14 +147,14 @@ class UnitScale:
     """Converts an exchange's decimal prices and quantities to ticks and lots."""
 
     def __init__(self, traded: Instruments) -> None:
+        self.tick_sizes, self.lot_sizes = traded.tick_sizes, traded.lot_sizes
         self._ticks = [Decimal(str(tick)) for tick in traded.tick_sizes]
-        self._float_ticks = list(map(float, self._ticks))
         self._lots = [Decimal(str(lot)) for lot in traded.lot_sizes]
 
     def price(self, instrument: int, text: str | float) -> int:
         """Round a price to ticks. Raises ArithmeticError or ValueError if it is not a number or exceeds 64 bits."""
         # Almost every price is a whole number of ticks. Floating point finds that number exactly, and sooner.
-        near = float(text) / self._float_ticks[instrument] if type(text) is str else 0.0
+        near = float(text) / self.tick_sizes[instrument] if type(text) is str else 0.0
         if 1 <= near < _FLOAT_TICKS_MAX and abs(near - (whole := int(near + 0.5))) < 0.25:
             return whole
         ticks = Decimal(str(text)) / self._ticks[instrument]
