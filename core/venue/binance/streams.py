@@ -332,8 +332,8 @@ class MarketStreams:
             return
         self._last[stream] = (bids, asks)
         row = self._answers.book_ticker(stream.instrument, bids, asks)
-        short = {"b": "bidPrice", "B": "bidQty", "a": "askPrice", "A": "askQty"}
-        told = {"u": self._exchange.update_id, "s": row["symbol"]} | {name: row[full] for name, full in short.items()}
+        told = {"u": self._exchange.update_id, "s": row["symbol"], "b": row["bidPrice"], "B": row["bidQty"]}
+        told["a"], told["A"] = row["askPrice"], row["askQty"]
         # The gateway reads the time of a session's venue from `E`, which Binance does not send here.
         self._send(stream, told | {"E": now_ms} if self._market is None else told)
 
@@ -382,10 +382,11 @@ class MarketStreams:
         followers = self._followed.get(stream)
         if not followers:
             return
-        data = _json(told)
+        data, wrapped_name, wrapped = _json(told), "", b""
         for subscriber, name in followers.items():
-            combined = self._listeners[subscriber].combined
-            subscriber.send(b'{"stream":%b,"data":%b}' % (_json(name), data) if combined else data)
+            if name != wrapped_name:
+                wrapped_name, wrapped = name, b'{"stream":%b,"data":%b}' % (_json(name), data)
+            subscriber.send(wrapped if self._listeners[subscriber].combined else data)
 
 
 def _statistics(market: PublicMarket, at: int, stream: Stream, now_ms: int) -> dict[str, Any]:
@@ -432,7 +433,7 @@ _BEST: Final = {
 
 
 def _offset_ms(stream: Stream) -> int:
-    return zone_offset_ms(stream.zone or "0")
+    return zone_offset_ms(stream.zone) if stream.zone else 0
 
 
 def _request(data: bytes) -> dict[str, Any]:
