@@ -28,7 +28,7 @@ from core.market.live.public_client import TIMEOUT_S as TIMEOUT_S
 from core.market.live.public_client import PublicClient, StreamMessage
 from core.market.live.quiet_period import QUIET
 from core.market.live.renewal import NewestLink, StreamLink, follow_renewed
-from core.market.live.responses import RESPONSE_BYTES_MAX, symbol_rules_of, time_ms_of
+from core.market.live.responses import MALFORMED, RESPONSE_BYTES_MAX, symbol_rules_of, time_ms_of
 from core.market.live.source import (
     BarTeller,
     Book,
@@ -202,21 +202,27 @@ class BinanceMarket:
         assert self._scale is not None
         to_bar, closed_together = self._scale.bar, getattr(teller, "closed_together", None)
 
+        def close(opening_ms: int, bars: dict[int, Bar]) -> None:
+            if closed_together is not None:
+                closed_together(opening_ms, bars)
+                return
+            for instrument, bar in bars.items():
+                teller.closed(instrument, OpenedBar(opening_ms, bar))
+
         def take(events: list[tuple[int, _Event]]) -> None:
             steps: dict[int, dict[int, Bar]] = {}
-            for instrument, event in events:
-                if (kline := event.kline) is None or kline.is_closed is None:
-                    raise ValueError("the event holds no kline")
-                if kline.is_closed:
-                    bar = to_bar(instrument, (kline.open, kline.high, kline.low, kline.close), kline.volume)
-                    steps.setdefault(kline.opening_ms, {})[instrument] = bar
-                teller.heard()
-            for opening_ms in sorted(steps, key=time_ms_of):
-                if closed_together is not None:
-                    closed_together(time_ms_of(opening_ms), steps[opening_ms])
-                    continue
-                for instrument, bar in steps[opening_ms].items():
-                    teller.closed(instrument, OpenedBar(time_ms_of(opening_ms), bar))
+            try:
+                for instrument, event in events:
+                    if (kline := event.kline) is None or kline.is_closed is None:
+                        raise ValueError("the event holds no kline")
+                    if kline.is_closed:
+                        bar = to_bar(instrument, (kline.open, kline.high, kline.low, kline.close), kline.volume)
+                        bars = steps.get(kline.opening_ms) or steps.setdefault(time_ms_of(kline.opening_ms), {})
+                        bars[instrument] = bar
+                    teller.heard()
+            finally:  # The bars before a malformed one still count.
+                for opening_ms in sorted(steps):
+                    close(opening_ms, steps[opening_ms])
 
         # A symbol without trades has no event until its bar closes.
         step_s = length_ms(self._step) / 1e3
@@ -292,9 +298,15 @@ class BinanceMarket:
 
         async def read(link: StreamLink) -> NoReturn:
             def received(messages: list[StreamMessage]) -> None:
-                events = _decode_events(b"[%b]" % b",".join([each.data for each in messages]))
-                for sent_ms in filter(None, dict.fromkeys([each.sent_ms for each in events])):
-                    self.clock.heard(time_ms_of(sent_ms))
+                try:
+                    events = _decode_events(b"[%b]" % b",".join([each.data for each in messages]))
+                    times_ms = [time_ms_of(ms) for ms in dict.fromkeys([each.sent_ms for each in events]) if ms]
+                except (*MALFORMED, msgspec.DecodeError):
+                    for each in messages if len(messages) > 1 else ():  # up to the malformed one
+                        received([each])
+                    raise
+                for sent_ms in times_ms:
+                    self.clock.heard(sent_ms)
                 # Duplicate klines are harmless, but an old book must not overwrite a newer one.
                 fresh = [
                     (names[message.stream], event)

@@ -52,7 +52,7 @@ _INTERCEPTED: Final = "check the address, and whether the exchange is under main
 class StreamMessage(msgspec.Struct, gc=False):
     """A message of a combined stream. Its event is not decoded yet."""
 
-    stream: str = ""
+    stream: Any = None
     data: msgspec.Raw = msgspec.Raw(b"null")
 
 
@@ -234,12 +234,15 @@ class PublicClient:
                         await arrived.wait()
                 except TimeoutError:
                     raise SourceError(f"the exchange's stream sent no market data for {silence_s:g} s") from None
-                messages = list(map(_decode_message, texts))
+                messages: list[StreamMessage] = []
+                try:
+                    messages.extend(map(_decode_message, texts))
+                finally:  # The messages before a malformed one still count.
+                    take(wanted := [each for each in messages if each.stream in names])
                 texts.clear()
                 arrived.clear()
-                if wanted := [each for each in messages if each.stream in names]:
+                if wanted:
                     deadline_s = loop.time() + silence_s
-                    take(wanted)
                     if not link.ready.is_set():
                         link.ready.set()  # The URL subscribes to all streams at once.
                         self._budget.note_success()
