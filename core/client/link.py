@@ -27,6 +27,7 @@ from core.client.slow_cycles import SwarmTracer
 from core.market.live.quiet_period import QUIET
 from core.model.book_ladder import BookLadder
 from core.model.messages import Control, Telemetry, application
+from core.model.node_status import MarketStatus
 from core.model.orders.history import DeniedDecision, OrderHistory, denied_decisions
 from core.model.phase import RunState
 from core.model.price_chart import PriceChart
@@ -463,8 +464,15 @@ class SwarmLink:
                 if report.status.replica.leader == sender:  # a follower may lag behind a change
                     self._follow_toggles(LinkToggles.of(report.toggles))
                     if (market := report.status.market) is not None and market.step_ms > 0:
-                        # The timing matters only on a trading host, whose clock is probably the leader's.
-                        QUIET.follow(market.step_ms, lambda: time.time() * 1e3 - market.clock_skew_ms)
+                        self._follow_closes(market)
+
+    def _follow_closes(self, market: MarketStatus) -> None:
+        """Place the quiet period by the leader's clock. It matters only on a trading host, whose clock is similar."""
+        ahead_ms: float = market.clock_skew_ms
+        # The status omits a small skew and the network delay, which a cycle's times reveal.
+        if self._news.cycles and (last := self._news.cycles[-1]).bars_ms is not None:
+            ahead_ms = (last.started_ns - last.market_ns) / 1e6 - last.bars_ms
+        QUIET.follow(market.step_ms, lambda: time.time() * 1e3 - ahead_ms)
 
     def _follow_toggles(self, toggles: LinkToggles) -> None:
         if toggles != self._link_toggles and self._endpoint is not None:
