@@ -16,10 +16,16 @@ class OrderPath(NamedTuple):
     ends_ms: tuple[float, ...]
     """Time from the close to the end of each of `PARTS`. Without an acknowledgement, the last two are missing."""
     has_orders: bool
+    omitted_share: float = 0.0
+    """For a median, the share of the steps with orders that it omits because no acknowledgement came in time."""
 
     @property
     def is_acknowledged(self) -> bool:
         return len(self.ends_ms) == len(PARTS)
+
+    @property
+    def slowest(self) -> str:
+        return max(self.parts_ms, key=self.parts_ms.__getitem__)
 
     @property
     def parts_ms(self) -> dict[str, float]:
@@ -47,4 +53,6 @@ def median_path(cycles: Sequence[CycleRecord]) -> OrderPath | None:
     paths = [path for path in map(path_of, cycles) if path is not None]
     ends_ms = [path.ends_ms for path in paths if path.is_acknowledged] or [path.ends_ms for path in paths]
     medians_ms = tuple(map(median, zip(*ends_ms, strict=True)))
-    return OrderPath(medians_ms, any(path.has_orders for path in paths)) if paths else None
+    timed = [path.is_acknowledged for path in paths if path.has_orders]
+    omitted_share = timed.count(False) / len(timed) if any(timed) else 0.0
+    return OrderPath(medians_ms, bool(timed), omitted_share) if paths else None

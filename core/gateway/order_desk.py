@@ -88,7 +88,9 @@ class OrderDesk:
         self._held: deque[tuple[int, Execute, int, asyncio.TimerHandle]] = deque()
         """The requests that wait for their epoch to become known, oldest first: (sender, request, step, timeout)."""
         self._outcomes: list[tuple[int, str, OrderState]] = []
-        self._step = self._acknowledged_step = -1
+        self._step = -1
+        self._acknowledged: deque[int] = deque(maxlen=64)
+        """The latest steps with an acknowledged order. A slow step may be acknowledged after its successor."""
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
         """Build, sign and encode orders ahead of their commit. `values` is an unpacked `Prepare`. Nothing is sent."""
@@ -271,10 +273,11 @@ class OrderDesk:
     def answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
         """Trace the venue's response to an order, and report the times of a live step's first acknowledgement."""
         self._trace.answered(request, sent_ns, answer)
-        if self._quotes is None or request.step <= self._acknowledged_step:
+        if self._quotes is None or request.step in self._acknowledged:
             return
         if isinstance(answer, VenueUpdate) and answer.state is not OrderState.REJECTED:
-            self._acknowledged_step, trip_ms = request.step, (time.perf_counter_ns() - sent_ns) / 1e6
+            self._acknowledged.append(request.step)
+            trip_ms = (time.perf_counter_ns() - sent_ns) / 1e6
             first = Acknowledgement(request.step, max(trip_ms, self._quotes.since_close_ms(request.step)), trip_ms)
             # The message names no order, as the response is not journalled yet. The step's other orders go first.
             message = Placed([], first=first).message()

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from core.analysis.order_path import path_of
 from core.analysis.stages import Group
 from core.model.toggles import OPTIMISED, parse_toggles
 from tests.support.tui.fixtures import FakeSession
@@ -136,3 +138,20 @@ def test_a_live_path_without_an_acknowledgement_ends_at_the_decision(orders, rea
     assert text.startswith("Bar close to decision")
     assert reason in text
     assert "exchange" not in text
+
+
+@pytest.mark.parametrize(
+    ("exchange_ms", "timed_every", "ending"),
+    [
+        (1.0, 1, "Slowest: consensus. Next: press b"),
+        (900.0, 1, "Slowest: exchange.$"),
+        (1.0, 2, "Omits 50 ?% of steps: refused, or over 1 s.$"),
+    ],
+)
+def test_a_live_headline_suggests_only_what_shortens_the_path_and_names_omitted_steps(exchange_ms, timed_every, ending):
+    session = FakeSession(cycles=40)
+    cycles = [replace(each, bars_ms=1.0, orders_sent=1) for each in session.cycles]
+    for at in range(0, 40, timed_every):
+        total_ms = path_of(cycles[at]).ends_ms[-1] + exchange_ms
+        cycles[at] = replace(cycles[at], acknowledged_ms=total_ms, exchange_ms=exchange_ms)
+    assert re.search(ending, text_of(headline(view_of(session, cycles=tuple(cycles)), Mode(), 80)))

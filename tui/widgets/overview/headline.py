@@ -22,6 +22,8 @@ from tui.widgets.program.words import label
 from tui.widgets.waiting import overload_line
 
 LABEL_CELLS: Final = 19
+OMITTED_SHARE_MIN: Final = 0.05
+"""From this share of steps without a timely acknowledgement, the headline names them instead of the slowest part."""
 
 
 class HeadlinePanel(Panel):
@@ -69,7 +71,12 @@ def headline(view: View, mode: Mode, width: int) -> Row:
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     if program is None:
-        row = max((row for row in table.rows if row.name in STAGES), key=lambda row: row.inclusive_ms)
+        stages = [row for row in table.rows if row.name in STAGES]
+        if view.path is not None:
+            stages = [row for row in stages if STAGES[row.name].group == view.path.slowest]
+            if not stages or view.path.omitted_share >= OMITTED_SHARE_MIN:  # No key shortens the parts outside a cycle.
+                return _path_sentence(view.path, width)
+        row = max(stages, key=lambda row: row.inclusive_ms)
         name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
         step = suggestion(STAGES[row.name], view.snapshot)
     else:
@@ -103,14 +110,17 @@ def headline(view: View, mode: Mode, width: int) -> Row:
 
 
 def _path_sentence(path: OrderPath, width: int) -> Row:
-    name = max(path.parts_ms, key=path.parts_ms.__getitem__).replace("bars", "waiting for bars")
     end = "acknowledged " * (width >= 110) + "order" if path.is_acknowledged else "decision"
-    return (Part(f"Bar close to {end}: {duration(path.ends_ms[-1])}. Slowest: {name}.", "strong"),)
+    total = Part(f"Bar close to {end}: {duration(path.ends_ms[-1])}.", "strong")
+    if path.omitted_share >= OMITTED_SHARE_MIN:
+        return total, Part(f" Omits {percent(path.omitted_share)} of steps: refused, or over 1 s.", "warning")
+    return total, Part(f" Slowest: {path.slowest.replace('bars', 'waiting for bars')}.", "strong")
 
 
 def _path_rows(path: OrderPath, width: int) -> list[Row]:
     bar, keys = path_bar(path, 0.0, path.ends_ms[-1] or 1.0, width), path_legend(path)
-    return [bar, first_fitting(width, (*keys, Part(" (median)", "muted")), keys)]
+    notes = f" (median; {duration(path.ends_ms[-1])} from the bar's close)", " (median)", ""
+    return [bar, first_fitting(width, *((*keys, Part(note, "muted")) for note in notes))]
 
 
 def _bars(view: View, width: int) -> list[Row]:
