@@ -9,7 +9,6 @@ from collections.abc import Callable
 import numpy as np
 
 from core.market.live.bar_feed import BarFeed
-from core.market.live.binance import BinanceMarket
 from core.market.live.listing_watch import watch_listings
 from core.market.live.live_bars import LiveBars
 from core.market.live.live_market import LiveMarket
@@ -71,8 +70,8 @@ async def keep_market(session: Session) -> None:
     """Write every step of the live market, including those from before this process started, until cancelled."""
     market, pause = live_market(session), Pause(session.pause_file)
     source = source_for(market, pause)
-    if isinstance(source, BinanceMarket):
-        source.avoid_closes()
+    if avoid_closes := getattr(source, "avoid_closes", None):
+        avoid_closes()
     async with keeping_time(source):
         await _keep(session, market, source, pause)
 
