@@ -148,7 +148,15 @@ async def running_session(session: Session) -> AsyncIterator[RunningSwarm]:
 
 def running(pids: Iterable[int]) -> list[int]:
     """Those of the processes that have not ended. A killed one may still run: it ends when its write to disk does."""
-    return [pid for pid in pids if process_state(pid) not in (None, "Z")]
+    return [pid for pid in pids if process_state(pid) not in (None, "Z") or _thread_count(pid) > 1]
+
+
+def _thread_count(pid: int) -> int:
+    """A process shows as a zombie once its main thread has ended, but keeps its files and locks until all have."""
+    try:
+        return len(list(Path(f"/proc/{pid}/task").iterdir()))
+    except OSError:
+        return 0
 
 
 def process_state(pid: int) -> str | None:
