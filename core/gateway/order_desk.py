@@ -26,9 +26,10 @@ from core.model.orders import ExecutionReport, OrderRequest
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
-from core.state.order_messages import Acknowledgement, Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
+from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
+from core.tracing.order_latency import Acknowledgement
 from net.messages import Application, Committed, CommittedEntries
 from net.wire.codec import decode
 

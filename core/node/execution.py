@@ -23,9 +23,9 @@ from core.model.records import OrderState
 from core.model.toggles import Toggles
 from core.model.trade_changes import VETOED
 from core.node.optimistic.single_round import SingleRound
-from core.node.order_latency import OrderLatency
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, ReportsSince, Wire
+from core.tracing.order_latency import OrderLatency
 from core.tracing.tracer import CycleTracer
 from net.messages import Application, Committed, CommittedEntries
 from net.wire.codec import encode

@@ -17,7 +17,7 @@ import msgspec
 
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
-from core.node.order_latency import OrderLatency
+from core.tracing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
 from net.transport.endpoint import Endpoint
 from net.transport.http import HttpAnswer, HttpRequest

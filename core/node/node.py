@@ -46,7 +46,6 @@ from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
-from core.node.order_latency import OrderLatency
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
@@ -68,6 +67,7 @@ from core.strategy.trader import Trader
 from core.tracing.causes.chosen_cycles import ChosenCycles
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
+from core.tracing.order_latency import OrderLatency
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
 from net.messages import Application, Channel, ConsensusMessage, GossipDelta, GossipDigest, Message

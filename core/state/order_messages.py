@@ -12,6 +12,7 @@ import msgspec
 
 from core.model.messages import OrderKind
 from core.model.records import VenueState
+from core.tracing.order_latency import Acknowledgement
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
 
@@ -121,14 +122,6 @@ class Appointed(OrderBody):
 class Journaled(OrderBody):
     kind = OrderKind.JOURNALED
     ids: list[str]
-
-
-class Acknowledgement(msgspec.Struct, frozen=True):
-    """The times of the venue's first acknowledgement of an order of a live step."""
-
-    step: int
-    since_close_ms: float
-    round_trip_ms: float
 
 
 class Placed(OrderBody):
