@@ -10,14 +10,36 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import select
 import signal
 import socket
+import sys
 from pathlib import Path
 from typing import BinaryIO, Final, Self
 
 _SET_CHILD_SUBREAPER: Final = 36
 """Option of prctl(2) that makes this process the parent of its orphaned descendants."""
+_PIDFD_OPEN: Final = 434
+"""Number of the system call pidfd_open(2). Python builds for old C libraries, such as conda's, lack `os.pidfd_open`."""
 _NAME_BYTES_MAX: Final = 100
+
+
+def _pidfd_open(pid: int) -> int:
+    handle: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (_PIDFD_OPEN, pid, 0)))
+    if handle < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return handle
+
+
+def can_fork() -> bool:
+    """Return whether an event loop can wait for a forked process, which needs Linux 5.3 or later."""
+    if sys.platform != "linux" or not hasattr(select, "epoll"):
+        return False
+    try:
+        os.close(_pidfd_open(os.getpid()))
+    except OSError:
+        return False
+    return True
 
 
 class ForkedProcess:
@@ -30,7 +52,7 @@ class ForkedProcess:
         self.returncode: int | None = None
         self._stdin = stdin
         self._ended = asyncio.Event()
-        self._handle = os.pidfd_open(pid)
+        self._handle = _pidfd_open(pid)
         asyncio.get_running_loop().add_reader(self._handle, self._reap)
 
     def _reap(self) -> None:
@@ -71,7 +93,7 @@ class Forking:
         Returns a `Forking` in the supervisor, and later the process's name in each forked process. Returns None if the
         system lacks the Linux calls that this needs.
         """
-        if not hasattr(os, "pidfd_open") or ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
+        if not can_fork() or ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
             return None
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         pid = os.fork()

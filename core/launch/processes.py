@@ -14,7 +14,7 @@ from typing import NoReturn
 
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch import supervisor
-from core.launch.forking import Forking
+from core.launch.forking import Forking, can_fork
 from core.launch.process import run_supervised
 from core.runtime.kernel_compiling import KernelSwitch, all_compiled
 from core.runtime.module_command import KEY_VARIABLES
@@ -42,7 +42,7 @@ def run() -> NoReturn:
 
 def _may_fork() -> bool:
     # Only the gateway may see the venue's keys, but every forked process would inherit this environment.
-    return hasattr(os, "pidfd_open") and not os.environ.keys() & set(KEY_VARIABLES)
+    return can_fork() and not os.environ.keys() & set(KEY_VARIABLES)
 
 
 def preload() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -17,6 +16,7 @@ SUPERVISOR = """
 import asyncio, os, signal, sys
 from core.launch.forking import Forking
 
+vars(os).pop("pidfd_open", None)  # as in conda's Python
 supervisor = os.getpid()
 begun = Forking.begin()
 if isinstance(begun, str):
@@ -49,7 +49,7 @@ asyncio.run(work())
 """
 
 
-@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="processes are forked on Linux alone")
+@pytest.mark.skipif(sys.platform != "linux", reason="processes are forked on Linux alone")
 def test_forked_processes_live_and_end_as_others_do(tmp_path: Path) -> None:
     log = tmp_path / "log"
     command = [sys.executable, "-c", SUPERVISOR, str(log)]
