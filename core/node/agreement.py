@@ -213,6 +213,8 @@ def recover_replica(
             heartbeat_interval_s=0.1 * timer_scale(settings),
             election_timeout_min_s=timeout_s,
             election_timeout_max_s=2 * timeout_s,
+            progress_timeout_s=1.0 * timer_scale(settings),
+            progress_timeout_max_s=8.0 * timer_scale(settings),
             checkpoint_interval_entries=settings.checkpoint_interval_entries,
             fast_path=settings.fast_path,
             first_rules=settings.rules,

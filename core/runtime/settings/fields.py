@@ -124,7 +124,7 @@ class Settings(BaseSettings):
     """Maximum number of orders awaiting the venue's response when parallel orders are on."""
     election_timeout_ms: Annotated[float, Field(ge=50, le=60_000)] = 600.0
     """A leader that is silent for this long is replaced (randomised up to twice as long). Above the default, heartbeats
-    (0.1 s) and link timeouts (0.5 s) grow in proportion, which suits distant or busy hosts and saves CPU time."""
+    (0.1 s), link timeouts (0.5 s) and Byzantine commit timeouts (1 s) grow in proportion, for distant or busy hosts."""
     fast_path: bool = False
     """Commit Byzantine decisions in two message delays, with 4 or 5 nodes; limits are then checked after the vote."""
     checkpoint_interval_entries: Annotated[int, Field(ge=0, le=1_000_000)] = 4_096
