@@ -95,6 +95,12 @@ class Tap:
         for each in directions:
             await until(lambda each=each: self.last.get(each) == wanted, PATIENCE_S, f"{wanted} from and to {each}")
 
+    def all_use(self, toggles: Toggles) -> bool:
+        """Return whether every process has learnt of the toggles. The recorder does so only from the leader's push."""
+        wanted = CodecKind[toggles.serialization.name], toggles.stream_multiplexing, toggles.zero_rtt
+        settings = [endpoint.settings for endpoint in self.endpoints.values()]
+        return all((each.codec, each.multiplexing, each.zero_rtt) == wanted for each in settings)
+
     async def reconnect(self, dialler: int, acceptor: int) -> tuple[bool, bool]:
         """Drop a link, and return whether each end reports that the next one was resumed with 0-RTT."""
         ends = self.endpoints[dialler]._peers[acceptor], self.endpoints[acceptor]._peers[dialler]
@@ -158,6 +164,8 @@ def test_every_link_follows_s_x_and_z(tmp_path: Path, tap: Tap) -> None:
                 # Links that are never idle switch without a reconnect.
                 pushes = list(product((*NODES, GATEWAY_ID, STANDBY), tap.clients))
                 await tap.expect([*permutations(NODES, 2), *pushes], toggles)
+                # A client sends a standby only one message per connection, so it must switch before it reconnects.
+                await until(partial(tap.all_use, toggles), PATIENCE_S, "every process switches")
                 tap.last.clear()
                 resumed = await asyncio.gather(*(tap.reconnect(*each) for each in tap.dials()))
                 assert dict(zip(tap.dials(), resumed, strict=True)) == dict.fromkeys(
