@@ -13,9 +13,11 @@ from core.runtime.session import Session
 from core.state.entries import DecisionBatch, decode
 from net.messages import EntryKind
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import PATIENT, RunningSwarm, running_swarm, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
+
+FLAGS = {"toggles": "b,m=bft,p", "pace": "10/s", **PATIENT}
 
 
 def texts(swarm: RunningSwarm) -> list[str]:
@@ -27,7 +29,7 @@ def test_every_honest_node_keeps_proof_of_an_equivocation_and_the_monitor_names_
     culprit, honest = 2, [0, 1, 3]
 
     async def equivocate() -> Session:
-        async with running_swarm(tmp_path, toggles="b,m=bft,p", fault_equivocate_node=culprit, pace="10/s") as swarm:
+        async with running_swarm(tmp_path, fault_equivocate_node=culprit, **FLAGS) as swarm:
             await until(lambda: accused(swarm.snapshot()).get(culprit) == honest, 30, "all honest nodes accuse it")
             assert list(accused(swarm.snapshot())) == [culprit]
             assert any(text.startswith(f"node {culprit} equivocated: signed two") for text in texts(swarm))
@@ -58,7 +60,7 @@ def test_a_leader_that_proposes_beyond_the_limits_is_replaced_and_nothing_of_it_
     culprit = 0  # leads the first view
 
     async def propose_too_much() -> Session:
-        async with running_swarm(tmp_path, toggles="b,m=bft,p", fault_overlimit_node=culprit, pace="10/s") as swarm:
+        async with running_swarm(tmp_path, fault_overlimit_node=culprit, **FLAGS) as swarm:
             assert swarm.snapshot().leader != culprit
             misbehaved = "misbehaved: proposed DATA content"
             await until(lambda: any(misbehaved in text for text in texts(swarm)), 60, "who saw it says so")

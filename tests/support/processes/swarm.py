@@ -25,6 +25,12 @@ from core.state.signed_changes import TradingState
 BACK = ["d", "d", "d", *(key for key in reversed(FIELD_OF_KEY) if key != "d")]
 """Every toggle key again, the DTW kernel first: it must not stay at plain Python, where a cycle takes seconds."""
 
+PATIENT = {"election_timeout_ms": 4_000}
+"""Settings under which node 0 leads first and every node votes, even if the nodes start seconds apart.
+
+By default, a late leader is replaced. A node that alone gives up on it casts no vote until the leader next changes.
+"""
+
 
 async def until(condition: Callable[[], object], timeout_s: float, what: str) -> float:
     """Wait for `condition`; returns the seconds it took. Fails with `what` after `timeout_s`."""
