@@ -62,6 +62,7 @@ def write_minute_bars(file: Path, bars: int, instruments: int = 1, seed: int = 1
     prices: NDArray[np.float64] = np.round(100.0 * np.exp(moves.reshape(instruments, -1).cumsum(axis=1)), 2)
     columns = {"row": np.arange(instruments * bars), "open": prices[:, ::2].ravel(), "close": prices[:, 1::2].ravel()}
     with duckdb.connect() as connection:
+        connection.execute("SET enable_progress_bar = false")
         connection.register("walk", columns)
         connection.sql(
             f"SELECT TIMESTAMP '2015-01-01' + to_minutes(row % {bars}) AS time, 'S' || row // {bars} AS symbol, open,"
