@@ -13,8 +13,9 @@ $(if $(wildcard $(READY)),$(shell $(BIN)/python -I -c '$(RUNS_THIS)' 2>/dev/null
 BASELINE := tests/baseline.json
 BASELINE_RUN = $(BIN)/tradetui run --cycles 320 --toggles optimised --session
 SCRATCH := .compare
-# Most swarms are paced and need less than a core. Tests with the same `xdist_group` share a fixture, so they share a worker.
-SIDE_BY_SIDE := -n 3 --dist loadgroup
+# A swarm uses CPU time even while it waits, so a third one saves no time on two cores and causes timeouts.
+# Tests with the same `xdist_group` share a fixture, so they share a worker.
+SIDE_BY_SIDE := -n 2 --dist loadgroup
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
 COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
