@@ -57,8 +57,8 @@ class Block:
     keys_file: Path
     folder: Path
     orders_address: str = ""
-    """A second port for a swarm's orders. tradetui counts its requests by port, and assumes Binance's rate limit until
-    the first response. On one port, checking the fees of 200 symbols would leave no budget to open the market."""
+    """A second port for a swarm's orders. tradetui counts its requests by port. Release 0.3 requests each symbol's
+    order rules separately, so on one port, 200 symbols would leave it no budget to open the market."""
 
 
 @dataclass(slots=True)

@@ -103,7 +103,7 @@ class ExchangeLook:
 
     async def view(self) -> ExchangeView:
         """Fetch the order rules, prices and account. Raises ConnectorError, for example for an unknown symbol."""
-        rules = [await self._rules(symbol) for symbol in self._symbols]
+        rules = await self._rules(self._symbols)
         account = await self._client.ask("account.status", {"omitZeroBalances": True})
         prices = [await self._price(symbol) for symbol in self._symbols]
         info = await self._client.ask("exchangeInfo", {"symbol": self._symbols[0]}, is_signed=False)
@@ -121,13 +121,17 @@ class ExchangeLook:
                 balances,
             )
 
-    async def _rules(self, symbol: str) -> SymbolRules:
-        asked = {"symbol": symbol, "showPermissionSets": False}
+    async def _rules(self, symbols: Sequence[str]) -> list[SymbolRules]:
+        """Fetch the order rules in one request, which uses as much of the rate limit as a request for one symbol."""
+        asked = {"symbols": list(symbols), "showPermissionSets": False}
         reply = await self._client.reply("exchangeInfo", asked, is_signed=False)
         if reply.get("status") != 200:
-            raise ConnectorError(f"the venue reports that it does not trade {symbol} ({error_text(reply)})")
+            if half := len(symbols) // 2:  # The exchange does not say which symbol it rejects.
+                return await self._rules(symbols[:half]) + await self._rules(symbols[half:])
+            raise ConnectorError(f"the venue reports that it does not trade {symbols[0]} ({error_text(reply)})")
         with reading("exchangeInfo"):
-            return symbol_rules_of({row["symbol"]: row for row in reply["result"]["symbols"]}[symbol])
+            rows = {row["symbol"]: row for row in reply["result"]["symbols"]}
+            return [symbol_rules_of(rows[symbol]) for symbol in symbols]
 
     async def _price(self, symbol: str) -> Decimal:
         reply = await self._client.reply("avgPrice", {"symbol": symbol}, is_signed=False)

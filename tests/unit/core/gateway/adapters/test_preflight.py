@@ -13,7 +13,8 @@ import pytest
 from rich.console import Console
 
 from core.commands.doctor.venue import doctor_venue
-from core.gateway.adapters.preflight import settings_from
+from core.gateway.adapters.preflight import ExchangeLook, settings_from
+from core.gateway.connector import ConnectorError
 from core.launch.start import check_data, take_from_exchange
 from core.market.load import load_market
 from core.runtime.settings import ConfigError, load_settings
@@ -138,6 +139,26 @@ def test_an_empty_account_starts_nothing(tmp_path: Path, monkeypatch: pytest.Mon
         given = settings_at(exchange, tmp_path, monkeypatch)
         with pytest.raises(ConfigError, match="holds no USD and none of the traded instruments"):
             take_from_exchange(given, check_data(given), print)
+
+
+def test_the_rules_of_many_symbols_take_one_request(tmp_path, monkeypatch):
+    exchange, symbols = ScriptedExchange(), [f"S{i}" for i in range(200)]
+    exchange.balances |= dict.fromkeys(symbols, "0")
+    exchange.methods["exchangeInfo"] = lambda asked: exchange.exchange_info(
+        asked | {"symbols": sorted(asked.get("symbols", ()))}
+    )
+
+    async def view():
+        async with ExchangeLook(settings_at(exchange, tmp_path, monkeypatch), symbols) as look:
+            return await look.view()
+
+    with served(exchange):
+        assert [each.symbol for each in asyncio.run(view()).symbols] == symbols
+        assert exchange.count("exchangeInfo") == 2  # The second one reads the rate limits.
+        del exchange.balances["S137"]
+        with pytest.raises(ConnectorError, match="it does not trade S137 "):
+            asyncio.run(view())
+        assert exchange.count("exchangeInfo") < 20
 
 
 def test_a_missing_symbol_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
