@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from copy import copy
+from functools import cached_property
 from itertools import compress
 from operator import mul
 from pathlib import Path
@@ -184,9 +185,14 @@ class NodeResults(LogFollower):
             # An instrument whose first price came after this step was not bought yet.
             closes = [close or paid for close, paid in zip(step.closes, first, strict=False)]
             return float(buy_and_hold(first, closes)) if first else None
-        steps = self._data.layout.steps_per_lap
-        lap, now = buy_and_hold(self._closes_at(0), [self._closes_at(steps - 1), step.closes])
-        return float(step.number // steps * lap + now)
+        paid, lap_return = self._whole_lap
+        return float(step.number // self._data.layout.steps_per_lap * lap_return + buy_and_hold(paid, step.closes))
+
+    @cached_property
+    def _whole_lap(self) -> tuple[NDArray[np.float64], float]:
+        """A recording's first closes, and the buy-and-hold return of one pass. Every status report needs them."""
+        first = np.array(self._closes_at(0), np.float64)
+        return first, float(buy_and_hold(first, self._closes_at(self._data.layout.steps_per_lap - 1)))
 
     def _history(self, unsettled: list[float]) -> ProfitHistory | None:
         if not unsettled:
