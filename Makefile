@@ -17,7 +17,8 @@ SCRATCH := .compare
 # Tests with the same `xdist_group` share a fixture, so they share a worker.
 SIDE_BY_SIDE := -n 2 --dist loadgroup
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
-COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state
+COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state tests/unit/kernels \
+	tests/fuzz tests/unit/core/backtest tests/unit/core/strategy/test_trader_replay.py tests/unit/net/consensus/simplex
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
 .PHONY: run test check check-lint check-waiting check-computing lint kernels compare baseline bench docs screenshots \

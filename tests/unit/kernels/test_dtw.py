@@ -232,7 +232,6 @@ def test_other_instructions_compute_the_same(name: str, tmp_path: Path) -> None:
         env=os.environ | WAYS[name] | {"NUMBA_CACHE_DIR": str(tmp_path)},
         capture_output=True,
         text=True,
-        timeout=280,
         check=False,
         encoding="utf-8",
     )

@@ -63,7 +63,6 @@ def test_no_vector_of_the_tile_goes_to_memory_for_want_of_a_register(name: str, 
         env=os.environ | forced | {"NUMBA_CACHE_DIR": str(tmp_path)},
         capture_output=True,
         text=True,
-        timeout=280,
         check=False,
         encoding="utf-8",
     )
@@ -83,7 +82,7 @@ dtw_batch.library_distances_batch(rows, dtw_batch.pack_patterns(rows), 1, 2)
 print(*dtw_batch.block_distances.inspect_llvm().values())
 """
     environment = os.environ | {"NUMBA_CACHE_DIR": str(tmp_path)}
-    code = subprocess.check_output([sys.executable, "-c", script], env=environment, timeout=280, encoding="utf-8")
+    code = subprocess.check_output([sys.executable, "-c", script], env=environment, encoding="utf-8")
     assert "llvm.fmuladd" in code
     assert "@NRT_incref" not in code
 

@@ -68,7 +68,7 @@ np.testing.assert_allclose(found[True].confidence, found[False].confidence, rtol
 def run_simulated(code: str) -> None:
     environment = os.environ | {"NUMBA_ENABLE_CUDASIM": "1"}
     done = subprocess.run(
-        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, timeout=280, encoding="utf-8"
+        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, encoding="utf-8"
     )
     assert done.returncode == 0, done.stderr
 

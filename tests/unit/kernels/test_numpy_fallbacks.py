@@ -132,11 +132,11 @@ def test_only_the_thread_that_loads_sees_the_compiled_form_until_it_is_loaded(nu
     def call() -> None:
         seen["loading"], seen["another kernel"] = readiness.is_compiled("risk"), readiness.is_compiled("dtw_batch")
         inside.set()
-        assert go_on.wait(10)
+        assert go_on.wait(280)
 
     thread = threading.Thread(target=readiness.load, args=("risk", call))
     thread.start()
-    assert inside.wait(10)
+    assert inside.wait(280)
     seen["elsewhere"] = readiness.is_compiled("risk")
     go_on.set()
     thread.join(10)

@@ -29,7 +29,6 @@ def python(code: str, env: dict[str, str], where: Path = REPOSITORY) -> str:
         cwd=where,
         capture_output=True,
         text=True,
-        timeout=280,
         check=False,
         encoding="utf-8",
     )
@@ -121,7 +120,6 @@ def test_warming_leaves_nothing_to_compile_and_a_second_process_only_loads(home:
         cwd=REPOSITORY,
         capture_output=True,
         text=True,
-        timeout=200,
         check=True,
         encoding="utf-8",
     )
