@@ -19,12 +19,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median
 from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
 import pytest
 
+from core.analysis.drift import WINDOW_CYCLES
 from core.market.live.live_market import LiveMarket
 from core.market.live.market_file import NAME
 from core.report.node_book import replay_node
@@ -113,6 +115,7 @@ class Day:
     """The step at which each fault was injected; also `start` and `end`."""
     alerts: list[str]
     counters: dict[str, Any]
+    cycles_ms: list[float]
     klines: dict[tuple[str, int], list[float]] = field(default_factory=dict)
     """The exchange's bars, by symbol and end in nanoseconds."""
 
@@ -189,8 +192,9 @@ async def trade_through_the_day(folder: Path, patch: pytest.MonkeyPatch) -> Day:
                 texts = [json.loads(line)["text"] for line in alerts.read_text(encoding="utf-8").splitlines() if line]
                 waited_ms = max(cycle.run_queue_ms or 0.0 for cycle in swarm.client.cycles)
                 print(f"the leader waited up to {waited_ms:.0f} ms per cycle for a processor")
+                cycles_ms = [cycle.wall_ms for cycle in swarm.client.cycles]
                 await swarm.rest()
-        day = Day(swarm.session, market, steps, texts, await control())
+        day = Day(swarm.session, market, steps, texts, await control(), cycles_ms)
         await control(f"resume {DELISTED}")  # its history can be requested again
         await fetch_klines(day, address)
         assert set(proxied) == {address}, "only the exchange is reached through the proxy"
@@ -249,8 +253,15 @@ def order_findings(day: Day) -> list[str]:
     return found + [f"{each[0]} was filled at steps {fills(*each)}" for each in stopped if fills(*each)]
 
 
+def is_true_drift(alert: str, cycles_ms: list[float]) -> bool:
+    """A shared machine's speed varies by half, so an alert of drift is correct if the cycles had its two medians."""
+    found = re.search(r"drift: .* ([\d.]+) → ([\d.]+) ms", alert)
+    medians = {f"{median(cycles_ms[at : at + WINDOW_CYCLES]):.2f}" for at in range(len(cycles_ms))}
+    return found is not None and set(found.groups()) <= medians
+
+
 def alert_findings(day: Day) -> list[str]:
-    found, others = [], list(day.alerts)
+    found, others = [], [text for text in day.alerts if not is_true_drift(text, day.cycles_ms)]
     for situation in SITUATIONS:
         about = [text for text in others if re.search(situation.subject, text)]
         others = [text for text in others if text not in about]
