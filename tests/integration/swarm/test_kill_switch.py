@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from core.client.flatten import flatten, instruments_named, what_remains
+from core.gateway.placement import IN_DOUBT
 from core.model.records import OrderState
 from core.report.verify import verify
 from core.runtime.session import Session, SessionError
@@ -46,7 +47,13 @@ async def all_arrived(swarm: RunningSwarm, sent: int) -> int:
             told.orders_filled_total + told.orders_rejected_total
         )
 
-    await until(all_ended, 60, "every order is answered")
+    def none_in_flight() -> bool:
+        with closing(sqlite3.connect(swarm.session.directory / "gateway" / "orders.sqlite")) as journal:
+            states = journal.execute("SELECT DISTINCT state FROM orders").fetchall()
+        return not any(OrderState(state) in IN_DOUBT for (state,) in states)
+
+    # The monitor's total includes orders that expired in the queue, so a report from before the press can reach `sent`.
+    await until(lambda: all_ended() and none_in_flight(), 60, "every order is answered")
     return orders_at_venue(swarm.session)
 
 
