@@ -203,6 +203,10 @@ class WebSocketConnection(asyncio.Protocol):
             self._flush_due = True
             asyncio.get_running_loop().call_soon(self._flush)
 
+    def flush(self) -> None:
+        """Write the messages that `send` has buffered now, instead of in the event loop's next iteration."""
+        self._flush()
+
     def ping(self) -> None:
         """Send a ping. `last_heard_s` is updated when the pong arrives."""
         if self.is_open:

@@ -75,6 +75,9 @@ class VenueSocket:
             delay_s, world.exchange.handle, request, lambda response: respond({"id": request["id"]} | response)
         )
 
+    def flush(self) -> None:
+        """Do nothing, because `send` buffers nothing."""
+
     def ping(self) -> None:
         """Do nothing, because a simulated connection never looks silent."""
 

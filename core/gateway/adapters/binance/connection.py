@@ -163,6 +163,10 @@ class BinanceWire:
             self._timeout = asyncio.get_running_loop().call_later(timeout_s, self._time_out)
         connection.send(b'{"id":%d,%b' % (request_id, body))
 
+    def flush(self) -> None:
+        if self._connection is not None:
+            self._connection.flush()
+
     async def reply(self, body: bytes) -> Reply:
         future: Future[Reply] = asyncio.get_running_loop().create_future()
         self.send(body, lambda reply: None if future.done() else future.set_result(reply))

@@ -289,7 +289,9 @@ class BinanceConnector:
         self._client.send(body, lambda reply: answered(self._order_answer(reply, request)))
 
     def recall_unsent(self, reason: str) -> None:
-        """Do nothing, because `place` writes at once."""
+        """Write the orders buffered in this loop iteration, which count as sent, so that none follows the halt."""
+        if (wire := self._client.wire) is not None:
+            wire.flush()
 
     def advance(self, step: int) -> Future[int]:
         future: Future[int] = asyncio.get_running_loop().create_future()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import select
 import time
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
@@ -61,6 +62,21 @@ async def until(condition: Callable[[], object]) -> None:
 async def order(gateway: Gateway[Any], name: str = "tt-a", **terms: int) -> S:
     (outcome,) = await gateway.submit([request(name, **terms)], authority()).answered()
     return outcome.state
+
+
+def test_no_buffered_order_is_written_after_a_halt(tmp_path):
+    async def work(exchange, trader):
+        await trader.gateway.start()
+        await until(lambda: exchange.count("account.commission") == INSTRUMENTS)
+        sockets = [link.transport.get_extra_info("socket") for link in exchange.links]
+        submitted = trader.gateway.submit([request("tt-a")], authority())
+        trader.gateway.halt("a test")
+        # This blocks the event loop, so only what was written before the halt returned can arrive.
+        assert select.select(sockets, [], [], 5)[0]
+        await submitted.answered()
+        assert exchange.count("order.place") == trader.gateway.orders_sent == 1
+
+    trade(tmp_path, ScriptedExchange(), work)
 
 
 def test_three_thousand_symbols_do_not_keep_it_from_connecting(tmp_path: Path) -> None:
