@@ -209,7 +209,7 @@ class Connector(Protocol):
         """Request the cancellation of an order. `answered` is called as for `place`."""
 
     def recall_unsent(self, reason: str) -> None:
-        """Withdraw the orders that `place` has accepted but not yet written to the socket. The kill switch calls this.
+        """Withdraw, or write at once, the orders that `place` has not yet written. The kill switch calls this.
 
         No order is sent after this returns. Withdrawn orders fail with `NoAnswer`; orders already sent are unaffected.
         """
