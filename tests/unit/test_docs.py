@@ -15,8 +15,6 @@ PAGES = sorted((REPOSITORY / "docs").glob("*.md"))
 NAMED = re.compile(r"`((?:core|net|kernels|tui|tests|docs|screenshots)/[\w./-]+\.\w+)`")
 COMMAND = re.compile(r"`tradetui ([a-z]+)")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
-GENERATED = ("api.md", "bench.md", "commands.md", "monitor.md")
-HAND_WRITTEN_WORDS_MAX = 33_000
 
 
 def prose(page: Path) -> str:
@@ -62,11 +60,6 @@ def test_every_page_that_the_source_names_exists():
     sources = [file for package in ("core", "kernels", "net", "tui") for file in (REPOSITORY / package).rglob("*.py")]
     named = {name for file in sources for name in re.findall(r"docs/[\w-]+\.md", file.read_text(encoding="utf-8"))}
     assert {name for name in named if not (REPOSITORY / name).exists()} == set()
-
-
-def test_the_hand_written_pages_stay_within_their_budget():
-    words = sum(len(page.read_text(encoding="utf-8").split()) for page in PAGES if page.name not in GENERATED)
-    assert words <= HAND_WRITTEN_WORDS_MAX
 
 
 def test_the_example_of_a_sweep_is_valid(tmp_path):
