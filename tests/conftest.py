@@ -10,6 +10,7 @@ import shutil
 
 import pytest
 from hypothesis import HealthCheck, settings
+from textual.app import App
 
 # Before the first import from it, so that assertions in shared helpers show their values too.
 pytest.register_assert_rewrite("tests.support")
@@ -73,6 +74,21 @@ def _own_ports():
         if worker := os.environ.get("PYTEST_XDIST_WORKER"):
             first = 10_000 + 1_000 * (int(worker.removeprefix("gw")) % 10)
             patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(first, first + 1_000))
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _real_task_factory():
+    """Start apps under `App.run_test` with the task factory that Textual installs only in `App.run`."""
+    process_messages = App._process_messages
+
+    async def process_with_eager_tasks(app, *arguments, **options):
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        await process_messages(app, *arguments, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        if hasattr(asyncio, "eager_task_factory"):
+            patch.setattr(App, "_process_messages", process_with_eager_tasks)
         yield
 
 

@@ -47,7 +47,7 @@ from tui.panel_screen import PanelScreen
 from tui.screens import SCREENS, STYLESHEETS, MonitorScreen, ProfileScreen, modes_of
 from tui.session import Playback, Seekable
 from tui.suspend import stop_until_foreground
-from tui.textual_mends import INVALID, mend_textual
+from tui.textual_mends import INVALID, mend_textual, use_default_task_factory
 from tui.themes import CALM, THEMES, own_themes, remember, remembered
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
@@ -133,6 +133,9 @@ class MonitorApp(
         self._history = ViewHistory()
         self._page_filter = PageFilter()
         self.guide = Guide(self, export_directory, self._not_back)
+
+    def on_load(self) -> None:
+        use_default_task_factory()
 
     def on_mount(self) -> None:
         if self._theme_file is not None and self._may_export:

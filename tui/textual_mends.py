@@ -7,6 +7,7 @@ Private methods are patched on known versions only.
 
 from __future__ import annotations
 
+import asyncio
 import codecs
 import signal
 from functools import partial
@@ -141,6 +142,15 @@ def mend_textual() -> None:
         Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
         Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
         _outlive_the_terminal()
+
+
+def use_default_task_factory() -> None:
+    """Remove the eager task factory, which Textual installs from Python 3.12 on. Call this on the app's `Load` event.
+
+    With eager tasks, the first screen's widgets mount before that screen is on the stack, and uvloop cannot create any
+    task on Python 3.13. The swarm's client shares the loop, and is not written for eager tasks either.
+    """
+    asyncio.get_running_loop().set_task_factory(None)
 
 
 def leave_terminal() -> None:
