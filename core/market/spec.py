@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import lru_cache
 from operator import attrgetter
@@ -28,9 +28,9 @@ class Instruments:
 
     symbols: tuple[str, ...]
     """The index of a symbol here identifies its instrument in positions, orders and the log."""
-    tick_size: float
+    tick_size: float = field(compare=False)
     """This field and the following ones mean the same as in `MarketSpec`."""
-    lot_size: float
+    lot_size: float = field(compare=False)
     tick_sizes: tuple[float, ...] = ()
     lot_sizes: tuple[float, ...] = ()
     order_lots: tuple[int, ...] = ()
@@ -51,9 +51,10 @@ class MarketSpec:
     title: str
     """For example `us-stocks: 20 instruments, 1 day per step`."""
     instruments: tuple[Instrument, ...]
-    tick_size: float
+    # Comparisons use `tick_sizes` and `lot_sizes`: from Python 3.13 on, a NaN field makes equal dataclasses differ.
+    tick_size: float = field(compare=False)
     """Quote currency per tick if all instruments share a tick size; otherwise NaN, and `tick_sizes` applies."""
-    lot_size: float
+    lot_size: float = field(compare=False)
     """Units per lot if all instruments share a lot size; otherwise NaN, and `lot_sizes` applies."""
     steps_total: int
     """Number of rows in the recording, including those for the pattern library and the warm-up."""
