@@ -3,7 +3,7 @@
 numba's own cache checks only the file that holds a function, so it goes stale when an imported module changes, or when
 the same home directory is used on another processor. Therefore each combination of sources, compiler and processor has
 its own directory, shared by all installations of it (`kernels.compiled`). Loading from the cache executes code, so the
-directory must belong to this user alone.
+directory must belong to this user alone, and each process first removes damaged files (`kernels.checksums`).
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import fcntl
 import functools
 import hashlib
+import logging
 import os
 import platform
 import shutil
@@ -18,19 +19,23 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Final
 
 from platformdirs import user_cache_path
 
+from kernels.checksums import INDEX_SUFFIX, add_checksum, is_intact
 from kernels.numba_version import internals_known
 
 VARIABLE: Final = "NUMBA_CACHE_DIR"
 UNUSED_DAYS_MAX: Final = 7
 """Days without use after which the cache directory of another version of the kernels is removed."""
+DAMAGE_WARNING: Final = "the kernel cache had damaged files; they were removed, and their kernels are compiled again"
 
+_KERNEL_FOLDERS: Final = ("kernels", "kernels_*", "step_*")
+"""The folders of our kernels in the cache: the one of `KernelLocator`, and those that numba chooses without it."""
 _OURS: Final = "TRADETUI_NUMBA_CACHE_DIR"
 """Environment variable that tells child processes that this module, not the user, chose the cache directory."""
 
@@ -88,12 +93,85 @@ def mark_compiled(name: str) -> None:
 
 def is_compiled(name: str) -> bool:
     """Return whether any process has marked the current version of kernel `name` as compiled."""
+    remove_damaged()
     return _mark(name).exists()
 
 
 def _mark(name: str) -> Path:
     # The file name includes the key, because a directory that the user chose stays the same after a source edit.
     return use() / f"{state()}.{name}.compiled"
+
+
+def add_checksums() -> None:
+    """Append a checksum to each cache file that lacks one."""
+    for file in _files():
+        # A file without a checksum still works, and the next compilation tries again.
+        with suppress(OSError):
+            add_checksum(file)
+
+
+@functools.cache
+def remove_damaged() -> bool:
+    """Remove damaged files with a warning, so that numba compiles their kernels again. Return whether there were any.
+
+    Only the first call in a process reads the files.
+    """
+    damaged = [file for file in _files() if _is_damaged(file)]
+    if not damaged:
+        return False
+    log = logging.getLogger("tradetui")
+    try:
+        _remove(damaged)
+    except OSError as error:
+        log.warning("cannot remove damaged files from the kernel cache (%s); delete %s", error.strerror, use())
+    else:
+        log.warning(DAMAGE_WARNING)
+    return True
+
+
+def awaits_repair() -> bool:
+    """Return whether any process has removed damaged files since the last call of `mark_repaired`."""
+    return _damage_mark().exists()
+
+
+def mark_repaired() -> None:
+    """Record that the kernels of all removed files were compiled again."""
+    _damage_mark().unlink(missing_ok=True)
+
+
+def _damage_mark() -> Path:
+    return use() / f"{state()}.damaged"
+
+
+def _files() -> list[Path]:
+    directory = use()
+    # Our directory also caches the functions of users' strategies. The user's own may hold other programs' files.
+    is_ours = os.environ.get(VARIABLE) == os.environ.get(_OURS)
+    folders = ("*",) if is_ours else _KERNEL_FOLDERS
+    return [file for folder in folders for file in directory.glob(f"{folder}/*.nb[ic]")]
+
+
+def _is_damaged(file: Path) -> bool:
+    try:
+        return not is_intact(file)
+    except FileNotFoundError:
+        # Another process, starting at the same time, has already removed it.
+        return False
+    except OSError:
+        return True
+
+
+def _remove(damaged: Iterable[Path]) -> None:
+    # The marks go first: a node that trusted them would wait for the compiler instead of trading on numpy.
+    for mark in use().glob(_mark("*").name):
+        mark.unlink(missing_ok=True)
+    _damage_mark().touch()
+    for file in damaged:
+        if file.suffix == INDEX_SUFFIX:
+            # A new index numbers its data files from 1 again, and must not find those of other signatures.
+            for data_file in file.parent.glob(f"{file.stem}.*.nbc"):
+                data_file.unlink(missing_ok=True)
+        file.unlink(missing_ok=True)
 
 
 @contextmanager
@@ -127,9 +205,8 @@ def _processor() -> str:
     """Describe the processor's name and features, including environment overrides, without the slow load of LLVM."""
     forced = (os.environ.get(name, "") for name in ("NUMBA_CPU_NAME", "NUMBA_CPU_FEATURES"))
     words = [platform.machine(), platform.processor(), *forced]
-    information = Path("/proc/cpuinfo")
-    if information.exists():
-        first = information.read_text(encoding="utf-8").split("\n\n")[0].splitlines()
+    with suppress(OSError):  # Other systems lack the file, and a sandbox may forbid it.
+        first = Path("/proc/cpuinfo").read_text(encoding="utf-8").split("\n\n")[0].splitlines()
         words += [line for line in first if line.startswith(("model name", "flags", "Features", "CPU part"))]
     return "\n".join(words)
 

@@ -6,10 +6,12 @@ second installation would compile everything again.
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 from typing import Any, Final
 
 from numba import njit
+from numba.core import event
 
 from kernels import cache
 from kernels.numba_version import internals_known
@@ -23,6 +25,37 @@ Otherwise numba counts the references to each array in each call, atomically and
 """
 
 _HERE: Final = Path(__file__).resolve().parent
+
+
+class _ChecksumWriter(threading.local, event.Listener):
+    """Adds checksums to new cache files when a thread that has compiled releases numba's re-entrant compiler lock.
+
+    numba has no event for saving a file, but saves while it holds that lock. Its events are a public API.
+    """
+
+    _depth = 0
+    _has_compiled = False
+
+    def on_start(self, started: event.Event) -> None:
+        self._depth += 1
+        if started.kind == "numba:compile":
+            self._has_compiled = True
+
+    def on_end(self, ended: event.Event) -> None:
+        self._depth -= 1
+        if self._depth <= 0 and self._has_compiled:
+            self._has_compiled = False
+            cache.add_checksums()
+
+
+def _protect_cache() -> None:
+    cache.remove_damaged()
+    writer = _ChecksumWriter()
+    for kind in ("numba:compiler_lock", "numba:compile"):
+        event.register(kind, writer)  # type: ignore[no-untyped-call]
+
+
+_protect_cache()
 
 if internals_known():
     from numba.core.caching import Cache, CacheImpl, FunctionCache, UserProvidedCacheLocator

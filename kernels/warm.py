@@ -87,6 +87,7 @@ def compile_all(report: Callable[[str, int, int], None], kernels: tuple[Kernel, 
             seconds[kernel.name] = time.perf_counter() - started
             cache.mark_compiled(kernel.name)
             report(kernel.name, done, len(kernels))
+        cache.mark_repaired()
     return seconds
 
 

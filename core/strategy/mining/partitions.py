@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
+import logging
 import os
 import shutil
 import tempfile
 import time
 import warnings
+import zlib
 from contextlib import suppress
 from functools import lru_cache
 from importlib.metadata import version
@@ -30,7 +32,9 @@ from core.market.shipped import SHIPPED_MARKETS
 from core.market.sql import connect
 
 UNUSED_DAYS_MAX: Final = 7
-_FORMAT: Final = 6
+_FORMAT: Final = 7
+_CHECKSUM_FILE: Final = "checksum"
+_READ_BYTES: Final = 1 << 20
 
 
 def closes_of(source: str, digest: str = "", reading: str = "") -> NDArray[np.float64]:
@@ -62,17 +66,42 @@ def _partitions(source: str, reading: str, key: str) -> Partitions:
     with (root / f"{key}.lock").open("w", encoding="utf-8") as lock:
         # The first process on this machine creates the partitions while the others wait.
         fcntl.flock(lock, fcntl.LOCK_EX)
+        if folder.is_dir() and not _is_intact(folder):
+            logging.getLogger("tradetui").warning(
+                "the cached prices in %s are damaged; reading %s again", folder, source
+            )
+            shutil.rmtree(folder)
         if not folder.is_dir():
             _remove_unused(root)
             partial = Path(tempfile.mkdtemp(prefix=f"{key}.part-", dir=root))
             try:
                 _make(source, reading, partial)
+                (partial / _CHECKSUM_FILE).write_bytes(_checksum(partial))
                 partial.rename(folder)
             except BaseException:
                 shutil.rmtree(partial, ignore_errors=True)
                 raise
         os.utime(folder)
         return open_partitions(folder)
+
+
+def _is_intact(folder: Path) -> bool:
+    """Return whether the files match their checksum. Zeros left by a power cut would otherwise pass for prices."""
+    try:
+        return (folder / _CHECKSUM_FILE).read_bytes() == _checksum(folder)
+    except OSError:
+        return False
+
+
+def _checksum(folder: Path) -> bytes:
+    crc = 0
+    for file in sorted(folder.iterdir()):
+        if file.name == _CHECKSUM_FILE:
+            continue
+        with file.open("rb") as stream:
+            while block := stream.read(_READ_BYTES):
+                crc = zlib.crc32(block, crc)
+    return b"%08x" % crc
 
 
 def _make(source: str, reading: str, folder: Path) -> None:

@@ -13,6 +13,7 @@ from core.market.errors import MarketDataError
 from core.market.load import DATA_DIRECTORY, load_market
 from core.strategy.mining import partitions as mining_input
 from core.strategy.mining.partitions import closes_of, partitions_of
+from tests.support.file_damage import DAMAGES, damage
 from tests.support.market.large_panel import INSTRUMENTS, LIMITED, STEPS, write_panel
 
 
@@ -119,6 +120,21 @@ def test_another_recording_under_the_same_name_is_refused(tmp_path: Path) -> Non
     with pytest.raises(ValueError, match="differs from the recording that mining started with"):
         closes_of(source, digest)
     np.testing.assert_array_equal(closes_of(source), whole(source))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["closes.npy", "about.json"])
+@pytest.mark.parametrize("kind", DAMAGES)
+def test_damaged_partitions_are_built_again_with_one_warning(
+    tmp_path: Path, cache: Path, caplog: pytest.LogCaptureFixture, name: str, kind: str
+) -> None:
+    source = panel(tmp_path / "panel.csv", walk(2))
+    expected = np.array(closes_of(source))
+    damage(next(cache.rglob(name)), kind)
+    for _ in range(2):
+        mining_input._partitions.cache_clear()  # as in a new process
+        np.testing.assert_array_equal(closes_of(source), expected)
+    assert caplog.text.count("are damaged") == 1
 
 
 def run(code: str) -> subprocess.CompletedProcess[str]:
