@@ -18,7 +18,7 @@ from core.gateway.adapters.live_venue import give_leave
 from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.supervisor import last_line
-from core.launch.system_warnings import report_damaged_cache
+from core.launch.system_warnings import report_damaged_cache, report_small_datagrams
 from core.market.spec import Instruments
 from core.model.market_time import is_date, market_time, step_time_ns
 from core.model.phase import RunState
@@ -93,6 +93,7 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
         give_leave(session, settings, live)
     refuse_taken_ports(session, settings)
     report_damaged_cache(session)
+    report_small_datagrams(session)
     log_file = session.folder("log") / "supervisor.log"
     early = early_supervisor.take(session.directory, owned=owned)
     process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process

@@ -25,6 +25,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from net.identity import Identity, self_signed_certificate
 from net.transport.http import HTTP3_ALPN
+from net.transport.loopback import IPV4, IPV6
+from net.transport.loopback_probe import delivers_large_datagrams
 from net.transport.settings import UNEXPLAINED, TransportSettings
 from net.transport.udp import Address, is_loopback
 
@@ -227,9 +229,19 @@ def connection_options(settings: TransportSettings, address: Address, *, is_clie
         "is_client": is_client,
         "max_data": _MAX_DATA,
         "max_datagram_frame_size": _MAX_DATAGRAM_FRAME,
-        "max_datagram_size": settings.loopback_datagram_bytes if is_loopback(address) else settings.datagram_bytes,
+        "max_datagram_size": _datagram_bytes(settings, address),
         "max_stream_data": _MAX_STREAM_DATA,
     }
+
+
+def _datagram_bytes(settings: TransportSettings, address: Address) -> int:
+    if not is_loopback(address):
+        return settings.datagram_bytes
+    # One test per address family: it can block, and a sender can choose among millions of loopback addresses.
+    host = IPV6 if ":" in address[0] else IPV4
+    if delivers_large_datagrams(host):
+        return settings.loopback_datagram_bytes
+    return min(settings.loopback_datagram_bytes, settings.datagram_bytes)
 
 
 def dialler_options(peer: int) -> dict[str, Any]:

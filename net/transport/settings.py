@@ -64,7 +64,7 @@ class TransportSettings:
     """How long an acknowledgement waits to be included in a reply."""
     loopback_datagram_bytes: int = 4_096
     datagram_bytes: int = 1_200
-    """Maximum UDP payload size on paths other than loopback."""
+    """Maximum UDP payload size on paths other than loopback, and on a loopback that loses large datagrams."""
     congestion_control: str = "reno"
     """The congestion control algorithm: `reno` or `cubic`. qh3 always uses cubic."""
     socket_buffer_bytes: int = 4 << 20

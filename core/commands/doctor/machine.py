@@ -29,6 +29,8 @@ from kernels.dtw_batch import library_distances_batch, pack_patterns
 from kernels.instruction_sets import available
 from net.transport.fast_path import qh3_trouble
 from net.transport.loopback import family_of, loopback
+from net.transport.loopback_probe import delivers, fallback_warning
+from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, TransportSettings
 
 Check = Callable[[Settings], str]
 PACKAGES = ("textual", "numpy", "numba", "aioquic", "msgpack", "pycapnp", "pyinstrument", "duckdb", "uvloop")
@@ -84,7 +86,7 @@ def _cores(_: Settings) -> str:
 
 
 def _ports(settings: Settings) -> str:
-    """Bind as many UDP sockets as a swarm needs, and send a datagram between two of them."""
+    """Bind as many UDP sockets as a swarm needs, and send datagrams of the sizes that its links use."""
     host, sockets = loopback(), []
     try:
         for _ in range(settings.nodes + 2):
@@ -102,7 +104,19 @@ def _ports(settings: Settings) -> str:
     finally:
         for sock in sockets:
             sock.close()
-    return f"{settings.nodes + 2} UDP sockets on {host} were bound, and a test datagram arrived"
+    return f"{settings.nodes + 2} UDP sockets on {host} were bound, and {_largest_datagram(host)}"
+
+
+def _largest_datagram(host: str) -> str:
+    if delivers(host, LOOPBACK_DATAGRAM_BYTES_MAX):
+        return f"a datagram of {LOOPBACK_DATAGRAM_BYTES_MAX:,} bytes arrived"
+    fallback_bytes = TransportSettings().datagram_bytes
+    if not delivers(host, fallback_bytes):
+        raise DoctorError(
+            f"UDP on {host} loses datagrams of {fallback_bytes:,} bytes, which QUIC needs; check the firewall and the "
+            "MTU of the loopback interface"
+        )
+    return f"a datagram of {fallback_bytes:,} bytes arrived; {fallback_warning(host)}"
 
 
 def _data(settings: Settings) -> str:
