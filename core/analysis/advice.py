@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage, stage_times_ms
+from core.cores import usable_cores
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 
@@ -52,7 +52,7 @@ def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
 
 def crowding(snapshot: SwarmSnapshot) -> float:
     """Return the factor by which a swarm on this machine exceeds two nodes per core; 1 if it does not."""
-    return 1.0 if snapshot.hosts else max(1.0, len(snapshot.nodes) / (2 * max(2, os.cpu_count() or 2)))
+    return 1.0 if snapshot.hosts else max(1.0, len(snapshot.nodes) / (2 * max(2, usable_cores())))
 
 
 def overload_share(cycles: Sequence[CycleRecord], crowded: float = 1.0) -> float | None:

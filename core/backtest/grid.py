@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-import os
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, replace
 from decimal import Decimal, InvalidOperation
@@ -18,6 +17,7 @@ import psutil
 from core.backtest.engine import Backtester, Progress
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, time_text
+from core.cores import usable_cores
 from core.launch.sweep_run import RUNS_MAX
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import is_parameter
@@ -189,9 +189,8 @@ def _trials(
 
 def _processes_that_fit() -> int:
     """Return how many workers to start: one per core, or fewer if memory cannot hold a copy of the data for each."""
-    cores: Callable[[int], set[int]] | None = getattr(os, "sched_getaffinity", None)
     fit = int(psutil.virtual_memory().available // psutil.Process().memory_info().rss)
-    return max(1, min(len(cores(0)) if cores else os.cpu_count() or 1, fit))
+    return max(1, min(usable_cores(), fit))
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import platform
 from importlib import metadata
 from pathlib import Path
+
+from core.cores import usable_cores
 
 PACKAGES = ("tradetui", "textual", "numpy", "numba", "aioquic", "msgpack", "pycapnp", "pyinstrument")
 
@@ -15,7 +16,7 @@ def machine() -> dict[str, object]:
     return {
         "processor": described.get("model name") or platform.processor(),
         "processor_kind": _processor_kind(described),
-        "cores": os.cpu_count(),
+        "cores": usable_cores(),
         "python": platform.python_version(),
         "system": platform.platform(),
         "packages": {name: metadata.version(name) for name in PACKAGES},

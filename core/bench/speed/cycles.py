@@ -30,6 +30,7 @@ from core.bench.speed.installation import Installation, python_of
 from core.bench.swarm import START_TIMEOUT_S, cpu_by_process
 from core.bench.worker import ClusterError, running_worker
 from core.client.client import SwarmClient
+from core.cores import usable_cores
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
 from core.runtime.endpoints import transport_settings
@@ -228,7 +229,7 @@ async def bench_cycles(
     toggles: str,
 ) -> Rows:
     settings: dict[str, Any] = {"toggles": toggles} | ({"quic": "qh3"} if qh3 else {})
-    run.title, run.settings = f"{os.cpu_count()} cores", {**settings, "load": load}
+    run.title, run.settings = f"{usable_cores()} cores", {**settings, "load": load}
     sides: list[tuple[Installation, dict[str, str]]] = [(Installation(), {})]
     if against is not None:
         sides.append((Installation("other installation", python_of(against)), {}))

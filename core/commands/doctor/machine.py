@@ -17,6 +17,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.table import Table
 from rich.text import Text
 
+from core.cores import usable_cores
 from core.market.errors import MarketDataError
 from core.market.files.summary import unaffordable
 from core.market.load import load_market
@@ -77,10 +78,11 @@ def _links(settings: Settings) -> str:
 
 
 def _cores(_: Settings) -> str:
-    cores = os.cpu_count() or 1
+    cores = usable_cores()
     if cores < 2:
         raise DoctorError(
-            "this machine has only one core: node processes will compete for it, so timings will be unreliable"
+            "only one core is usable: node processes will compete for it, so timings will be unreliable; in a "
+            "container, raise its CPU limit"
         )
     return f"{cores}"
 

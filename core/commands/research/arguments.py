@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,6 +12,7 @@ from rich.console import Console
 from core.commands.arguments import ROUNDS_MIN, Commands, add_number
 from core.commands.session_argument import add_session_argument, named_session, running_session, session_directory
 from core.commands.settings_flags import add_settings_flags, settings_of
+from core.cores import usable_cores
 from core.model.toggles import ANY_FIELD_OF_KEY
 from core.runtime.consoles import print_error
 from core.runtime.output_file import add_json_flag
@@ -100,7 +100,7 @@ def _mine_flags(commands: Commands) -> None:
     add_number(mine, "--stride", 1, "number of market steps between the starts of candidate patterns")
     add_number(mine, "--iterations", 5, "maximum number of iterations when clustering price windows into patterns")
     add_number(mine, "--seed", 1, "random seed for shuffling returns in the significance test")
-    add_number(mine, "--processes", os.cpu_count() or 1, "number of processes that mine patterns in parallel")
+    add_number(mine, "--processes", usable_cores(), "number of processes that mine patterns in parallel")
     mine.add_argument(
         "--scheduler",
         metavar="ADDRESS",
@@ -209,7 +209,7 @@ def add_sim_command(commands: Commands) -> None:
     add_number(
         sim, "--events N", 2_000, "minimum number of events to simulate in each cluster; ignored by `--family gateways`"
     )
-    add_number(sim, "--jobs N", os.cpu_count() or 1, "worker processes", low=1)
+    add_number(sim, "--jobs N", usable_cores(), "worker processes", low=1)
     add_json_flag(sim)
     add_number(
         sim,

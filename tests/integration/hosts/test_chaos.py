@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
+from core.cores import usable_cores
 from tests.support.chaos.campaign import run_campaign
 from tests.support.chaos.run import Plan
 from tests.support.hosts.sandbox import why_unavailable
@@ -19,5 +19,5 @@ pytestmark = [pytest.mark.prove, pytest.mark.swarm]
 def test_no_order_is_doubled_lost_or_beyond_the_limits_and_trading_resumes(tmp_path: Path, mode: str) -> None:
     if reason := why_unavailable():
         pytest.skip(reason)
-    failures = run_campaign([Plan(seed, mode) for seed in range(1, 11)], tmp_path, jobs=os.cpu_count() or 1)
+    failures = run_campaign([Plan(seed, mode) for seed in range(1, 11)], tmp_path, jobs=usable_cores())
     assert not failures, "\n".join(failures)

@@ -75,7 +75,7 @@ def test_overload_is_judged_by_the_latest_cycles_wait_for_a_cpu(waited, computed
      (7, 8, 0.54, 1.68, True)],
 )  # fmt: skip
 def test_the_wait_behind_a_swarms_own_processes_is_no_overload(monkeypatch, nodes, cores, waited, ratio, is_overloaded):
-    monkeypatch.setattr("os.cpu_count", lambda: cores)
+    monkeypatch.setattr("core.analysis.advice.usable_cores", lambda: cores)
     snapshot = FakeSession(cycles=30).snapshot()
     cycles = [replace(r, run_queue_ms=waited * r.wall_ms, cpu_ms=waited / ratio * r.wall_ms) for r in snapshot.cycles]
     crowded = crowding(replace(snapshot, nodes=snapshot.nodes[:1] * nodes))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import replace
 from html.parser import HTMLParser
 from xml.etree import ElementTree
@@ -14,6 +13,7 @@ import pytest
 from core.analysis.bootstrap import median_interval, quotient_intervals
 from core.client.place import LocalPlace
 from core.commands.results.report import parse_days
+from core.cores import usable_cores
 from core.model.records import CoordinationSample
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, pressed
@@ -499,7 +499,7 @@ def test_the_json_holds_what_the_page_says(report):
     values = json.loads(json.dumps(to_dict(report)))
     assert len(values["ranking"]) == 30
     assert values["toggles"] == BASELINE.as_dict()
-    assert values["machine"]["cores"] == os.cpu_count()
+    assert values["machine"]["cores"] == usable_cores()
     assert values["optimisations"][0]["measured"]["captions"] == ["venue latency 3 ms (injected)"]
 
 
