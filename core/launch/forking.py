@@ -14,6 +14,7 @@ import select
 import signal
 import socket
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, Self
 
@@ -95,7 +96,10 @@ class Forking:
         """
         if not can_fork() or ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
             return None
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        try:
+            ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        except OSError:
+            return None
         pid = os.fork()
         if pid:
             theirs.close()
@@ -149,7 +153,9 @@ def _serve(channel: socket.socket) -> str:
                 os.dup2(file, number)
             for file in (*files, is_orphan, channel.detach()):
                 os.close(file)
-            Path("/proc/self/comm").write_bytes(name)  # as `top` and `ps` show it
+            # The name is only for `top` and `ps`, and /proc may be missing or read-only.
+            with suppress(OSError):
+                Path("/proc/self/comm").write_bytes(name)
             print(os.getpid(), flush=True)
             return name.decode()
         os.waitpid(between, 0)

@@ -106,14 +106,21 @@ def give_way() -> None:
 
     When it wakes, the process waits for an idle core or the scheduler's next tick (a few milliseconds), but keeps its
     share of CPU time. This is Linux's SCHED_BATCH (sched(7)), which needs no privilege and is inherited by threads and
-    child processes. On other systems the call does nothing.
+    child processes. Where the policy is missing or refused, the call does nothing; `tradetui doctor` reports that.
     """
+    request_batch_scheduling()
+
+
+def request_batch_scheduling() -> bool:
+    """Set the calling thread's scheduling policy to SCHED_BATCH, and return whether that worked."""
     if not hasattr(os, "SCHED_BATCH"):
-        return
+        return False
     try:
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    except PermissionError:
-        return  # a sandbox forbids the call; the process still works, but may preempt others
+    except OSError:
+        # Sandboxes differ in their error: gVisor returns EINVAL, and seccomp filters EPERM or ENOSYS.
+        return False
+    return True
 
 
 def processor_s(pid: int) -> float:

@@ -7,6 +7,7 @@ record the first use of each block: 92 instead of 161 µs for records of 2.4 kB.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import struct
@@ -34,6 +35,9 @@ MAX_RECORD_BYTES: Final = 64 * 1024 * 1024
 
 SECTOR_BYTES: Final = 512
 """The unit that a disk writes atomically."""
+
+_PREALLOCATION_REFUSED: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS, errno.EPERM)
+"""The errors with which a file system or a sandbox refuses `posix_fallocate`. A full disk is not among them."""
 
 _HEADER: Final = struct.Struct("<IIII")
 
@@ -369,7 +373,11 @@ class DurableLog:
         self._room = self._end + max(size, ROOM_BYTES)
         # Without `posix_fallocate` the file grows as it is written.
         if hasattr(os, "posix_fallocate"):
-            os.posix_fallocate(self._fd, self._end, self._room - self._end)
+            try:
+                os.posix_fallocate(self._fd, self._end, self._room - self._end)
+            except OSError as error:
+                if error.errno not in _PREALLOCATION_REFUSED:
+                    raise
 
     def _write_zeros(self) -> None:
         """Fill the next part of the preallocated space with zeros, one page per write. A single long write would make

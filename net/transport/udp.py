@@ -16,6 +16,7 @@ from types import MappingProxyType
 from typing import Any, Final, Protocol
 
 from net.transport.loopback import family_of, host_port
+from net.transport.socket_tuning import set_buffers
 
 Address = Any
 """An address as the socket module returns it: (host, port), or (host, port, flow, scope) for IPv6."""
@@ -60,8 +61,7 @@ class UdpSocket:
         self._socket = socket.socket(family_of(host), socket.SOCK_DGRAM)
         try:
             self._socket.setblocking(False)
-            for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
-                self._socket.setsockopt(socket.SOL_SOCKET, option, buffer_bytes)
+            set_buffers(self._socket, buffer_bytes)
             self._socket.bind((host, port))
         except OSError as error:
             self._socket.close()
@@ -93,7 +93,10 @@ class UdpSocket:
             datagrams.append((data, address))
             self.bytes_received += len(data)
             # Checking for more data costs a fifth as much as a read that finds nothing.
-            ioctl(file, FIONREAD, waiting)
+            try:
+                ioctl(file, FIONREAD, waiting)
+            except OSError:
+                continue  # Where the check is refused, the next read finds out.
             if not waiting[0]:
                 break
         self.datagrams_received += len(datagrams)

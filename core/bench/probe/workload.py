@@ -86,7 +86,10 @@ def main(style: str, spans: int, iterations: int, warm_up: int, cycles: int) -> 
         import_module("pyinstrument").Profiler().start()
     if not cycles:
         if hasattr(os, "sched_setaffinity"):  # Cores differ in speed. The probe's thread stays free to move.
-            os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+            try:
+                os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+            except OSError as error:
+                print(f"cannot pin the workload to a core ({error.strerror}), so timings vary more", file=sys.stderr)
         while os.write(1, b"\0\n") and sys.stdin.readline():
             for _ in range(warm_up):
                 run(spans, iterations)

@@ -17,6 +17,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.table import Table
 from rich.text import Text
 
+from core.commands.doctor.tuning import describe_tuning
 from core.cores import usable_cores
 from core.market.errors import MarketDataError
 from core.market.files.summary import unaffordable
@@ -217,6 +218,7 @@ CHECKS: tuple[tuple[str, Check], ...] = (
     ("links", _links),
     ("cores", _cores),
     ("ports", _ports),
+    ("tuning", lambda _: describe_tuning()),
     ("data", _data),
     ("clock", _clock),
     ("state folder", _state_directory),

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 import time
 from collections.abc import Callable
 from typing import Final, Protocol, cast
 
 from core.protocols.fix.message import FixError, FixMessage, FixParser, TagError
 from core.protocols.fix.session import Deliver, Disconnect, Effect, FixSession, LoggedOn, SendBytes
+from net.transport.socket_tuning import set_no_delay
 
 TICK_S: Final = 0.5
 WRITE_BUFFER_BYTES_MAX: Final = 24 << 20
@@ -63,7 +63,7 @@ class FixConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self._transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        set_no_delay(self._transport.get_extra_info("socket"))
         self._linked_s = self._clock_s()
         if self.session is not None:
             self._perform(self.session.connected(self._linked_s))

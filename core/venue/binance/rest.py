@@ -7,7 +7,6 @@ signature covers the query string followed directly by the body, both as sent bu
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, cast
@@ -21,6 +20,7 @@ from core.venue.binance.responses import as_json
 from core.venue.faults import Fate, FaultSource
 from core.venue.rejects import VenueReject
 from net.transport.http import origin_form
+from net.transport.socket_tuning import set_no_delay
 
 ROUTES: Final[Mapping[tuple[str, str], str]] = {
     ("GET", "ping"): "ping",
@@ -313,7 +313,7 @@ class HttpConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self._transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        set_no_delay(self._transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
         try:

@@ -6,10 +6,12 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from core.launch import processes
+from core.launch.forking import Forking
 from core.runtime.module_command import KEY_VARIABLE
 
 SUPERVISOR = """
@@ -87,3 +89,10 @@ print("went on")
 def test_a_stop_while_the_market_loads_ends_the_supervisor_afterwards(tmp_path):
     ended = subprocess.run([sys.executable, "-c", STOPPED_WHILE_LOADING, tmp_path], capture_output=True)
     assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, b"loaded\n")
+
+
+def test_forking_is_skipped_where_its_socket_type_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.launch.forking.can_fork", lambda: True)
+    monkeypatch.setattr("ctypes.CDLL", lambda _: Mock(prctl=lambda *_: 0))
+    monkeypatch.setattr("socket.socketpair", Mock(side_effect=OSError("Protocol not supported")))
+    assert Forking.begin() is None
