@@ -67,6 +67,8 @@ def _exit_at_once(codes: list[int]) -> None:
 
 
 def main() -> None:
+    if sys.platform == "win32":  # The imports that follow need `fcntl` and `termios`.
+        sys.exit("tradetui does not run on Windows: install WSL 2 with `wsl --install`, and install tradetui there.")
     words = sys.argv[1:]
     if words in (["--help"], ["-h"], ["help"]):
         with contextlib.suppress(OSError, ValueError, AttributeError):  # the full command reports a failed write

@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.specifiers import SpecifierSet
 
 from tests.support.installing import environment_on_our_dependencies, packages_of, run, uv
 from tests.support.paths import REPOSITORY
@@ -144,3 +147,48 @@ def test_wheel_and_source_archive_trade_outside_the_checkout(tmp_path):
     assert "5 cycles in" in said
     spans = json.loads((project / "run.json").read_text(encoding="utf-8"))["spans"]
     assert (spans["mine"]["count"], spans["mine/compare"]["count"]) == (5, 5)
+
+
+def _failed_installation(checkout: Path, environment: dict[str, str]) -> list[str]:
+    """Run the installer beside a working .venv, check that it fails and keeps that, and return its messages."""
+    shutil.copytree(REPOSITORY / ".ci", checkout / ".ci")
+    (checkout / ".venv").mkdir()
+    (checkout / ".venv/.ready").touch()
+    done = subprocess.run([checkout / ".ci/install"], env=environment, capture_output=True, encoding="utf-8")
+    assert done.returncode == 1
+    assert list(checkout.glob(".venv*/*")) == [checkout / ".venv/.ready"]
+    return done.stderr.splitlines()
+
+
+def _pretending(statement: str, folder: Path) -> dict[str, str]:
+    """Return variables under which Python first runs `statement`, and no installer can reach an index."""
+    (folder / "sitecustomize.py").write_text(f"import sys; {statement}", encoding="utf-8")
+    return os.environ | {"PYTHON": sys.executable, "PYTHONPATH": str(folder), "UV_OFFLINE": "1", "PIP_NO_INDEX": "1"}
+
+
+@pytest.mark.parametrize(("minor", "problem"), [(9, "too old"), (10, "too old"), (15, "no wheel for Python 3.15")])
+def test_make_and_pip_refuse_the_same_pythons(minor: int, problem: str, tmp_path: Path) -> None:
+    (sentence,) = _failed_installation(tmp_path, _pretending(f"sys.version_info = (3, {minor})", tmp_path))
+    assert problem in sentence
+    assert "make run PYTHON=" in sentence
+    project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    assert f"3.{minor}" not in SpecifierSet(project["requires-python"])
+
+
+def test_make_on_windows_recommends_wsl(tmp_path: Path) -> None:
+    (sentence,) = _failed_installation(tmp_path, _pretending("sys.platform = 'win32'", tmp_path))
+    assert "install WSL 2" in sentence
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("installer", ["uv", "pip"])
+def test_a_dependency_without_a_wheel_is_named_and_not_built(installer: str, tmp_path: Path) -> None:
+    archive = tmp_path / "index/native/native-1.0.tar.gz"
+    archive.parent.mkdir(parents=True)
+    archive.touch()
+    pin = f"native==1.0 ; sys_platform != 'win32' --hash=sha256:{'0' * 64}\n"
+    (tmp_path / "requirements.lock").write_text(pin, encoding="utf-8")
+    with serving(tmp_path / "index") as (address, asked):
+        _, sentence = _failed_installation(tmp_path, _environment(installer, address, tmp_path))
+    assert "no wheel of native" in sentence
+    assert f"/native/{archive.name}" not in asked

@@ -90,3 +90,23 @@ def test_a_supervisor_is_started_early_only_for_a_new_swarm(monkeypatch, words, 
     monkeypatch.setattr(sys, "argv", ["tradetui", *words.split()])
     entry.main()
     assert launched == expected
+
+
+ON_WINDOWS = """
+import sys
+sys.modules.update(dict.fromkeys(["fcntl", "termios", "resource", "pwd", "grp", "uvloop"]))
+import tui.entry
+from core.own_packages import main
+sys.platform = "win32"  # after the imports, or the standard library would look for Windows' own modules
+main()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", ["", "--version", "--help", "kill"])
+def test_on_windows_every_command_prints_one_sentence(words: str) -> None:
+    command = [sys.executable, "-c", ON_WINDOWS, *words.split()]
+    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, check=False, encoding="utf-8")
+    assert (done.returncode, done.stdout) == (1, "")
+    (sentence,) = done.stderr.splitlines()
+    assert "install WSL 2" in sentence
