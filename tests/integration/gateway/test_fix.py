@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -109,9 +110,11 @@ def test_a_venue_that_comes_back_is_found_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(find_spec("quickfix") is None, reason="QuickFIX is not installed here")
 @in_own_process
 def test_against_a_quickfix_acceptor(tmp_path: Path) -> None:
-    side = pytest.importorskip("tests.support.venue.quickfix_side", reason="QuickFIX is not installed here")
+    from tests.support.venue import quickfix_side as side
+
     with socket.socket() as free:
         free.bind((HOST, 0))
         port = free.getsockname()[1]

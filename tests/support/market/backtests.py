@@ -34,7 +34,7 @@ class Cross(Strategy):
 
 
 def day(row: int) -> str:
-    return str(FIRST_DAY + row)
+    return str(FIRST_DAY + np.timedelta64(row, "D"))
 
 
 def write_bars(path: Path, closes: Sequence[float], opens: Sequence[float] | None = None, symbol: str = "A") -> Path:

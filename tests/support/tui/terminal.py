@@ -12,6 +12,7 @@ import signal
 import struct
 import termios
 import time
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 
 import pyte
@@ -50,7 +51,9 @@ class Terminal:
         self.exit_code: int | None = None
         inherited = {name: value for name, value in os.environ.items() if name not in ("COLUMNS", "LINES")}
         environment = {**inherited, "TERM": "xterm-256color", "COLORTERM": "truecolor", **(env or {})}
-        self.pid, self._fd = pty.fork()
+        # Python 3.12 warns of a fork beside other threads, such as pytest-xdist's, but this child only calls exec.
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            self.pid, self._fd = pty.fork()
         if self.pid == 0:
             try:
                 fcntl.ioctl(0, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
@@ -64,7 +67,7 @@ class Terminal:
         start = time.perf_counter()
         if until is not None and until(self.text()):
             return 0.0
-        while (left := start + timeout - time.perf_counter()) > 0:
+        while self._fd >= 0 and (left := start + timeout - time.perf_counter()) > 0:
             if not select.select([self._fd], [], [], left)[0]:
                 break
             try:
@@ -84,6 +87,11 @@ class Terminal:
 
     def send(self, data: bytes) -> None:
         os.write(self._fd, data)
+
+    def hang_up(self) -> None:
+        """Close the terminal as closing its window does."""
+        os.close(self._fd)
+        self._fd = -1
 
     def click(self, column: int, row: int) -> None:
         """Left button, SGR coding; column and row count from 0 as in `text()`."""
@@ -124,8 +132,7 @@ class Terminal:
                 os.kill(self.pid, number)
             self.wait(grace)
         if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+            self.hang_up()
         return self.exit_code
 
     def __enter__(self) -> Terminal:

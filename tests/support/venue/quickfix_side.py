@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-quickfix = pytest.importorskip("quickfix", reason="quickfix-py has wheels for Linux on x86-64 only")
+quickfix = pytest.importorskip("quickfix", reason="quickfix-py has wheels for Linux up to Python 3.12 only")
 
 from core.protocols.fix.session import COMP_ID, logon_signature  # noqa: E402
 
