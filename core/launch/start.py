@@ -29,6 +29,7 @@ from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
+from core.runtime.session.attendance import Attendance
 from core.runtime.settings import ConfigError, Settings
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
@@ -94,6 +95,7 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     refuse_taken_ports(session, settings)
     report_damaged_cache(session)
     report_small_datagrams(session)
+    Attendance(session).waive()  # The session's previous run may have been a demonstration.
     log_file = session.folder("log") / "supervisor.log"
     early = early_supervisor.take(session.directory, owned=owned)
     process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process

@@ -138,6 +138,11 @@ class Leader:
     def leads(self) -> bool:
         return self._task is not None
 
+    @property
+    def captions(self) -> tuple[str, ...]:
+        """Conditions of the cycles that the settings do not show."""
+        return ()
+
     def start(self) -> None:
         """Start leading. An unexpected error in a cycle ends the process."""
         if self._task is None or self._task.done():

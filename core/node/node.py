@@ -38,7 +38,6 @@ from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.judge import Judge
-from core.node.leader import Leader
 from core.node.live_prices import LivePrices
 from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
@@ -51,6 +50,7 @@ from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
+from core.node.unattended import SlowingLeader
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
@@ -58,6 +58,7 @@ from core.runtime.hosts.service import MemberService
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, is_gateway
+from core.runtime.session.attendance import Attendance
 from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
 from core.state.deadlines import deadlines_of
@@ -218,17 +219,18 @@ class Node(FormerNodeMethods):
             self._single_round,
         )
         cycle.record_activity = self._trace.activity.append
-        self._leader = Leader(
-            self._settings,
-            self._state,
-            cycle,
-            self._orders,
-            self._agreement,
-            self._checkpoint,
-            self._event,
-            self._on_cycle,
-            self._prices,
-            self._single_round,
+        self._leader = SlowingLeader(
+            Attendance(self._session),
+            settings=self._settings,
+            state=self._state,
+            cycle=cycle,
+            orders=self._orders,
+            agreement=self._agreement,
+            checkpoint=self._checkpoint,
+            event=self._event,
+            on_cycle=self._on_cycle,
+            prices=self._prices,
+            single_round=self._single_round,
         )
 
     def _follow(self, accusations: Accusations) -> None:

@@ -187,7 +187,7 @@ class NodeReporter:
             cash=portfolio.cash * quantum,
             equity=portfolio.equity(marks) * quantum,
             events=events,
-            captions=self.kernels.captions + self.trader.captions + self.settings.captions(),
+            captions=self.kernels.captions + self.trader.captions + self.leader.captions + self.settings.captions(),
             market=spec.title,
             trading=str(self.state.trading),
             trading_reason=self.state.trading_reason,

@@ -29,6 +29,7 @@ from core.report.experiment_words import processor_words, progress_lines
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
 from core.runtime.session import Session, SessionError, machine
+from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
 
 FIRST_CYCLES = 30
@@ -77,8 +78,10 @@ async def run_experiments(
     loop, work = asyncio.get_running_loop(), asyncio.current_task()
     assert work is not None
     loop.add_signal_handler(signal.SIGTERM, work.cancel, signal.SIGTERM)
+    attending = contextlib.nullcontext() if session is None else Attendance(session).attending()
     try:
-        return await _run(settings, session, experiments, replicates_max, json_file, console)
+        with attending:
+            return await _run(settings, session, experiments, replicates_max, json_file, console)
     except asyncio.CancelledError as error:
         if error.args != (signal.SIGTERM,):
             raise

@@ -41,8 +41,11 @@ def add_watch_command(commands: Commands) -> None:
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
+    from core.runtime.session.attendance import Attendance
+
     session = running_session(arguments.session)
-    return asyncio.run(watch(session, arguments.window, arguments.looks, console))
+    with Attendance(session).attending():
+        return asyncio.run(watch(session, arguments.window, arguments.looks, console))
 
 
 async def watch(session: Session, window_cycles: int, looks: int, console: Console) -> int:
