@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import contextlib
 import signal
 from functools import partial
 from typing import Any
@@ -18,6 +19,7 @@ from textual.cache import LRUCache
 from textual.css.styles import RenderStyles
 from textual.css.stylesheet import Stylesheet
 from textual.dom import DOMNode
+from textual.drivers.web_driver import WebDriver
 from textual.geometry import Size
 from textual.screen import Screen
 from textual.widgets import OptionList
@@ -37,6 +39,7 @@ _parsed: LRUCache[Any, Any] = LRUCache(256)
 """Cache of parsed stylesheet rules, keyed by theme variables and CSS source."""
 _dismiss = Screen.dismiss
 _get_content_height = OptionList.get_content_height
+_write_to_page = WebDriver.write
 
 
 def _move_page_where_laid_out(self: OptionList, direction: Any) -> None:
@@ -118,6 +121,12 @@ def _outlive_the_terminal() -> None:
     linux_driver.WriterThread = Writer  # type: ignore[attr-defined]
 
 
+def _write_unless_server_is_gone(self: WebDriver, data: str) -> None:
+    """Discard a web page's output once its server is gone. Textual writes while it handles the error, and hangs."""
+    with contextlib.suppress(BrokenPipeError):
+        _write_to_page(self, data)
+
+
 def _replace_invalid_bytes() -> None:
     """Make Textual decode terminal input that is not UTF-8 as `INVALID` instead of raising UnicodeDecodeError.
 
@@ -135,6 +144,7 @@ def mend_textual() -> None:
     _replace_invalid_bytes()
     Screen.dismiss = _dismiss_once  # type: ignore[method-assign]
     OptionList.get_content_height = _get_content_height_of_some_width  # type: ignore[method-assign]
+    WebDriver.write = _write_unless_server_is_gone  # type: ignore[method-assign]
     if fast_path("textual"):
         OptionList._move_page = _move_page_where_laid_out  # type: ignore[method-assign]
         OptionList._update_lines = _update_lines_where_there_is_room  # type: ignore[method-assign]

@@ -6,14 +6,14 @@ from typing import Final
 
 from rich.console import Console
 
-from core.runtime.consoles import print_error
+from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import explained
 
 INVALID_INPUT: Final = (
     *("ConfigError", "IdentityError", "MarketDataError", "OSError"),
     *("PublishError", "RecordingError", "SessionError", "StrategyError"),
 )
-FAILED_RUN: Final = ("ClusterError", "DisagreementError")
+FAILED_RUN: Final = ("ClusterError", "DisagreementError", "MonitorCrashError")
 EXIT_CODES: Final = dict.fromkeys(FAILED_RUN, 1) | dict.fromkeys(INVALID_INPUT, 2)
 """Exit code by the name of an exception's class. Importing the classes would load numpy, DuckDB and QUIC."""
 
@@ -23,5 +23,7 @@ def report_failure(error: Exception, console: Console) -> int:
     for kind in type(error).__mro__:
         if kind.__name__ in EXIT_CODES:
             print_error(explained(error) if isinstance(error, OSError) else error, console)
+            for note in getattr(error, "__notes__", ()):
+                remarks(console).print(note, highlight=False, soft_wrap=True)
             return EXIT_CODES[kind.__name__]
     raise error

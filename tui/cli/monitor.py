@@ -48,6 +48,8 @@ class _Opening:
     is_tour: bool = False
     config: Path | None = None
     """The file that the settings screen writes; tradetui.toml by default."""
+    was_unattended: bool = False
+    """Whether the swarm is a demonstration that was slowed down until this monitor opened."""
     notice: str = ""
     """A warning for the event log."""
     watched: WatchedStrategy | None = None
@@ -87,7 +89,13 @@ def attach_elsewhere(place: RemotePlace, read_only: bool, console: Console) -> i
 
     keymap = own_keys()
     remarks(console).print(f"attaching to {place.name}", style="dim")
-    _, last = uvloop.run(_show(place, _Opening(keymap, read_only)))
+    try:
+        _, last = uvloop.run(_show(place, _Opening(keymap, read_only)))
+    except SessionError:  # The swarm was not reached, and the message explains why.
+        raise
+    except Exception as error:
+        error.add_note(f"this does not stop the swarm at {place.name}; `tradetui stop` on its machine does")
+        raise
     remarks(console).print(left_elsewhere(place.name, last), highlight=False)
     return 0
 
@@ -173,9 +181,7 @@ def _watched(arguments: argparse.Namespace) -> WatchedStrategy | None:
 
 def _open_monitor(arguments: argparse.Namespace, console: Console, watched: WatchedStrategy | None) -> int:
     console.print("opening the monitor", style="dim")  # Its libraries take seconds to load on a busy machine.
-    import uvloop
-
-    from core.runtime.session import active_sessions, stop_session
+    from core.runtime.session import active_sessions
 
     is_tour = arguments.command == "tour"
     is_attaching = arguments.command == "attach" or (
@@ -189,15 +195,35 @@ def _open_monitor(arguments: argparse.Namespace, console: Console, watched: Watc
         session, opening = _new_swarm(arguments, console)
     opening.is_tour, opening.watched, opening.config = is_tour, watched, None if is_attaching else arguments.config
     try:
-        stop, _ = uvloop.run(_show(session, opening))
-    except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
-        stop = opening.owns_swarm
-    if stop and not opening.read_only:
-        console.print("stopping the swarm", style="dim")
-        asyncio.run(stop_session(session))
-    else:
-        console.print(way_back(session), highlight=False)
+        _attend(session, opening, console)
+    except Exception as error:
+        error.add_note(way_back(session))
+        raise
     return 0
+
+
+def _attend(session: Session, opening: _Opening, console: Console) -> None:
+    """Show the monitor, then stop the swarm or say that it keeps running."""
+    import uvloop
+
+    from core.runtime.session import stop_session
+    from core.runtime.session.attendance import Attendance, runs_endlessly_at_full_speed
+
+    attendance = Attendance(session)
+    opening.was_unattended = attendance.is_unattended()
+    if opening.owns_swarm and runs_endlessly_at_full_speed(session.settings()):
+        attendance.require()
+    with attendance.attending():
+        try:
+            stop, _ = uvloop.run(_show(session, opening))
+        except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
+            stop = opening.owns_swarm
+        if stop and not opening.read_only:
+            console.print("stopping the swarm", style="dim")
+            asyncio.run(stop_session(session))
+            attendance.waive()
+        else:
+            console.print(way_back(session), highlight=False)
 
 
 def _existing_swarm(
@@ -256,16 +282,23 @@ def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
 def way_back(session: Session) -> str:
     """Return the message to print after the monitor closes: whether the swarm still runs, and how to get back to it."""
     from core.runtime.session import running_sessions
+    from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
 
     name, place = session.directory.name, shlex.quote(str(session.directory))
     if session.is_remote():
-        return f"closing the monitor does not stop {name}; `tradetui status {place}` shows whether it trades"
+        return (
+            f"closing the monitor does not stop {name}; `tradetui status {place}` shows whether it trades, "
+            f"`tradetui stop {place}` ends it"
+        )
     if session.running() is None:
         return f"{name} is no longer running; `tradetui attach {place}` starts it again"
+    state = f"trading continues in {name}"
+    if Attendance(session).is_required:
+        state += f", at {UNATTENDED_PACE} while no monitor is attached"
     newest = next(iter(running_sessions()), None)
     if newest is not None and newest.directory == session.directory:
-        return f"trading continues in {name}; `tradetui` shows it again, `tradetui stop` ends it"
-    return f"trading continues in {name}; `tradetui attach {place}` shows it again, `tradetui stop {place}` ends it"
+        return f"{state}; `tradetui` shows it again, `tradetui stop` ends it"
+    return f"{state}; `tradetui attach {place}` shows it again, `tradetui stop {place}` ends it"
 
 
 def _goes_on(session: Session) -> bool:
@@ -292,7 +325,8 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     from core.model.records import Severity
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
     from core.runtime.session import Session
-    from tui.cli.running import new_app, run_app
+    from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
+    from tui.cli.running import Ending, new_app, run_app
     from tui.keys import keys_file
 
     give_way()
@@ -315,6 +349,9 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
     app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
+    if opening.was_unattended:
+        text = f"It slowed down to {UNATTENDED_PACE} while no monitor was attached, and now runs at full speed again."
+        app.notify(text, title="the demonstration kept running", timeout=15)
     tune_garbage_collection(SCREENS, collect=False)
 
     def refuse(sentence: str) -> None:
@@ -324,10 +361,12 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     watching = [] if opening.watched is None else [opening.watched.follow(lambda: app.exit(True), refuse)]
     claiming = [] if client.read_only else [client.take_control_if_free()]
     try:
-        stop = await run_app(app, *watching, *claiming)
+        ending = await run_app(app, *watching, *claiming)
+        if ending is Ending.LEAVE and isinstance(place, Session) and not client.read_only:
+            Attendance(place).waive()
     finally:
         last = await _leave(app, client)
-    return stop, last
+    return ending is Ending.STOP, last
 
 
 async def _connect(place: Session | RemotePlace, opening: _Opening) -> SwarmClient:

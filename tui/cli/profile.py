@@ -65,7 +65,7 @@ async def _show(
     """Run the monitor. Return the last snapshot, and whether the user stopped the program."""
     from core.profiling.monitors.source import ProgramSource
     from core.runtime.process_care import SCREENS, give_way, tune_garbage_collection
-    from tui.cli.running import new_app, run_app
+    from tui.cli.running import Ending, new_app, run_app
     from tui.keys import keys_file
 
     give_way()
@@ -89,15 +89,21 @@ async def _show(
             app.exit(False)
 
         tune_garbage_collection(SCREENS)
-        stop = await run_app(app, close_if_empty()) and source.may_stop
-        for sentence in await app.settle():
-            print_error(sentence, console)
+        try:
+            ending = await run_app(app, close_if_empty())
+        finally:
+            for sentence in await app.settle():
+                print_error(sentence, console)
+        stop = ending is Ending.STOP and source.may_stop
         if stop:
             console.print("interrupting the program", style="dim")
             await source.stop_swarm()
         elif started_here and source.is_attached and source.may_control:
             await source.stop_swarm()  # This only detaches.
         return source.snapshot(), stop
+    except Exception as error:
+        error.add_note(_way_back(session))
+        raise
     finally:
         await source.close()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 from pathlib import Path
 
 from rich.console import Console
@@ -41,11 +42,12 @@ def _replay(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     from core.analysis.experiment_log import read_experiments
     from core.runtime.session import Session
-    from tui.cli.running import new_app
+    from tui.cli.running import new_app, run_app
     from tui.keys import own_keys
 
     if arguments.cycle is not None:
         client.seek_to_cycle(arguments.cycle)
     kept, _ = read_experiments(Session(file.parent).experiments_file)
-    new_app(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), experiments=kept).run()
+    app = new_app(client, clock_ns=lambda: client.now_ns, keymap=own_keys(), experiments=kept)
+    asyncio.run(run_app(app))
     return 0

@@ -1,16 +1,39 @@
-"""Creates and runs the monitor's app, for a swarm or a profiled program. Import it late: it loads Textual."""
+"""Creates and runs the monitor's app, for a swarm, a profiled program or a replay. Import it late: it loads Textual."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import select
 import signal
 from collections.abc import Coroutine
-from typing import Any
+from enum import Enum, auto
+from typing import Any, Final
 
 from core.client.source import CycleSource
 from core.runtime.session import sessions_root
 from tui.app import FRAME_S, MonitorApp
 from tui.textual_mends import leave_terminal
+
+TERMINAL_CHECK_INTERVAL_S: Final = 0.5
+_STDIN: Final = 0
+_STDOUT: Final = 1
+_STDERR: Final = 2
+
+
+class Ending(Enum):
+    """How a monitor ended."""
+
+    STOP = auto()
+    """The user chose to stop the swarm or program."""
+    LEAVE = auto()
+    """The user chose to leave it running."""
+    CLOSED = auto()
+    """A signal, or the loss of the terminal or web page, closed the monitor. The user made no choice."""
+
+
+class MonitorCrashError(RuntimeError):
+    """The monitor ended with an exception, whose traceback Textual has already printed."""
 
 
 def new_app(source: CycleSource, **options: Any) -> MonitorApp:
@@ -18,14 +41,50 @@ def new_app(source: CycleSource, **options: Any) -> MonitorApp:
     return MonitorApp(source, tick_s=FRAME_S, theme_file=sessions_root().parent / "theme", **options)
 
 
-async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> bool:
-    """Run the monitor, with the `background` coroutines until it exits. Return whether to stop the swarm or program."""
-    tasks = [asyncio.create_task(each) for each in background]
+async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> Ending:
+    """Run the monitor, with the `background` coroutines until it exits. Raises MonitorCrashError."""
+    tasks = [asyncio.create_task(each) for each in (*background, _close_when_terminal_is_gone(app))]
     for number in (signal.SIGHUP, signal.SIGTERM):  # These close only the monitor: trading continues.
-        asyncio.get_running_loop().add_signal_handler(number, app.exit, False)
+        asyncio.get_running_loop().add_signal_handler(number, _close, app)
     try:
-        return bool(await app.run_async())
+        wants_stop = await app.run_async()
     finally:
         leave_terminal()
+        if _is_terminal_gone():
+            _discard_terminal_output()
         for task in tasks:
             task.cancel()
+    if wants_stop is not None:
+        return Ending.STOP if wants_stop else Ending.LEAVE
+    if app.return_code:
+        raise MonitorCrashError("the monitor crashed; the traceback above shows where")
+    return Ending.CLOSED
+
+
+def _close(app: MonitorApp) -> None:
+    if app.return_code is None:  # A second `exit` would overwrite the user's choice.
+        app.exit()
+
+
+def _is_terminal_gone() -> bool:
+    """Return whether the terminal has hung up or, for a page of `tradetui serve`, the server's pipe has."""
+    if "TEXTUAL_DRIVER" not in os.environ:
+        return not os.isatty(_STDIN)
+    pipe = select.poll()
+    pipe.register(_STDIN, select.POLLIN)
+    return any(events & select.POLLHUP for _, events in pipe.poll(0))
+
+
+async def _close_when_terminal_is_gone(app: MonitorApp) -> None:
+    """Close the monitor after a hang-up without SIGHUP, as under su or sudo. Textual would keep reading for ever."""
+    while not (app.is_running and _is_terminal_gone()):
+        await asyncio.sleep(TERMINAL_CHECK_INTERVAL_S)
+    _close(app)
+
+
+def _discard_terminal_output() -> None:
+    """Redirect output from a lost terminal, so that a failed message cannot keep the command from cleaning up."""
+    with open(os.devnull, "wb") as nowhere:
+        for descriptor in (_STDOUT, _STDERR):
+            if os.path.sameopenfile(descriptor, _STDIN):
+                os.dup2(nowhere.fileno(), descriptor)

@@ -1,0 +1,143 @@
+"""Uses every monitor of an installed tradetui as a person would, in a pseudo-terminal outside the checkout."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+import aiohttp
+
+from tests.support.tui.terminal import Terminal
+
+TIMEOUT_S = 180
+"""A new installation compiles its kernels while it trades."""
+SWARM_SCREENS = ("2 compare", "3 swarm", "4 orders", "5 profile", "6 cycle", "1 monitor")
+PROGRAM_SCREENS = ("2 compare", "5 profile", "6 cycle", "1 monitor")
+CYCLES_SHOWN = r"[1-9][\d,]* (cycles so far|timed cycles)"
+BOT = """import time
+
+def signals():
+    return sum(range(50_000))
+
+def step():
+    signals()
+
+for _ in range(20_000):
+    step()
+    time.sleep(0.02)
+"""
+
+
+def use_every_monitor(tradetui: Path, folder: Path) -> None:
+    """Run `tradetui`, `serve`, `attach`, `replay`, `tour` and `profile` in the empty `folder`."""
+    with contextlib.chdir(folder):
+        try:
+            _trade(tradetui)
+            _serve(tradetui)
+            _attach(tradetui)
+            _replay(tradetui)
+            _tour(tradetui)
+            _profile(tradetui)
+        finally:
+            for session in folder.glob("home/sessions/*"):
+                subprocess.run([tradetui, "stop", session], capture_output=True, timeout=TIMEOUT_S)
+
+
+def _open(tradetui: Path, *words: str) -> Terminal:
+    return Terminal([str(tradetui), *words], env={"PYTHONPATH": "", "TRADETUI_HOME": str(Path("home").resolve())})
+
+
+def _expect(terminal: Terminal, pattern: str) -> None:
+    waited_s = terminal.pump(TIMEOUT_S, lambda text: bool(re.search(pattern, text)))
+    assert waited_s is not None, f"the screen never showed {pattern!r}:\n{terminal.text()}"
+
+
+def _press(terminal: Terminal, key: str, pattern: str) -> None:
+    terminal.send(key.encode())
+    _expect(terminal, pattern)
+
+
+def _visit(terminal: Terminal, screens: tuple[str, ...]) -> None:
+    for screen in screens:
+        _press(terminal, screen[0], re.escape(f"[{screen}]"))
+
+
+def _exit_with(terminal: Terminal, key: str) -> None:
+    terminal.send(key.encode())
+    assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
+    terminal.pump(0.1)
+    assert not re.search(rb"Traceback|\wWarning: ", terminal.recent_output), terminal.text()
+
+
+def _trade(tradetui: Path) -> None:
+    with _open(tradetui) as terminal:
+        _expect(terminal, CYCLES_SHOWN)
+        _press(terminal, "b", "batching +━━● on")
+        _press(terminal, "s", "serialization +━●─ Cap'n Proto")
+        _press(terminal, "m", "Consensus: Raft")
+        _press(terminal, "e", r"\[5 profile\]")
+        (profile,) = Path("profiles").glob("*/profile.html")
+        assert "pyinstrument" in profile.read_text(encoding="utf-8")
+        _visit(terminal, SWARM_SCREENS)
+        _press(terminal, "4", r"(buy|sell) .* filled")
+        _press(terminal, "q", "keep trading")
+        _exit_with(terminal, "k")
+
+
+def _serve(tradetui: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    with _open(tradetui, "serve", "--port", str(port)) as terminal:
+        _expect(terminal, f"127.0.0.1:{port}")
+        asyncio.run(_read_page(port))
+
+
+async def _read_page(port: int) -> None:
+    """Connect as the web page does, and read until the monitor has drawn cycles."""
+    async with asyncio.timeout(TIMEOUT_S), aiohttp.ClientSession() as client:
+        page = None
+        while page is None:
+            try:
+                page = await client.ws_connect(f"http://127.0.0.1:{port}/ws?width=120&height=40")
+            except aiohttp.ClientConnectorError:
+                await asyncio.sleep(0.1)
+        async with page:
+            async for message in page:
+                if message.type is aiohttp.WSMsgType.BINARY and b"cycles so far" in message.data:
+                    return
+    raise AssertionError("the page's monitor ended before it showed a cycle")
+
+
+def _attach(tradetui: Path) -> None:
+    with _open(tradetui, "attach") as terminal:
+        _expect(terminal, CYCLES_SHOWN)
+        _press(terminal, "q", "stop the swarm")
+        _exit_with(terminal, "s")
+
+
+def _replay(tradetui: Path) -> None:
+    with _open(tradetui, "replay", "--speed", "10") as terminal:
+        _expect(terminal, CYCLES_SHOWN)
+        _visit(terminal, SWARM_SCREENS)
+        _exit_with(terminal, "q")
+
+
+def _tour(tradetui: Path) -> None:
+    with _open(tradetui, "tour") as terminal:
+        _expect(terminal, r"batching +━━● on")
+        _press(terminal, "q", "stop the swarm")
+        _exit_with(terminal, "s")
+
+
+def _profile(tradetui: Path) -> None:
+    Path("bot.py").write_text(BOT, encoding="utf-8")
+    python = str(tradetui.with_name("python"))
+    with _open(tradetui, "profile", "--cycle", "bot:step", "--", python, "bot.py") as terminal:
+        _expect(terminal, CYCLES_SHOWN)
+        _visit(terminal, PROGRAM_SCREENS)
+        _press(terminal, "q", "stop the program")
+        _exit_with(terminal, "s")
