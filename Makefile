@@ -21,8 +21,8 @@ COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit
 	tests/fuzz tests/unit/core/backtest tests/unit/core/strategy/test_trader_replay.py tests/unit/net/consensus/simplex
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
-.PHONY: run test check check-lint check-waiting check-computing lint kernels compare baseline bench docs screenshots \
-	prove $(PROVE_TARGETS) lock clean
+.PHONY: run test check check-pythons check-slow check-lint check-waiting check-computing lint kernels compare baseline \
+	bench docs screenshots prove $(PROVE_TARGETS) lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
@@ -31,8 +31,16 @@ run: $(READY)
 test: $(TESTS_READY)
 	$(BIN)/pytest -q -n logical -m "not (slow or swarm or prove)"
 
-# All that CI runs.
-check: $(TESTS_READY)
+# All that CI runs on one Python.
+check: test
+	$(MAKE) check-slow
+
+# The wheel's monitors in a terminal, on every supported Python. A Python that is not in PATH is a failure.
+check-pythons: $(TESTS_READY)
+	$(BIN)/pytest -q --durations=5 --fail-on-skip tests/integration/install/test_every_python.py
+
+# Lint, and the tests that `test` and `check-pythons` leave out.
+check-slow: $(TESTS_READY)
 	$(MAKE) --jobs=3 check-lint check-waiting check-computing
 
 # mypy uses one core for minutes, so no test waits for it.
@@ -40,12 +48,13 @@ check-lint:
 	MAKEFLAGS= $(BIN)/python .ci/when-idle $(MAKE) lint
 
 check-waiting: kernels
-	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not prove"
-	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "not (swarm or prove)" $(addprefix --ignore=,$(COMPUTING))
+	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not (prove or pythons)"
+	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "slow and not (swarm or prove)" \
+		$(addprefix --ignore=,$(COMPUTING))
 
 # Their output is printed at the end, so that it does not mix with that of the other tests.
 check-computing: kernels
-	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -n logical -m "not (swarm or prove)" \
+	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -n logical -m "slow and not (swarm or prove)" \
 		--timeout=2400 $(COMPUTING) 2>&1); status=$$?; echo "$$output"; exit $$status
 
 kernels: $(READY)
@@ -108,7 +117,7 @@ prove-hosts:
 	$(PROVE) -m "" $(HOSTS)
 
 prove-installation:
-	$(PROVE) -m "" $(INSTALLATION)
+	$(PROVE) -m "not pythons" $(INSTALLATION)
 
 prove-peers:
 	PATH="$$PATH:$(BIN)" uv pip install --quiet --python $(BIN)/python --target $(PEERS) --constraint requirements.lock \

@@ -12,6 +12,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from textual.app import App
 
+from core.cores import usable_cores
+
 # Before the first import from it, so that assertions in shared helpers show their values too.
 pytest.register_assert_rewrite("tests.support")
 
@@ -47,6 +49,14 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     if config.getoption("--fail-on-skip"):
         config.pluginmanager.register(FailOnSkip())
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers():
+    """Count the usable cores for `-n logical`; in a container, pytest-xdist would count those of the host."""
+    if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
+        return None
+    return usable_cores()
 
 
 def pytest_collection_finish():

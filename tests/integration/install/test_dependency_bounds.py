@@ -10,6 +10,7 @@ import pytest
 from net.extras import REQUIREMENTS
 from tests.support.installing import build_wheel, empty_environment, outside, run, uv
 from tests.support.paths import REPOSITORY
+from tests.support.tui.installed import use_every_monitor
 
 pytestmark = pytest.mark.prove
 
@@ -50,6 +51,11 @@ def test_the_allowed_versions_trade_and_report(python: Path, quic: str, tmp_path
     run([tradetui, "verify", "session"], **options)
     run([tradetui, "report", "session", "--html", "report.html"], **options)
     assert "<svg" in (tmp_path / "report.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.swarm
+def test_the_allowed_versions_open_every_monitor(python: Path, tmp_path: Path) -> None:
+    use_every_monitor(python.with_name("tradetui"), tmp_path)
 
 
 @pytest.mark.swarm

@@ -1,0 +1,54 @@
+"""The wheel works on every supported Python. These tests need `python3.11` and so on in PATH, and a package index."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.installing import build_wheel, run, uv
+from tests.support.paths import REPOSITORY
+from tests.support.tui.installed import use_every_monitor
+
+pytestmark = [pytest.mark.pythons, pytest.mark.swarm, pytest.mark.timeout(900)]
+
+VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+QUICKFIX_TESTS = (
+    "tests/integration/venue/test_fix_quickfix.py",
+    "tests/integration/gateway/test_fix.py::test_against_a_quickfix_acceptor",
+)
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    return build_wheel(tmp_path_factory.mktemp("dist"))
+
+
+def install(version: str, wheel: Path, folder: Path) -> Path:
+    """Install the wheel and its locked dependencies in a new environment, and return that environment's Python."""
+    found = shutil.which(f"python{version}")
+    # pyenv has a command for every installed version, which fails unless that version is selected.
+    if found is None or subprocess.run([found, "--version"], capture_output=True).returncode != 0:
+        pytest.skip(f"python{version} is not in PATH")
+    uv("venv", "--python", found, folder)
+    python = folder / "bin/python"
+    uv("pip", "install", "--python", python, "--no-deps", "--requirements", REPOSITORY / "requirements.lock", wheel)
+    assert run([python, "--version"]).startswith(f"Python {version}.")
+    return python
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_every_monitor_works_in_a_terminal(version, wheel, tmp_path, tmp_path_factory):
+    python = install(version, wheel, tmp_path_factory.mktemp("environment"))
+    use_every_monitor(python.with_name("tradetui"), tmp_path)
+
+
+def test_the_quickfix_tests_pass_on_the_oldest_python(wheel, tmp_path):
+    """QuickFIX has no wheel for Python 3.13, so the main suite skips these tests there."""
+    python = install(VERSIONS[0], wheel, tmp_path / "environment")
+    uv("pip", "install", "--python", python, "--no-deps", "--requirements", REPOSITORY / "requirements-tests.lock")
+    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--fail-on-skip", *QUICKFIX_TESTS]
+    run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})
