@@ -6,6 +6,8 @@ creates a WebSocket client. ccxt itself limits a WebSocket message to 10 MiB on 
 
 from __future__ import annotations
 
+import contextlib
+import json
 import os
 import zlib
 from collections.abc import Callable
@@ -13,18 +15,22 @@ from functools import partial
 from typing import Any, Final
 
 import aiohttp
+import numpy as np
 from aiohttp.connector import Connection
 
 from core.market.live.budget.ccxt_budget import CcxtBudget, SharedThrottler
 from core.market.live.exchange_address import REGION_BLOCKED, REGION_BLOCKED_TEXT
 from core.market.live.responses import check_value_count, read_body
-from net.bounded import MIB, LimitError, shorten, size_text
+from net.bounded import MIB, NESTING_MAX, LimitError, parse_json, shorten, size_text
 from net.transport.proxy_connector import ProxyConnector
 
 UNPACKED_BYTES_MAX: Final = 16 * MIB
 """Maximum unpacked size of a WebSocket message that the exchange compresses at the application level."""
 _SHUTDOWN: Final = '"serverShutdown"'
 _SHUTDOWN_LENGTH_MAX: Final = 200
+_DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
+"""Maps each bracket to its change of the nesting depth, as a signed byte."""
+_NOT_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[{]}")
 
 
 def bounded_exchange(
@@ -51,7 +57,9 @@ def bounded_exchange(
             return self
 
         async def text(self, encoding: str | None = None, errors: str = "strict") -> str:
-            return (await read_body(self.content.iter_any())).decode(encoding or "utf-8", errors)
+            body = await read_body(self.content.iter_any())
+            _check_nesting(body)
+            return body.decode(encoding or "utf-8", errors)
 
     def init_throttler(self: Any, *arguments: Any) -> None:
         kind.init_throttler(self, *arguments)
@@ -99,10 +107,12 @@ def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> Non
         if message.type is aiohttp.WSMsgType.BINARY and (client.gunzip or client.inflate):
             data = _unpacked(message.data, zlib.MAX_WBITS + 16 if client.gunzip else -zlib.MAX_WBITS)
             check_value_count(data)
+            _check_nesting(data)
             client.handle_text_or_binary_message(data.decode() if client.gunzip else data)
             return
         if isinstance(message.data, str | bytes):
             check_value_count(message.data)
+            _check_nesting(message.data)
         handle(message)
     except Exception as error:
         from ccxt import BaseError, NetworkError
@@ -110,6 +120,17 @@ def _handle_message(client: Any, handle: Any, message: aiohttp.WSMessage) -> Non
         # ccxt would stop reading the stream without notifying the waiting tasks.
         reason = f"unreadable stream message: {shorten(error, 150)}"
         client.on_error(error if isinstance(error, BaseError) else NetworkError(reason))
+
+
+def _check_nesting(text: bytes | bytearray | str) -> None:
+    """Raise LimitError for deeply nested JSON. ccxt has only the interpreter's limit, which varies with its version."""
+    data = text.encode() if isinstance(text, str) else text
+    changes = data.translate(_DEPTH_CHANGES, _NOT_BRACKETS)
+    if len(changes) <= NESTING_MAX or np.frombuffer(changes, np.int8).cumsum(dtype=np.int32).max() <= NESTING_MAX:
+        return
+    # The brackets may be inside strings, or in a binary message, so the parser decides.
+    with contextlib.suppress(json.JSONDecodeError, UnicodeDecodeError):
+        parse_json(text, "the exchange's response")
 
 
 def _unpacked(data: bytes, window_bits: int) -> bytes:

@@ -133,7 +133,7 @@ async def place(exchange: Any, address: str) -> Answer:
         (lambda: truncates, "POST"),
         (lambda: responds(b'{"success": false}'), "success"),
         (lambda: responds(b"LOT_SIZE service failed", 502), "LOT_SIZE"),
-        (lambda: responds(DEEP), "RecursionError"),
+        (lambda: responds(DEEP), "nested more than 64 levels"),
         (lambda: responds(MANY_VALUES), "more than 3,000,000 values"),
         (lambda: responds(packed_spaces(65), Content_Encoding="gzip"), "larger than 64 MiB"),
     ],
@@ -185,13 +185,19 @@ async def watch(exchange: Any, address: str) -> Any:
 
 
 @pytest.mark.slow
+def test_brackets_in_a_string_are_not_nesting() -> None:
+    brackets = "[" * 100
+    assert asyncio.run(with_ccxt(streams(f'{{"note": "{brackets}"}}'), watch)) == {"note": brackets}
+
+
+@pytest.mark.slow
 def test_a_packed_stream_message_through_ccxt_is_read() -> None:
     assert asyncio.run(with_ccxt(streams(gzip.compress(b'{"price": 1}')), watch)) == {"price": 1}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("message", "cause"), [(lambda: packed_spaces(17), "more than 16 MiB"), (DEEP.decode, "recursion")]
+    ("message", "cause"), [(lambda: packed_spaces(17), "more than 16 MiB"), (DEEP.decode, "nested more than 64 levels")]
 )
 def test_a_stream_message_beyond_a_limit_ends_the_ccxt_stream(message: Callable[[], str | bytes], cause: str) -> None:
     with pytest.raises(pytest.importorskip("ccxt").NetworkError, match=cause):
