@@ -22,6 +22,8 @@ from core.bench.harness import Rows, Run, Side, alternate, scratch
 from core.bench.rows import ROUNDS_MIN, Figure, Row, Samples
 from core.bench.worker import ClusterError
 from net.consensus.membership import fast_path_possible
+from net.transport.loopback import loopback
+from net.transport.loopback_probe import delivers_large_datagrams
 from net.transport.settings import QuicLibrary
 
 WARM_UP_S = 0.7
@@ -97,6 +99,8 @@ async def bench_consensus(
     failovers: int = 0,
 ) -> Rows:
     """Measure every combination of the arguments, and other installed consensus systems under comparable loads."""
+    # The workers fall back by themselves, but their warnings are not shown.
+    delivers_large_datagrams(loopback())
     modes, durable = [mode.upper() for mode in modes], [each == "strict" for each in durability]
     combinations = [Case(*values) for values in itertools.product(modes, nodes, in_flight, batch, durable)]
     cases = list(dict.fromkeys(_with_variants(combinations, fast_path, qh3)))

@@ -18,6 +18,8 @@ from core.bench.rows import Figure, Row
 from core.bench.worker import ClusterError, Worker, running_worker
 from core.runtime.module_command import module_command
 from net.transport.fast_path import qh3_trouble
+from net.transport.loopback import loopback
+from net.transport.loopback_probe import delivers_large_datagrams
 
 SLICE_ROUNDS: Final = 800
 BAD_LINK: Final = "delay=20ms,loss=1%"
@@ -222,6 +224,8 @@ CASES: Final[dict[str, Callable[[Run, int], Awaitable[list[Row]]]]] = {
 
 
 async def bench_quic(run: Run, cases: Sequence[str], rounds: int, soak_s: float) -> Rows:
+    # The workers fall back by themselves, but their warnings are not shown.
+    delivers_large_datagrams(loopback())
     run.title = "QUIC benchmark, with separate processes on loopback"
     run.settings = {
         "rounds": rounds,

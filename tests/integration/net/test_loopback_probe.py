@@ -8,9 +8,11 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from core.bench.quic.measure import bench_quic
 from core.commands.doctor.machine import CHECKS, DoctorError
 from core.launch.system_warnings import report_small_datagrams
 from core.runtime.session import create_session
@@ -76,6 +78,15 @@ def test_the_fallback_is_among_the_sessions_events(monkeypatch: pytest.MonkeyPat
     limit_datagrams(monkeypatch, 1_472)
     report_small_datagrams(session)
     assert session.read_events()[0][-1].text == fallback_warning(IPV4)
+
+
+def test_a_benchmark_warns_of_the_fallback(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    async def measure_nothing() -> None:
+        assert not [rows async for rows in bench_quic(Mock(), ["none"], rounds=1, soak_s=0)]
+
+    limit_datagrams(monkeypatch, 1_472)
+    asyncio.run(measure_nothing())
+    assert caplog.messages == [fallback_warning(IPV4)]
 
 
 def test_doctor_tests_the_sizes_that_links_use(monkeypatch: pytest.MonkeyPatch) -> None:
