@@ -22,6 +22,8 @@ for name in dir(os):
                         "O_PATH", "O_NOATIME", "getrandom", "splice", "copy_file_range", "waitid")):
         delattr(os, name)
 del select.epoll
+if hasattr(os, "process_cpu_count"):  # Python 3.13 defines it like this where `sched_getaffinity` is missing.
+    os.process_cpu_count = os.cpu_count
 
 
 def hide_proc(event, arguments):
