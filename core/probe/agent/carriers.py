@@ -8,6 +8,7 @@ from _thread import get_ident as thread_id
 from contextvars import Context, copy_context
 from functools import partial
 from time import thread_time_ns
+from types import MethodType
 
 from .hooks import FOLDER, hide_frames
 from .lookup import layers_of, name_of
@@ -75,22 +76,45 @@ def _carrying_submit(submit: Function, recorder: Recorder) -> Function:
     return carrying
 
 
+def _carry_run(thread: Any, call: Call, recorder: Recorder) -> Callable[[], None]:
+    """Make the next `thread.run()` work for `call`. Return a function that restores the thread."""
+    members = vars(thread)
+    previous = members.get("run")  # Error reporters such as Sentry put their own wrapper there.
+    carried = _carried(thread.run, call, recorder)
+
+    def restore() -> None:
+        # Comparing with `run` itself would form a reference cycle, which keeps the thread's attributes alive.
+        current = getattr(members.get("run"), "__func__", None)
+        if getattr(current, "__globals__", None) is not globals():
+            return
+        if previous is None:
+            members.pop("run", None)
+        else:
+            members["run"] = previous
+
+    def run(_thread: Any) -> None:
+        restore()
+        try:
+            carried()
+        except BaseException:
+            hide_frames()
+            raise
+
+    members["run"] = MethodType(run, thread)  # Other wrappers expect a method, and may call its `__func__`.
+    return restore
+
+
 def _carrying_start(start: Function, recorder: Recorder) -> Function:
     def carrying(thread: Any) -> Any:
         call = get_call()
-        if call.cycle.is_open and "run" not in vars(thread) and thread.ident is None:
-            carried = _carried(thread.run, call, recorder)
-
-            def run() -> None:
-                del thread.run
-                try:
-                    carried()
-                except BaseException:
-                    hide_frames()
-                    raise
-
-            thread.run = run
-        return start(thread)
+        if not call.cycle.is_open or thread.ident is not None:
+            return start(thread)
+        restore = _carry_run(thread, call, recorder)
+        try:
+            return start(thread)
+        except Exception:
+            restore()
+            raise
 
     return carrying
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from collections import deque
@@ -135,7 +136,10 @@ class Installer:
             for name in rest:
                 target = target if target is ABSENT else lookup.member_of(target, name)
             if target is not ABSENT and target is not None:
-                self._install(span, target)
+                if span.role is Role.INTERNAL:
+                    self._install_carrier(span, target, namespace)
+                else:
+                    self._install(span, target)
             code = self.loading.get(id(namespace))
             if code is None:
                 settled &= not getattr(namespace.get("__spec__"), "_initializing", False) and "__file__" in namespace
@@ -179,6 +183,21 @@ class Installer:
         span.known, span.reason, span.state = list(dict.fromkeys(known))[:3_000], reason, state
 
     # Hooks
+
+    def _install_carrier(self, span: Span, target: Any, namespace: Namespace) -> None:
+        """Hook the library's own function, below any wrappers.
+
+        A wrapper may take other arguments, and must see the program's functions instead of the probe's.
+        """
+        function = lookup.definition_among(layers_of(target), span.name)
+        if function is None and span.state not in (State.TIMED, State.REMOVED):
+            # A wrapper that came before the probe hides the function, which still refers to its globals.
+            function = lookup.definition_among(gc.get_referrers(namespace), span.name)
+            if function is None:
+                span.state = State.REMOVED
+                self._recorder.notice(f"the program has replaced {span.name}, so work started there is not followed")
+        if function is not None:
+            self._install(span, function)
 
     def _install(self, span: Span, target: Any) -> None:
         recorder, layers = self._recorder, layers_of(target)

@@ -11,7 +11,7 @@ from .hooks import COROUTINE, GENERATORS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from typing import Any
 
     Namespace = dict[str, Any]
@@ -72,6 +72,17 @@ def layers_of(target: Any) -> list[FunctionType]:
 def timed_layer(layers: list[FunctionType]) -> FunctionType:
     """Return the layer to time. A plain decorator of a coroutine function returns at once, so it is passed over."""
     return next((layer for layer in layers if layer.__code__.co_flags & COROUTINE), layers[0])
+
+
+def definition_among(objects: Iterable[Any], name: str) -> FunctionType | None:
+    """Return the standard library's own function `MODULE:FUNCTION`, or gevent's version, if it is among `objects`."""
+    module, _, path = name.partition(":")
+    homes = (module, f"gevent.{module}")
+    for each in objects:
+        # `functools.wraps` copies a function's names, but not its globals.
+        if type(each) is FunctionType and each.__qualname__ == path and each.__globals__.get("__name__") in homes:
+            return each
+    return None
 
 
 def _cells(function: FunctionType) -> Namespace:
