@@ -35,6 +35,7 @@ import threading
 import warnings
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from os import fork, waitpid  # Bound now: the program may replace them, as gevent does.
 from time import monotonic, monotonic_ns, sleep, thread_time_ns
 from typing import Any
@@ -373,6 +374,12 @@ def finish(trials: Sequence[Trial]) -> None:
         trial.close("the program ended before the comparison had finished")
 
 
+def release() -> None:
+    """Drop the new functions and the fork handler at exit, because Python finalises nothing that they refer to."""
+    _trials.clear()
+    _fork_handler.__setstate__((int, (), None, None))  # Python cannot remove a fork handler.
+
+
 def _copies_max() -> int:
     """Return how many forked copies may exist at once, assuming that each grows to the size of the program."""
     size_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
@@ -451,4 +458,5 @@ _entering: dict[int, Isolation] = {}
 """The isolation for the child that each thread is forking."""
 _isolations: list[Isolation] = []
 """Empty in the program; in a copy and its workers, the isolation that is in force."""
-os.register_at_fork(after_in_child=_after_fork_in_child)
+_fork_handler: Any = partial(_after_fork_in_child)
+os.register_at_fork(after_in_child=_fork_handler)

@@ -8,7 +8,7 @@ first line runs. While nobody listens, all code is restored and the probe retrie
 `lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `outside`,
 `overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/probe/entry.py` loads
 `attached` instead. Without a named cycle, `candidates` and `loops` find what could be one, and `chosen` times it.
-`carriers` follows work to other threads and processes.
+`carriers` follows work to other threads and processes. `lifetime` ends the probe's threads and fork handlers.
 `watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`

@@ -5,10 +5,10 @@ from __future__ import annotations
 import atexit
 import os
 import sys
-from functools import partial
 
 from .carriers import CARRIERS, PROCESS_CARRIERS
 from .hooks import end_exchanges, hide_exchanges
+from .lifetime import watch_forks
 from .probe import FORK_WARNING, Probe, read_config
 from .recording import Recorder
 
@@ -27,36 +27,31 @@ class AttachedProbe(Probe):
             del CARRIERS[name]
         super().__init__(Recorder(), read_config())
         self._unload = unload
-        self._at_fork: dict[str, Any] = {
-            "before": partial(self.before_fork),
-            "after_in_child": partial(self.disconnect),
-        }
+        self._has_left = False
 
     def stay(self) -> None:
         """Measure the program from the calling thread until the connection ends."""
         recorder = self.recorder
         recorder.pid, recorder.on_first_cycle = os.getpid(), self.before_first_cycle
+        report_end = self.threads.register()
         try:
             with self.lock:
-                os.register_at_fork(**self._at_fork)
-                atexit.register(self.finish)
+                self.installer.undo.append(watch_forks(self.before_fork, self.after_fork))
+                atexit.register(self.at_exit)
                 hide_exchanges()
                 self.connect()
                 self.installer.resolve_all()
             if recorder.active:
                 self.run()
         finally:
-            self.disconnect()
+            self.leave()
             self.release()
+            atexit.unregister(self.at_exit)
+            report_end()
 
-    def release(self) -> None:
-        """Drop all exchanged code. Its constants refer to the probe, and Python collects no cycle through code."""
-        recorder = self.recorder
-        self.scouts.release()
-        for hook in list(recorder.hooks.values()):
-            hook.release()
-        recorder.points.taken.clear()
-        recorder.on_first_cycle, recorder.watch = lambda *_: None, Recorder().watch
+    def after_fork(self) -> None:
+        self.forget_threads()
+        self.leave()
 
     def apply(self, command: dict[str, Any]) -> None:
         if self.reporter is not None and command["type"] == "leave":
@@ -66,19 +61,21 @@ class AttachedProbe(Probe):
             super().apply(command)
 
     def disconnect(self) -> None:
+        self.leave()
+
+    def leave(self) -> None:
         """Undo every change to the program. The connection closes last, which confirms that to the collector."""
-        if not self._at_fork:
+        if self._has_left:
             return
-        handlers, reporter = self._at_fork.values(), self.reporter
-        self._at_fork, self.reporter, self.recorder.pid = {}, None, 0
+        self._has_left = True
+        reporter = self.reporter
+        self.reporter = None
+        self.recorder.pid = 0
         end_exchanges(super().disconnect)
-        for handler in handlers:  # Python cannot remove a fork handler, so each becomes a call of `int`.
-            handler.__setstate__((int, (), None, None))
-        atexit.unregister(self.finish)
         filters = getattr(sys.modules.get("warnings"), "filters", [])
         for each in [each for each in filters if getattr(each[1], "pattern", "") == FORK_WARNING]:
             filters.remove(each)
-        for undo in (*self.installer.undo, self._unload):
-            undo()
+        self.installer.undo_all()
+        self._unload()
         if reporter is not None:
             reporter.link.close()

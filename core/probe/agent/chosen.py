@@ -52,14 +52,19 @@ class _Passes:
     """Begins and ends the cycles of a loop, in each thread or task that runs it."""
 
     def __init__(self, loop: Loop, span: Span, recorder: Recorder) -> None:
-        self.loop, self._span, self._recorder = loop, span, recorder
+        # Exchanged code refers to this object, so it must not keep `loop`, which holds the program's globals.
+        self.source = loop.source
+        self._code = loop.code
+        self._stand_in = loop.stand_in
+        self._span = span
+        self._recorder = recorder
         self.beat_lines = loop.beat[0].lines if loop.beat else range(0)
         self.resuming_lines = loop.source.pause_lines
         """The pauses after which a pass begins. A closing pause is not one of them if an opening one follows it."""
 
     def line_of(self, frame: Frame | FrameType | None) -> int:
         """Return the line of `frame` if it runs the loop's code and the loop is the cycle; otherwise 0."""
-        if frame is None or original_of(frame.f_code) is not self.loop.code or self._span.role is not Role.CYCLE:
+        if frame is None or original_of(frame.f_code) is not self._code or self._span.role is not Role.CYCLE:
             return 0
         return frame.f_lineno if self._recorder.active else 0
 
@@ -79,8 +84,8 @@ class _Passes:
         if self._span.role is Role.CYCLE and recorder.active and not recorder.in_cycle():
             for left in [each for each in list(recorder.open) if each.frame_id == frame_id]:
                 recorder.drop(left)
-            cycle = recorder.begin(self._span, bool(self.loop.code.co_flags & COROUTINE)).cycle
-            cycle.stand_in, cycle.frame_id = self.loop.stand_in, frame_id
+            cycle = recorder.begin(self._span, bool(self._code.co_flags & COROUTINE)).cycle
+            cycle.stand_in, cycle.frame_id = self._stand_in, frame_id
 
     def beat(self, frame_id: int) -> None:
         """Begin the next pass, unless a pause has already done so."""
@@ -100,7 +105,7 @@ class _Passes:
             frames += awaiting_frames(task.get_coro()) if task else []
             lines = (self.line_of(frame) for frame in frames if frame.id == cycle.frame_id)
             # A task that resumes during the search can be missed, so one search is not enough.
-            was_missed, cycle.is_missed = cycle.is_missed, not any(line in self.loop.source.lines for line in lines)
+            was_missed, cycle.is_missed = cycle.is_missed, not any(line in self.source.lines for line in lines)
             if was_missed and cycle.is_missed:
                 self._recorder.drop(cycle)
 
@@ -117,7 +122,7 @@ class _LoopBlock(StageBlock):
         while caller and caller.f_code.co_flags & ASYNC_GENERATOR:
             caller = caller.f_back
         line = passes.line_of(caller)
-        if line in passes.loop.source.pause_lines:
+        if line in passes.source.pause_lines:
             passes.end(id(caller))
             return _PauseExit((passes, id(caller))) if line in passes.resuming_lines else Exit((recorder, bool, None))
         if self._is_beat and line in passes.beat_lines:
@@ -139,11 +144,12 @@ class _PauseExit(Exit):
 class _Sleep:
     """Stands in for `time.sleep`, which has no code to exchange, at the pauses of a loop."""
 
-    def __init__(self, passes: _Passes, sleep: Any) -> None:
+    def __init__(self, passes: _Passes, sleep: Any, namespace: dict[str, Any]) -> None:
         self._passes, self.__wrapped__ = passes, sleep
+        self._namespace = namespace
 
     def _is_pause(self, frame: FrameType | None) -> bool:
-        return self._passes.line_of(frame) in self._passes.loop.source.pause_lines
+        return self._passes.line_of(frame) in self._passes.source.pause_lines
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
         frame_id = id(sys._getframe().f_back) * self._is_pause(sys._getframe().f_back)
@@ -170,12 +176,12 @@ class _Sleep:
 
     def install(self, path: tuple[str, ...]) -> None:
         if len(path) == 1:
-            self._passes.loop.namespace[path[0]] = self
+            self._namespace[path[0]] = self
         elif vars(time).setdefault("__getattr__", self._of_module) == self._of_module:
             vars(time).pop("sleep", None)
 
     def remove(self) -> None:
-        namespace = self._passes.loop.namespace
+        namespace = self._namespace
         namespace.update({name: self.__wrapped__ for name, value in list(namespace.items()) if value is self})
         if vars(time).get("__getattr__") == self._of_module:
             vars(time).setdefault("sleep", self.__wrapped__)
@@ -226,7 +232,7 @@ class ChosenCycle:
             return None
         span.file, span.line, installer.names_by_code[id(loop.stand_in)] = loop.file, loop.line, loop.name
         passes = self.passes = _Passes(loop, span, self._recorder)
-        sleep = _Sleep(passes, time.sleep)
+        sleep = _Sleep(passes, time.sleep, loop.namespace)
         self._undo.append(sleep.remove)
         sleeps = [site for site in loop.source.pauses if loop.called_at(site) is time.sleep]
         if opening := [site for site in loop.source.opening_pauses if site in sleeps or loop.function_at(site)]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+from _weakref import proxy
 from functools import partial
 from types import CodeType, FunctionType
 
@@ -40,6 +41,8 @@ def outer({free}):
 _CODE: Any = vars(FunctionType)["__code__"]
 running_code: Callable[[FunctionType], CodeType] = _CODE.__get__
 """Returns the code that a call of the function runs."""
+NO_FUNCTION = FunctionType((lambda: None).__code__, {})
+"""Takes the place of a function that the probe has released. Its code is never exchanged."""
 _has_ended = False
 
 
@@ -172,7 +175,16 @@ class Hook:
         self.template, self.call, self._replacement = None, call, _stub_code(self.code, self)
 
     def release(self) -> None:
-        self._replacement = self.code
+        """Restore the function for good, and drop all references to it.
+
+        A traceback or coroutine may still hold the exchanged code, whose constants lead here. Python collects no
+        reference cycle through code, so the function's globals would never be finalised.
+        """
+        if self.function is not NO_FUNCTION:
+            self.exchange(False)
+            self.call = proxy(self.function)  # A stub may have been entered already.
+            self.function = self.clone = NO_FUNCTION
+            self._replacement = self.code
 
     def exchange(self, wanted: bool) -> None:
         if wanted or running_code(self.function) is self._replacement:

@@ -21,7 +21,7 @@ from .wrappers import StageBlock, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from typing import Any
 
     from .lookup import Namespace
@@ -58,6 +58,33 @@ class Installer:
             recorder.spans[name].trials.append(index)
             recorder.switch_names.append(name)
 
+    def replace(self, owner: object, name: str, wrapper: object) -> None:
+        """Replace an attribute of a module or class until `undo_all`."""
+        original = getattr(owner, name)
+
+        def restore() -> None:
+            if getattr(owner, name, None) is wrapper:  # The program may have added a wrapper of its own.
+                setattr(owner, name, original)
+
+        setattr(owner, name, wrapper)
+        self.undo.append(restore)
+
+    def undo_all(self) -> None:
+        while self.undo:
+            self.undo.pop()()
+
+    def release(self) -> None:
+        """Remove the probe's callbacks, and drop all references to the program's globals."""
+        _Watcher.stop_current()
+        self.modules.clear()
+        self.undo_all()
+
+    def own_namespaces(self) -> Iterator[Namespace]:
+        """Yield the globals of the user's own modules, some of them twice."""
+        for namespace in (*self.modules, *map(vars_of, list(sys.modules.values()))):
+            if type(namespace) is dict and self.origin(str(namespace.get("__file__", "<")), namespace) == "own":
+                yield namespace
+
     def watch_imports(self, main_module: str) -> None:
         modules, get_code = {span.name.partition(":")[0] for span in self._requested}, SourceFileLoader.get_code
 
@@ -74,15 +101,13 @@ class Installer:
                 _Watcher.expect(name, self, self._recorder)
             return code
 
-        SourceFileLoader.get_code = watched_get_code  # type: ignore[method-assign, assignment]
+        self.replace(SourceFileLoader, "get_code", watched_get_code)
         _Watcher.expect(main_module, self, self._recorder)
 
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
         self._patient_until = now_ns() + IMPORT_WAIT_NS[1]
         self.resolve_all()
-        watcher = getattr(sys.gettrace(), "__self__", None)
-        if isinstance(watcher, _Watcher):
-            watcher.stop()
+        _Watcher.stop_current()
         if hook is not None and self.finds_stages:
             self._time_callees(hook.function, args)
         if "gevent" in sys.modules and not self._recorder.begun:
@@ -249,8 +274,8 @@ class Installer:
     def _forget_old_hooks(self, span: Span) -> None:
         """Keep only the span's newest eight hooks, because its module may be reloaded any number of times."""
         for hook in [hook for hook in list(self._recorder.hooks.values()) if hook.span is span][:-8]:
-            hook.exchange(False)
             self._recorder.hooks.pop(hook.function, None)
+            hook.release()
 
     # Functions that nobody has named
 
@@ -354,6 +379,12 @@ class _Watcher:
         if isinstance(watcher, _Watcher):
             watcher.expected.add(module)
             sys.settrace(watcher.on_call)
+
+    @staticmethod
+    def stop_current() -> None:
+        watcher = getattr(sys.gettrace(), "__self__", None)
+        if isinstance(watcher, _Watcher):
+            watcher.stop()
 
     def on_call(self, frame: FrameType, event: str, argument: Any) -> Any:
         if frame.f_code.co_name != "<module>" or frame.f_globals.get("__name__") not in self.expected:

@@ -7,8 +7,10 @@ import atexit
 import json
 import os
 import sys
+from _thread import allocate_lock, get_ident  # Bound now: gevent replaces them.
+from functools import partial
 from importlib.machinery import ModuleSpec
-from time import sleep, thread_time_ns
+from time import thread_time_ns
 from types import ModuleType
 
 from . import marks
@@ -16,8 +18,9 @@ from .candidates import Candidates
 from .carriers import CHILD_VARIABLE, with_probe
 from .chosen import ChosenCycle
 from .clocks import now_ns
-from .hooks import FOLDER, Hook, hide_exchanges
+from .hooks import FOLDER, Hook, end_exchanges, hide_exchanges
 from .installer import Installer
+from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
 from .link import Link, Reporter
 from .overdue import OverdueSampler
 from .points import NEVER_NS
@@ -64,9 +67,12 @@ class Probe:
         self.chosen = ChosenCycle(recorder, self.installer)
         self.forced_wakes = 0
         self.reporter: Reporter | None = None
-        self.lock = _thread.allocate_lock()
+        self.lock = allocate_lock()
         """Held while sending. The program's threads take it only at exit."""
         self.trial_module: Any = None
+        self.threads = OwnThreads()
+        self.has_stranded_thread = False
+        """Whether a thread of the probe was cut off while it inspected the program. Its references are never freed."""
 
     def start(self, is_child: bool, main_module: str) -> None:
         if not getattr(sys, "_is_gil_enabled", lambda: True)():
@@ -91,7 +97,7 @@ class Probe:
         def wait(thread: int) -> None:
             _block_signals()
             while self.recorder.is_dormant:
-                sleep(CHILD_WAIT_S)
+                self.threads.pause(CHILD_WAIT_S)
                 stack = [(each.f_globals.get("__name__"), each.f_code.co_name) for each in stack_of(thread)]
                 is_server = ("multiprocessing.forkserver", "main") in stack and (
                     "multiprocessing.spawn",
@@ -106,7 +112,7 @@ class Probe:
         modules = {each.f_globals.get("__name__") for each in stack_from(sys._getframe())}
         if self.recorder.is_dormant and self.config["chooses"] and not _HELPERS & modules:
             self.recorder.watch.thread()
-            _thread.start_new_thread(self.recorder.guarded, (wait, _thread.get_ident()))
+            self.threads.start(partial(self.recorder.guarded, wait, get_ident()))
 
     def wake_if_dormant(self) -> None:
         was_dormant, self.recorder.is_dormant = self.recorder.is_dormant, False
@@ -118,7 +124,7 @@ class Probe:
         if self.config["tries"] and self.trial_module is None:
             self.trial_module = _load_package("_tradetui_trial", self.config["trial_file"])
         self.connect()
-        _thread.start_new_thread(self.run, ())
+        self.threads.start(self.run)
 
     def before_first_cycle(self, span: Span, hook: Hook | None, args: tuple[Any, ...]) -> None:
         self.wake_if_dormant()
@@ -155,10 +161,12 @@ class Probe:
             execve(path, argv, env)
 
         os.supports_fd.add(probed_execve)
-        vars(os).update(_exit=flushing_exit, execve=probed_execve)
-        vars(os).update(execv=lambda path, argv: probed_execve(path, argv, os.environ))
-        os.register_at_fork(before=self.before_fork, after_in_child=self.after_fork)
-        atexit.register(self.finish)
+        self.installer.undo.append(partial(os.supports_fd.discard, probed_execve))
+        self.installer.replace(os, "_exit", flushing_exit)
+        self.installer.replace(os, "execve", probed_execve)
+        self.installer.replace(os, "execv", lambda path, argv: probed_execve(path, argv, os.environ))
+        self.installer.undo.append(watch_forks(self.before_fork, self.after_fork))
+        atexit.register(self.at_exit)
 
     def before_fork(self) -> None:
         # Python 3.12 warns of forking with threads, and would count the probe's.
@@ -176,12 +184,20 @@ class Probe:
         """A child that is forked before a named cycle has begun may be the bot. Any later one is only a worker."""
         recorder, modules = self.recorder, (each.f_globals.get("__name__") for each in stack_from(sys._getframe()))
         recorder.is_dormant = bool(recorder.pid) and recorder.follows_children() and "_tradetui_trial" not in modules
-        recorder.pid, self.lock = os.getpid() * recorder.is_dormant, _thread.allocate_lock()
-        recorder.watch.forget_watchdog()
+        recorder.pid = os.getpid() if recorder.is_dormant else 0
+        self.forget_threads()
         self.disconnect()
         if recorder.is_dormant:
             recorder.forget_cycles()
         recorder.guarded(self.wake_child_later)
+
+    def forget_threads(self) -> None:
+        """Discard the state of the parent's threads in a forked child."""
+        if self.lock.locked() or self.recorder.watch.is_sampling:
+            self.has_stranded_thread = True
+        self.lock = allocate_lock()
+        self.threads = OwnThreads()
+        self.recorder.watch.forget_watchdog()
 
     def connect(self) -> None:
         try:
@@ -223,6 +239,34 @@ class Probe:
             self.disconnect()
             self.lock.release()
 
+    def at_exit(self) -> None:
+        """Leave the program, so that Python flushes its files and finalises its objects as without the probe."""
+        try:
+            self.finish()
+        finally:
+            self.recorder.pid = 0
+            self.recorder.is_dormant = False
+            if not self.threads.end() or self.has_stranded_thread:
+                empty_at_shutdown(list(self.installer.own_namespaces()))
+            self.leave()
+            self.release()
+            sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder) is not _Importer]
+            weaken_imports()
+
+    def leave(self) -> None:
+        """Restore the program's code for good."""
+        end_exchanges(self.disconnect)
+
+    def release(self) -> None:
+        """Drop every reference to the program. Call this after `leave`."""
+        self.scouts.release()
+        self.sampler.release()
+        self.recorder.release()
+        self.installer.release()
+        if self.trial_module is not None:
+            self.trial_module.release()
+            self.trial_module = None
+
     def send_last(self, reporter: Reporter) -> None:
         recorder, link = self.recorder, reporter.link
         if recorder.trials:
@@ -249,7 +293,7 @@ class Probe:
             if recorder.active:
                 self.watch_for(pause_s)
             else:
-                sleep(RETRY_NS / 1e9)
+                self.threads.pause(RETRY_NS / 1e9)
             with self.lock:
                 now, cpu_start_ns = now_ns(), thread_time_ns()
                 if not recorder.pid:
@@ -291,7 +335,7 @@ class Probe:
     def watch_for(self, seconds: float) -> None:
         """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress."""
         end_ns, is_last = now_ns() + seconds * 1e9, False
-        while not is_last:
+        while not is_last and self.recorder.pid:
             left_s = max(end_ns - now_ns(), 0) / 1e9
             tick_s = 2 * TICK_S if self.overdue.is_calm else TICK_S
             is_last = left_s < 1.4 * tick_s

@@ -118,6 +118,18 @@ class Recorder:
         except Exception as error:
             self.notice(f"the probe failed in {function.__name__}: {type(error).__name__}: {error}"[:300])
 
+    def release(self) -> None:
+        """Drop all references to the program. Marks and the program's threads may keep the recorder itself alive."""
+        for hook in list(self.hooks.values()):
+            hook.release()
+        for cycle in list(self.open):
+            self.drop(cycle)
+        self.hooks = {}
+        self.trials = []
+        self.on_first_cycle = lambda *_: None
+        self.points.taken.clear()
+        self.watch.release()
+
     # Spans
 
     def span(self, name: str, role: Role) -> Span | None:
@@ -332,6 +344,7 @@ class Recorder:
     def drop(self, cycle: Cycle) -> None:
         """Close an open cycle without reporting it."""
         was_open, cycle.is_open, cycle.room = cycle.is_open, False, 0
+        cycle.task = cycle.waiter = None
         self.open.discard(cycle)
         self.begun -= was_open and cycle.number == self.begun
 

@@ -74,6 +74,14 @@ class Sampler:
         """None if a flag has named the cycle."""
         self._tasks: list[Chain] = []
 
+    def release(self) -> None:
+        """Drop all references to the program's functions and globals."""
+        self.by_code = {}
+        self.targets = {}
+        self.candidates = None
+        self._loop_places = []
+        self._tasks = []
+
     def note_loop(self) -> None:
         """Remember the callers of a cycle that is about to begin in this thread."""
         self._loop_places += [(frame.f_code, frame.f_globals, 0) for frame in stack_from(sys._getframe())]

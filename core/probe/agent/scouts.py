@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from time import thread_time_ns
 from types import FunctionType
 
 from .clocks import now_ns
-from .hooks import GENERATORS, exchange_code, running_code, with_object
+from .hooks import GENERATORS, NO_FUNCTION, exchange_code, running_code, with_object
 from .installer import Installer
-from .lookup import layers_of, members_of, timed_layer, vars_of
+from .lookup import layers_of, members_of, timed_layer
 from .points import Points
 from .recording import Recorder
 from .rewriting import BLOCK, with_block
@@ -112,12 +111,11 @@ class Scouts:
         return hook.span.calls + (scout.calls if scout else 0)
 
     def _search(self) -> None:
-        installer, found = self._installer, []
-        for namespace in (*installer.modules, *map(vars_of, list(sys.modules.values()))):
-            if type(namespace) is dict and installer.origin(str(namespace.get("__file__", "<")), namespace) == "own":
-                members = (member for _, member in members_of(namespace) if type(member) in _PLAIN_KINDS)
-                layers = (layer for member in members for layer in layers_of(member))
-                found += [each for each in layers if each.__globals__ is namespace and each not in self._scouts]
+        found = []
+        for namespace in self._installer.own_namespaces():
+            members = (member for _, member in members_of(namespace) if type(member) in _PLAIN_KINDS)
+            layers = (layer for member in members for layer in layers_of(member))
+            found += [each for each in layers if each.__globals__ is namespace and each not in self._scouts]
         self._waiting = [each for each in dict.fromkeys(found) if not each.__code__.co_flags & GENERATORS][::-1]
         for scout in self._scouts.values():  # A function loses its scout while it is timed.
             self._install(scout)
@@ -132,5 +130,9 @@ class Scouts:
             scout.exchange(False)
 
     def release(self) -> None:
+        """Drop all references to the program's functions, for the reason given in `Hook.release`."""
         for scout in list(self._scouts.values()):
             scout.rewritten = None
+            scout.function = NO_FUNCTION
+        self._scouts = {}
+        self._waiting = []

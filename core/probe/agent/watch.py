@@ -148,6 +148,8 @@ class Watch:
         self.readings: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
         self.intervals: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
         self.threads: dict[int, ThreadLog] = {}
+        self.is_sampling = False
+        """Whether the watchdog holds stacks of other threads at the moment."""
         self._keeps_files = keeps_files
         self._collections: deque[tuple[bool, int, int]] = deque(maxlen=ROWS_KEPT)
         self._collection_start_ns = 0
@@ -167,6 +169,11 @@ class Watch:
     def forget_watchdog(self) -> None:
         """Call this in a forked child, which has lost the watchdog's thread."""
         self._watchdog, self._looked, self._watchdog_queue = None, (0, 0, 0), (0, 0)
+
+    def release(self) -> None:
+        """Drop all references to the sampled code and its globals."""
+        self.places = Places(lambda frame: (-1, ""))
+        self._unfinished.clear()
 
     def time_collections(self, is_on: bool) -> None:
         if is_on and self._callback not in gc.callbacks:
@@ -213,13 +220,15 @@ class Watch:
         if resumed := wait(seconds):
             self._looked = *resumed, self._looked[2]
         is_late = self._look_for_freeze(seconds)
+        self.is_sampling = True
         try:
             take_samples(is_late)
-            for log, frames, row in self._unfinished:
-                self._finish_sample(log, frames, row)
+            while self._unfinished:
+                self._finish_sample(*self._unfinished.pop(0))
         except Exception:  # The program changed the data being read; skip this sample.
             pass
         self._unfinished.clear()
+        self.is_sampling = False
         self._used_by_thread = None
         read_at, queued_before_ns = self._watchdog_queue
         if self._freezes or now_ns() - read_at > 25e9 * TICK_S:

@@ -197,11 +197,12 @@ def _switched(hook: Hook, recorder: Recorder) -> Function:
     deciding: ContextVar[bool] = ContextVar("tradetui_try", default=False)
 
     def chosen() -> Any:
-        mask = recorder.switch_mask()
+        trials = recorder.trials  # Empty after the exit handler, which a daemon thread may outlast.
+        mask = recorder.switch_mask() if trials else 0
         for index in indices:
             # A candidate often calls the original, which must not lead back to the candidate.
             if mask >> index & 1 and not deciding.get():
-                return recorder.trials[index].candidate(old) or old
+                return trials[index].candidate(old) or old
         return old
 
     def switched(*args: Any, **kwargs: Any) -> Any:
@@ -233,9 +234,10 @@ def _compared(function: Function, hook: Hook, recorder: Recorder) -> Function:
 
     def compared(*args: Any, **kwargs: Any) -> Any:
         copies = []
-        if not recorder.switch_mask() & mask and get_call().top.span is not span:
+        trials = recorder.trials
+        if trials and not recorder.switch_mask() & mask and get_call().top.span is not span:
             for index in span.trials:
-                trial = recorder.trials[index]
+                trial = trials[index]
                 if trial.due():
                     start, cpu_start_ns, cycle = now_ns(), thread_time_ns(), get_call().cycle
                     copies.append((trial, trial.fork(hook.clone, args, kwargs)))

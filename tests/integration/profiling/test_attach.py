@@ -124,6 +124,18 @@ def assert_unharmed(bot):
 
 
 @needs_remote_exec
+def test_a_bot_that_ends_while_attached_flushes_its_files(start):
+    bot = start_bot(start, first="trades = open('trades', 'w')\ntrades.write('fill')")
+    attach(start, bot.pid, *CYCLE)
+    wait_for("changed")
+    size_bytes = Path("output").stat().st_size
+    wait_until(lambda: Path("output").stat().st_size > size_bytes + 8_192)
+    Path("end").touch()
+    assert bot.wait(WAIT_S) == 0
+    assert Path("trades").read_text(encoding="utf-8") == "fill"
+
+
+@needs_remote_exec
 def test_a_bot_is_unchanged_after_twenty_attachments(start, tmp_path):
     bot = start_bot(start)
     for _ in range(20):
