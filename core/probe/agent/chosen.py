@@ -152,9 +152,9 @@ class _Sleep:
         return self._passes.line_of(frame) in self._passes.source.pause_lines
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
-        frame_id = id(sys._getframe().f_back) * self._is_pause(sys._getframe().f_back)
+        frame_id = id(sys._getframe().f_back)
         try:
-            if frame_id:
+            if self._is_pause(sys._getframe().f_back):
                 self._passes.end(frame_id)
             self.__wrapped__(*args, **kwargs)
         except BaseException:

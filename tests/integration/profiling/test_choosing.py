@@ -80,6 +80,23 @@ def test_one_pass_becomes_the_cycle(tmp_path, kind):
         assert [calls(each) for each in list(seen.cycles)[-5:]] == [stages] * 5
 
 
+def test_a_loop_may_become_the_cycle_during_its_pause(tmp_path):
+    source = """
+        import sys
+        chosen = sys.modules["_tradetui_probe"].chosen.ChosenCycle
+        def promote_during_pause(self, span, promote=chosen._promote):
+            while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "__call__":
+                time.sleep(0.001)
+            promote(self, span)
+        chosen._promote = promote_during_pause
+        while True:
+            total = sum(range(9_000))
+            sleep(0.005)
+    """
+    with observed(tmp_path, source) as (probed, seen):
+        probed.until(lambda: len(seen.cycles) > 10)
+
+
 def test_a_pause_is_outside_the_cycle_and_only_the_loop_gets_another_sleep(tmp_path):
     source = """
         while not os.path.exists("rest"):
