@@ -27,7 +27,8 @@ def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
 
 def test_ctrl_c_during_a_garbage_collection_is_not_lost():
     source = """if True:
-        import _thread, gc
+        import _thread, gc, signal
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background job ignores the signal.
         from core.probe.agent.waits import Places
         from core.probe.agent.watch import Watch
         Watch(Places(None), False).time_collections(True)
