@@ -88,7 +88,8 @@ def end_like(exit_code: int) -> NoReturn:
     """Exit with the child's exit code, or die of its signal, so that a calling shell script stops on Ctrl-C."""
     if exit_code < 0:
         sys.stderr.flush()
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Our core dump would replace the child's.
+        with contextlib.suppress(OSError, ValueError):  # Python reports a refused limit as ValueError.
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Our core dump would replace the child's.
         with contextlib.suppress(OSError):  # SIGKILL has no handler to reset.
             signal.signal(-exit_code, signal.SIG_DFL)
         os.kill(os.getpid(), -exit_code)

@@ -64,9 +64,12 @@ class Link:
         self.received = b""
         self.socket = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
         self.inode = os.fstat(self.socket.fileno()).st_ino
+        try:  # noqa: SIM105
+            self.socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, 1 << 20)
+        except OSError:  # With a smaller buffer, more data waits in `unsent`.
+            pass
         try:
             self.socket.setblocking(False)
-            self.socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, 1 << 20)
             self.socket.connect(path)
         except OSError:
             self.close()

@@ -82,7 +82,8 @@ def compare_and_exit(call: Call, isolation: Isolation, random_state: Any, turn_f
             isolation.detach()
             turn = Turn(*marshal.loads(os.read(turn_fd, 4096)))  # This raises if the program has closed the pipe.
             if not turn.is_urgent:
-                os.nice(NICENESS)
+                with contextlib.suppress(OSError):  # A sandbox may refuse it.
+                    os.nice(NICENESS)
             isolation.restrict()
             report = _Comparison(call, isolation, random_state, turn, turn_fd, report_fd).run()
         except _Stop as stop:

@@ -109,7 +109,8 @@ class Isolation:
     def restrict(self) -> None:
         """Forbid writes to files and shared memory, and disable the risky functions that the audit hook cannot see."""
         sys.dont_write_bytecode = True
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        with contextlib.suppress(OSError, ValueError):  # Unlike the next limit, this one protects no data.
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
         self.has_shared_memory = memory.protect_shared()
         for module, name, action in _UNAUDITED_FUNCTIONS:
