@@ -188,7 +188,7 @@ CYCLE: Final[Rows] = (
     ("Explanation", "The sentence names the largest part of the extra time, its process and, if known, the line of "
      "code. Below is the time by cause on the critical path, which is the chain of work and waiting that determined "
      "the cycle's length; + is the time beyond a usual cycle. For a cycle without a trace, the panel says why it has "
-     "none."),
+     "none. If a measured process lacks Linux's /proc, the last lines name the causes that cannot be detected."),
     ("Timeline", "The critical path and a usual cycle share one scale. Each process, thread or task has a lane, and "
      "the stages follow. ▇ and capital letters are on the critical path, ▂ and small letters off it, and · is idle or "
      "not measured. ▇ computing, G garbage collection, T another thread held the interpreter lock, E another task "

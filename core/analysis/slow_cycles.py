@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from core.model.loop import UNTIMED
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.traced_cycles import PROGRAM, CycleCause, StageCall, TracedCycle, Verdict
+from core.model.traced_cycles import NEED_SCHEDSTAT, NEED_SYSCALL, PROGRAM, CycleCause, StageCall, TracedCycle, Verdict
 
 CAUSE_NAMES: Final = {
     CycleCause.COMPUTING: "computing",
@@ -47,6 +47,7 @@ ARRIVAL_NS: Final = 5_000_000_000
 NO_TRACES: Final = "This session has no traces of cycles; earlier releases record none."
 MEDIAN_CYCLES: Final = 100
 TAIL_CYCLES: Final = 20
+PROCESSES_NAMED: Final = 2
 
 
 def record_of(cycles: Sequence[CycleRecord], number: int) -> CycleRecord | None:
@@ -100,6 +101,25 @@ def _clause(traced: TracedCycle, verdict: Verdict) -> str:
     place = f" in {place_name(verdict.where)}" if verdict.where else ""
     is_follower = verdict.process.startswith("node-") and verdict.process != traced.process and not is_shared
     return f"{clause}{place}{', and the quorum needed its vote' if is_follower else ''}"
+
+
+def detection_limits(traced: TracedCycle) -> list[str]:
+    """Return sentences that name the causes which the measured processes' systems hid; none if they hid nothing."""
+    limits = (
+        ("Cannot detect", traced.without_schedstat, "schedstat", NEED_SCHEDSTAT),
+        ("May miss", traced.without_syscall, "syscall", NEED_SYSCALL),
+    )
+    sentences = []
+    for verb, processes, file, causes in limits:
+        if not processes:
+            continue
+        if len(processes) > PROCESSES_NAMED:
+            who = f"{len(processes)} processes"
+        else:
+            who = " and ".join(map(process_name, processes))
+        names = ", ".join(CAUSE_NAMES[cause] for cause in causes)
+        sentences.append(f"{verb} in {who} (no {file} in /proc): {names}.")
+    return sentences
 
 
 def untraced_sentence(record: CycleRecord, snapshot: SwarmSnapshot) -> str:

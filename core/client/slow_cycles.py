@@ -148,7 +148,12 @@ class SwarmTracer:
             path, wall_ms = finder.until(cycle.end_ns), (cycle.end_ns - cycle.start_ns) / 1e6
             choice, self._lost = cycle.choice._replace(skipped=cycle.choice.skipped + self._lost), 0
             bare = TracedCycle(cycle.cycle, cycle.started_ns, wall_ms, choice.usual_ms, names[leader], {}, ())
-            bare = msgspec.structs.replace(bare, stages=cycle.stages)
+            bare = msgspec.structs.replace(
+                bare,
+                stages=cycle.stages,
+                without_schedstat=tuple(names[process] for process, each in excerpts.items() if not each.has_schedstat),
+                without_syscall=tuple(names[process] for process, each in excerpts.items() if not each.has_syscall),
+            )
             traced = self._explainer.explain(bare, choice, path, finder.others(path, cycle.end_ns))
             self._news.traced = worth_keeping((*(self._news.traced or ()), traced))
             await asyncio.sleep(0)  # Each cycle takes milliseconds, and a monitor must keep drawing.

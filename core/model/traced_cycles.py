@@ -37,6 +37,11 @@ class CycleCause(StrEnum):
     UNKNOWN = "unknown"
 
 
+NEED_SCHEDSTAT: Final = (CycleCause.GIL, CycleCause.CPU_QUEUE, CycleCause.STOPPED)
+NEED_SYSCALL: Final = (CycleCause.DISK, CycleCause.NETWORK, CycleCause.LOCK_OR_SLEEP)
+"""Without the system call, these are found only from the stack, and from the swarm's own syncs and messages."""
+
+
 class Segment(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """An interval with one cause, in one thread or task. Times are nanoseconds from the cycle's start."""
 
@@ -97,6 +102,10 @@ class TracedCycle(msgspec.Struct, frozen=True):
     """For a slow cycle, the number of the latest traced usual cycle with the same toggles; 0 if there is none."""
     skipped: int = 0
     """Number of slow cycles since the previous traced one that were not traced, to limit the cost of tracing."""
+    without_schedstat: tuple[str, ...] = ()
+    """The processes whose system gave no scheduler statistics, so that `NEED_SCHEDSTAT` could not be detected."""
+    without_syscall: tuple[str, ...] = ()
+    """The processes whose system did not show their system calls, so that `NEED_SYSCALL` may have been missed."""
 
 
 def slowest(traced: Iterable[TracedCycle], count: int = SLOWEST_KEPT) -> list[TracedCycle]:

@@ -230,6 +230,9 @@ class Evidence(msgspec.Struct, frozen=True):
     intervals: list[Interval]
     clock_ns: Annotated[int, msgspec.Meta(ge=-_TIME_NS_MAX, le=_TIME_NS_MAX)]
     """Unix time minus the probe's clock."""
+    has_schedstat: bool = True
+    has_syscall: bool = True
+    """Whether the process can use these two files of /proc. Earlier releases do not report that."""
 
 
 class Try(msgspec.Struct, frozen=True):

@@ -73,6 +73,10 @@ class ProgramTracer:
                 stages = () if record is None or calls is None else _stages(record, calls)
                 started_ns = max(cycle.start_ns + evidence.clock_ns, 0) if record is None else record.started_ns
                 bare = TracedCycle(number, started_ns, wall_ms, choice.usual_ms, PROGRAM, {}, (), stages=stages)
+                if not evidence.has_schedstat:
+                    bare = replace(bare, without_schedstat=(PROGRAM,))
+                if not evidence.has_syscall:
+                    bare = replace(bare, without_syscall=(PROGRAM,))
                 fresh.append(self._explained(bare, cycle, choice))
         if fresh:
             self.traced = worth_keeping((*self.traced, *fresh))

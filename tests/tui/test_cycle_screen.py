@@ -70,6 +70,24 @@ def test_w_walks_down_the_slowest_cycles_from_any_screen_even_without_their_reco
     on_screen(body)
 
 
+@pytest.mark.parametrize("size", [(80, 24), (100, 30), (120, 40), (200, 50)])
+def test_causes_that_a_members_system_hides_are_named(size):
+    async def body(app, session, press):
+        assert "/proc" not in await press("W")
+        limits = {"without_schedstat": ("node-2", "gateway"), "without_syscall": ("node-2", "gateway", "venue")}
+        session.tracer.kept = tuple(replace_trace(each, **limits) for each in session.tracer.kept)
+        for keys, figures in ((("escape", "W"), "critical path:"), (("left",), "leader node")):
+            for key in keys:
+                text = " ".join((await press(key)).replace("│", " ").split())
+            assert figures in text
+            assert (
+                "Cannot detect in node 2 and the gateway (no schedstat in /proc): another thread, waiting for a CPU, "
+                "process frozen. May miss in 3 processes (no syscall in /proc): disk, network, lock or sleep."
+            ) in text
+
+    on_screen(body, size)
+
+
 def test_a_cycle_without_a_trace_says_why_and_shows_its_record():
     async def body(app, session, press):
         slow = number(await press())

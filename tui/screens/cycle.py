@@ -36,6 +36,7 @@ class CycleScreen(PanelScreen):
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
         self.selection.update(shown.snapshot)
+        self.set_class(bool(self.selection.limits), "-limited")
         self._keys.is_cycle_selected = self.selection.is_selected
         self._keys.is_walking = self.selection.is_walking
         self._keys.is_zoomed = self.selection.zoomed is not None

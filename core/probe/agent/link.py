@@ -40,6 +40,7 @@ from .clocks import now_ns, time_ns
 from .recording import Recorder
 from .sampler import Sampler
 from .spans import OUTSIDE, Cycle, Role, Span
+from .watch import available_evidence
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -129,6 +130,7 @@ class Reporter:
         self._recorder = recorder
         self._sampler = sampler
         self._spans: dict[int, tuple[Any, ...]] = {}
+        self._available: dict[str, bool] = {}
         self._nodes = 1
         self._frames = 0
         self._switches = 0
@@ -169,7 +171,10 @@ class Reporter:
         recorder.watch.take_collections()
         readings, intervals = _drained(recorder.watch.readings), _drained(recorder.watch.intervals)
         if watched or readings:
-            link.put("evidence", cycles=watched, readings=readings, intervals=intervals, clock_ns=time_ns() - now_ns())
+            if not self._available:  # Not at the start: a program loses access to /proc if it drops its privileges.
+                self._available = available_evidence()
+            rows = {"cycles": watched, "readings": readings, "intervals": intervals}
+            link.put("evidence", None, clock_ns=time_ns() - now_ns(), **rows, **self._available)
         if sampler.stacks:
             stacks = [[inside, stack, *totals] for (inside, stack), totals in sampler.stacks.items()]
             frames, spots = sampler.rows[self._frames :], [[ns, *spot] for spot, ns in sampler.spots.items()]

@@ -118,6 +118,11 @@ def read_task_file(native_id: int, name: str) -> bytes:
         return b""
 
 
+def shows_system_calls(native_id: int) -> bool:
+    """Return whether `thread_wait` can tell which system call a thread is in."""
+    return bool(_CALLS and read_task_file(native_id, "syscall"))
+
+
 def thread_wait(native_id: int, frames: list[Frame]) -> Wait:
     """Return what a thread is blocked in: from its system call on Linux, and otherwise from its stack."""
     modules = [module_of(frame) for frame in frames[:3]]

@@ -20,7 +20,7 @@ from time import process_time_ns, sleep, thread_time_ns
 
 from .clocks import now_ns
 from .stacks import Frame, stack_of, thread_ids
-from .waits import Places, Wait, awaits_worker, callers, read_task_file, thread_wait
+from .waits import Places, Wait, awaits_worker, callers, read_task_file, shows_system_calls, thread_wait
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -105,6 +105,13 @@ class ThreadLog:
         fields = self._read_file().split()
         self.has_queue = len(fields) == 3 and fields[2] != b"0"
         return (int(fields[1]), int(fields[2])) if self.has_queue else (0, 0)
+
+
+def available_evidence() -> dict[str, bool]:
+    """Return which of a thread's files in /proc this process can use, as fields of its evidence."""
+    log = ThreadLog(deque(), keeps_file=False)
+    log.scheduler_counters()
+    return {"has_schedstat": log.has_queue, "has_syscall": shows_system_calls(log.native_id)}
 
 
 def _cpu_ns(native_id: int, clock: int = _WHOLE_CLOCK) -> int:

@@ -107,6 +107,9 @@ class Excerpt(msgspec.Struct, frozen=True):
     intervals: list[Interval]
     events: bytes
     """Rows of `EVENT`, ordered by end."""
+    has_schedstat: bool = True
+    has_syscall: bool = True
+    """Whether the process can use these two files of /proc. Earlier releases do not report that."""
 
 
 class ChosenCycle(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ import msgspec
 
 from core.probe.agent.stacks import Frame, stack_of
 from core.probe.agent.waits import Places, Wait, callers, module_of
-from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch
+from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch, available_evidence
 from core.tracing.causes.alarm import Alarm
 from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, around
 from net.storage.files import SYNC_OBSERVERS
@@ -78,11 +78,13 @@ class FlightRecorder:
         self._events_since_ns = 0
         self._kept: OrderedDict[int, bytes] = OrderedDict()
         self._kept_bytes = 0
+        self._available: dict[str, bool] = {}
 
     def start(self) -> None:
         """Watch the calling thread for as long as the process runs."""
         if self._loop is None:
             self._alarm = Alarm()
+            self._available = available_evidence()
             self._loop = self._watch.thread()
             self._loop.read()
             self._watch.time_collections(True)
@@ -218,7 +220,7 @@ class FlightRecorder:
         starts = range(0, len(self._events), EVENT.size)
         first, last = (bisect_left(starts, ns, key=lambda at: EVENT.unpack_from(self._events, at)[0]) for ns in window)
         events = bytes(self._events[first * EVENT.size : last * EVENT.size])
-        values = {"thread": thread, "readings": readings, "intervals": intervals, "events": events}
+        values = {"thread": thread, "readings": readings, "intervals": intervals, "events": events, **self._available}
         if len(packed := msgspec.msgpack.encode(values)) <= EXCERPT_BYTES_MAX:
             self._kept[cycle] = packed
             self._kept_bytes += len(packed)

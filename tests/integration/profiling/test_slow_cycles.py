@@ -5,11 +5,16 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
+from core.recorder.recording import SessionRecording
+from tests.support.causes.hidden_proc import hiding
 from tests.support.causes.planting import KINDS, STYLES, misjudged, plant_in_program
 from tests.support.paths import REPOSITORY
+from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
+from tests.support.profiling.probed import environment
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="the evidence comes from /proc")]
 
@@ -23,6 +28,16 @@ def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
     assert [each["ms"] for each in slow] == sorted((each["ms"] for each in slow), reverse=True)
     assert all(sum(each["parts_ms"].values()) == pytest.approx(each["ms"]) for each in slow)
     assert {each["process"] for each in slow} == {"program"}
+
+
+@pytest.mark.parametrize(("hidden", "expected"), [("schedstat", (("program",), ())), ("syscall", ((), ("program",)))])
+def test_the_recording_says_what_the_programs_system_hides(hidden, expected, tmp_path):
+    program = write_bot(tmp_path, f"{hiding(hidden)}run(100)\nfetch = lambda: time.sleep(0.3)\nrun(1)")
+    command = [TRADETUI, "profile", "--json", "result.json", "--session", "session", *CYCLE, "--", *program]
+    subprocess.run(command, cwd=tmp_path, check=True, timeout=120, env=environment(TRADETUI_HOME=str(tmp_path)))
+    with closing(SessionRecording(tmp_path / "session" / "recording.duckdb", read_only=True)) as recording:
+        traced = recording.snapshot(2**62, 10, 1, 1).traced
+    assert {(each.without_schedstat, each.without_syscall) for each in traced} == {expected}
 
 
 def test_ctrl_c_during_a_garbage_collection_is_not_lost():

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 
 import pytest
 
+from tests.support.causes.hidden_proc import hiding
 from tests.support.causes.planting import misjudged, plant_in_place, plant_in_swarm
+from tests.support.processes.swarm import running_swarm, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.skipif(sys.platform != "linux", reason="the evidence comes from /proc")]
 
@@ -30,3 +33,21 @@ def test_a_slow_follower_outside_the_quorum_is_not_the_cause(tmp_path):
     plans = {"node-0": [("receive", 0.3)] * 3, "node-3": [("sleep", 0.6)] * 3}
     found = asyncio.run(plant_in_swarm(tmp_path, plans, toggles="optimised"))
     assert misjudged([each for each in found if each.planted["process"] == "node-0"]) == {}
+
+
+def test_members_report_what_their_system_hides_although_the_monitors_does_not(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(hiding("schedstat", "syscall"), encoding="utf-8")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    everybody = {"node-0", "node-1", "node-2", "node-3", "gateway", "venue"}
+
+    async def watch():
+        async with running_swarm(tmp_path, pace="10/s") as swarm:
+
+            def is_reported():
+                traced = swarm.snapshot().traced or ()
+                return any({*each.without_schedstat} == {*each.without_syscall} == everybody for each in traced)
+
+            swarm.client.trace_slow_cycles()
+            await until(is_reported, 120, "a trace with the limits of every process")
+
+    asyncio.run(watch())

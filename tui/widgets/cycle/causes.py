@@ -121,8 +121,17 @@ class ExplanationPanel(Panel):
             if record.tree.is_swarm:
                 counts = f"rounds {record.rounds:,}  messages {record.messages:,}  orders {record.orders_sent:,}"
                 figures.append((Part(f"leader node {record.leader}  {counts}"),))
+        limits = self._limit_rows(width)
+        height -= len(limits)
         lines = wrapped(text, width, "strong")[: max(1, height - 1)]
         rest, room = packed(figures, width), max(1, height - len(lines))
         if len(rest) > room:  # the panel truncates this line with an ellipsis
             rest[room - 1] += (Part("  "), *rest[room])
-        return [*lines, *rest]
+        return [*lines, *rest[:room], *limits]
+
+    def _limit_rows(self, width: int) -> list[Row]:
+        """Return the causes that cannot be detected: one sentence per row if they fit, otherwise as a paragraph."""
+        texts = self._selection.limits
+        if any(len(text) > width for text in texts):
+            texts = [" ".join(texts)]
+        return [row for text in texts for row in wrapped(text, width, "warning")]

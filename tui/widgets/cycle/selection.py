@@ -6,7 +6,7 @@ from bisect import bisect_left
 from typing import Final, NamedTuple
 
 from core.analysis.order_path import OrderPath, path_of
-from core.analysis.slow_cycles import record_of
+from core.analysis.slow_cycles import detection_limits, record_of
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import TracedCycle
 
@@ -74,6 +74,14 @@ class CycleSelection:
         usual = self._traces.get(trace.usual_cycle) if trace is not None and trace.verdict is not None else None
         record = record or record_of(self._snapshot.cycles, number)
         self.shown = ShownCycle(number, self.times_ms[number], record, trace, usual)
+
+    @property
+    def limits(self) -> list[str]:
+        """The sentences about causes that cannot be detected, from the trace that is nearest to the shown cycle."""
+        if (shown := self.shown) is None or not self._traces:
+            return []
+        nearest = min(self._traces, key=lambda number: abs(number - shown.number))
+        return detection_limits(self._traces[nearest])
 
     def select(self, number: int) -> None:
         """Show the cycle `number`, which must be one of `numbers`, until `release` is called."""
