@@ -118,11 +118,12 @@ class Skipper:
         is_due |= (allowed != value) | (sides != np.sign(plan.targets)) | (sides * lots < np.abs(lots))
         is_rounded = np.abs(wanted - targets) > ROUNDING_REPORTED_FRACTION * size
         self._scanned = targets, {Cut.LOT_SIZE: is_rounded, Cut.BAND: gap >= self._data.spec.order_lots}
+        volatility_max: Any = gross * windows.volatility_max[bars]  # `is_far_below` also works element by element.
         return (
             is_due.any(axis=1)
             | (gross > self._settings.target_gross_fraction_max)
             | (gross * equity[:, 0] > HEADROOM * limits.gross_exposure_max)
-            | np.logical_not(is_far_below(self._settings.target_var_fraction_max, gross * windows.volatility_max[bars]))
+            | np.logical_not(is_far_below(self._settings.target_var_fraction_max, volatility_max))
         )
 
     def skip(self, held: Holdings, row: int) -> Holdings:

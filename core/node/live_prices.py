@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from itertools import compress
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -488,7 +488,8 @@ class LivePrices(Prices):
         """Handle a leader's request for missing bars, a peer's response to it, or a digest of a peer's bars."""
         if message.kind == OpinionKind.BARS and message.step == self._asked_about:
             if len(message.body) % BAR_DTYPE.itemsize == 0:
-                self._told[sender] = set(np.frombuffer(message.body, BAR_DTYPE).tolist())
+                received: list[Any] = np.frombuffer(message.body, BAR_DTYPE).tolist()
+                self._told[sender] = set(received)
                 counts = Counter(row for rows in self._told.values() for row in rows)
                 enough = veto_quorum(len(self._peers()) + 1)
                 self.adopt(np.array(sorted(row for row, peers in counts.items() if peers >= enough), BAR_DTYPE))

@@ -37,7 +37,8 @@ def _without_collections(read: Callable[[], T]) -> T:
 
     No bytecode runs from the check of the collector's state to its restoration, so no other thread sees the change.
     """
-    if sys.version_info >= (3, 12):
+    collects_on_allocation = sys.version_info < (3, 12)
+    if not collects_on_allocation:
         return read()
     steps = {True: (gc.disable, read, gc.enable), False: (int, read, int)}
     result: T = list(map(_CALL, chain.from_iterable(map(steps.__getitem__, map(_CALL, (gc.isenabled,))))))[1]

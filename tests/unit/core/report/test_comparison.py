@@ -126,7 +126,7 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
     save_series(sides[OPTIMISED], tmp_path / "kept.json")
     kept = load_series(tmp_path / "kept.json")[OPTIMISED]
     assert np.allclose(kept.own_ms, sides[OPTIMISED].own_ms, atol=1e-6)
-    assert replace(kept, own_ms=sides[OPTIMISED].own_ms) == sides[OPTIMISED]
+    assert replace(kept, own_ms=None) == replace(sides[OPTIMISED], own_ms=None)
     assert np.allclose(kept.own_ms[:, 1:].sum(axis=1), kept.own_ms[:, 0], atol=1e-3), "own times sum to wall time"
     values = json.loads((tmp_path / "kept.json").read_text(encoding="utf-8"))
     del values["own_ns"]["news_fetching"]
