@@ -38,13 +38,11 @@ def rising(closes):
 
 """
 HOT = """\
-import time
+# It reads no CPU clock: on a busy machine the thread is preempted in that call, which then heads the profile.
 
 def my_hot_function():
-    until = time.thread_time() + 0.04
-    while time.thread_time() < until:
-        for _ in range(20_000):
-            pass
+    for _ in range(3_000_000):
+        pass
 
 """
 
