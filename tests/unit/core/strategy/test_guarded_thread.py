@@ -41,7 +41,7 @@ HOT = """\
 # It reads no CPU clock: on a busy machine the thread is preempted in that call, which then heads the profile.
 
 def my_hot_function():
-    for _ in range(3_000_000):
+    for _ in range(1_000_000):
         pass
 
 """
@@ -75,6 +75,7 @@ def test_a_slow_function_heads_the_profile(tmp_path: Path) -> None:
     async def profiled() -> dict[str, bytes]:
         await strategy.start(THREE, {}, iter(()))
         profile = asyncio.create_task(profile_loop(1.0, "test"))
+        await asyncio.sleep(0)  # A call that begins before the profile is not sampled.
         while not profile.done():
             await strategy.ask(Question(THREE, BASELINE, {}, leads=True))
         return render(profile.result())
