@@ -5,22 +5,28 @@ from __future__ import annotations
 import asyncio
 import gc
 import time
+import traceback
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar
 
+from rich.text import Text
 from textual import events
 from textual.app import SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
+from textual.css.query import NoMatches
 from textual.screen import Screen
+from textual.widget import MountError
 from textual.worker import Worker
 
 from core.client.link import SwarmLink
 from core.client.source import CycleSource
 from core.runtime.libraries import fast_path
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import without_controls
 from tui import help_program
 from tui.actions.experiment import ExperimentActions
 from tui.actions.faults import FaultActions
@@ -169,12 +175,23 @@ class MonitorApp(
                 await asyncio.sleep(pacer.rest_s)
             if mode not in self._screen_stacks:
                 await self._init_mode(mode)
+                if self._exit:  # Textual has stopped mounting widgets, so the screen may be incomplete.
+                    return
                 screen = self._screen_stacks[mode][0]
                 if isinstance(screen, PanelScreen) and screen is not self.front:
                     await screen.prepare(self._live, self._mode(screen, self._clock_ns(), self._live))
         if gc.get_freeze_count():  # `tune_garbage_collection` was called; walking the screens would stall a key
             gc.collect(1)
             gc.freeze()
+
+    def _handle_exception(self, error: Exception) -> None:
+        """Ignore missing widgets after `exit`: Textual then mounts no children, but still calls `on_mount`."""
+        if not (self._exit and isinstance(error, NoMatches | MountError)):
+            super()._handle_exception(error)
+
+    def _fatal_error(self) -> None:
+        """Exit with a plain traceback. Textual's lists all local variables, which is slow and may reveal secrets."""
+        self.panic(Text(without_controls(mask_text(traceback.format_exc()))))
 
     async def on_event(self, event: events.Event) -> None:
         if isinstance(event, events.Key) and not event.is_forwarded:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import codecs
 import contextlib
+import os
 import signal
 from functools import partial
 from typing import Any
@@ -19,6 +20,7 @@ from textual.cache import LRUCache
 from textual.css.styles import RenderStyles
 from textual.css.stylesheet import Stylesheet
 from textual.dom import DOMNode
+from textual.drivers.linux_driver import LinuxDriver
 from textual.drivers.web_driver import WebDriver
 from textual.geometry import Size
 from textual.screen import Screen
@@ -35,6 +37,7 @@ _move_page: Any = getattr(OptionList, "_move_page", None)
 _update_lines: Any = getattr(OptionList, "_update_lines", None)
 _parse_rules: Any = getattr(Stylesheet, "_parse_rules", None)
 _compositor_refresh: Any = getattr(Screen, "_compositor_refresh", None)
+_sigcont_application: Any = getattr(LinuxDriver, "_sigcont_application", None)
 _parsed: LRUCache[Any, Any] = LRUCache(256)
 """Cache of parsed stylesheet rules, keyed by theme variables and CSS source."""
 _dismiss = Screen.dismiss
@@ -121,6 +124,12 @@ def _outlive_the_terminal() -> None:
     linux_driver.WriterThread = Writer  # type: ignore[attr-defined]
 
 
+def _resume_unless_hung_up(self: LinuxDriver, *arguments: object) -> None:
+    """Ignore the SIGCONT that follows a hang-up. Textual would start a second thread that reads the lost terminal."""
+    if os.isatty(self.fileno):
+        _sigcont_application(self, *arguments)
+
+
 def _write_unless_server_is_gone(self: WebDriver, data: str) -> None:
     """Discard a web page's output once its server is gone. Textual writes while it handles the error, and hangs."""
     with contextlib.suppress(BrokenPipeError):
@@ -151,6 +160,7 @@ def mend_textual() -> None:
         Stylesheet._parse_rules = _parse_rules_once  # type: ignore[method-assign]
         Stylesheet._process_component_classes = _style_parts_on_demand  # type: ignore[method-assign]
         Screen._compositor_refresh = _render_unless_discarded  # type: ignore[method-assign]
+        LinuxDriver._sigcont_application = _resume_unless_hung_up  # type: ignore[method-assign]
         _outlive_the_terminal()
 
 

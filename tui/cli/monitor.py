@@ -223,6 +223,8 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             asyncio.run(stop_session(session))
             attendance.waive()
         else:
+            if opening.was_unattended and not attendance.is_required:
+                console.print("the demonstration now runs at full speed, even without a monitor", highlight=False)
             console.print(way_back(session), highlight=False)
 
 

@@ -1,0 +1,53 @@
+"""The monitor ends promptly, whether it is closed at an awkward moment or crashes."""
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+from textual.drivers.linux_driver import LinuxDriver
+
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import monitor
+from tui.app import FRAME_S, MonitorApp
+from tui.screens import SCREENS
+from tui.textual_mends import mend_textual
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", SCREENS)
+def test_an_exit_while_a_screen_is_being_built_is_not_a_crash(mode, monkeypatch):
+    client = FakeClient(FakeSession(seed=11, cycles=40))
+    app = MonitorApp(client, clock_ns=lambda: client.session.now_ns, tick_s=FRAME_S)
+    panels = SCREENS[mode].panels
+
+    def exit_and_build(screen):
+        app.exit()
+        return panels(screen)
+
+    monkeypatch.setattr(SCREENS[mode], "panels", exit_and_build)
+    asyncio.run(app.run_async(headless=True))
+    assert app.return_code == 0
+
+
+@pytest.mark.slow
+def test_a_traceback_shows_no_local_variables(monkeypatch, capsys):
+    def fail(*_, **__):
+        key = "secret".upper()
+        raise ZeroDivisionError(len(key))
+
+    app, _ = monitor()
+    monkeypatch.setattr(app, "tick", fail)
+    asyncio.run(app.run_async(headless=True))
+    printed = capsys.readouterr().err
+    assert app.return_code == 1
+    assert "ZeroDivisionError: 6" in printed
+    assert "SECRET" not in printed
+
+
+@pytest.mark.parametrize("has_terminal", [True, False])
+def test_sigcont_resumes_the_screen_only_on_a_terminal(has_terminal, monkeypatch):
+    monkeypatch.setattr("os.isatty", lambda _: has_terminal)
+    mend_textual()
+    driver = Mock()
+    LinuxDriver._sigcont_application(driver)
+    assert driver.resume_application_mode.called == has_terminal
