@@ -38,6 +38,8 @@ from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.http_pages import ControlPages, load_or_create_token
 from core.node.judge import Judge
+from core.node.leadership.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
+from core.node.leadership.unattended import SlowingLeader
 from core.node.live_prices import LivePrices
 from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
@@ -47,10 +49,8 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.prices import Prices, PricesWithGaps, RecordedPrices
-from core.node.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry
-from core.node.unattended import SlowingLeader
 from core.runtime.endpoints import listen_address, peer_name, refusal, transport_settings
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity

@@ -23,10 +23,10 @@ from core.node.faults import FaultyWire, Wire
 from core.node.gateways.rules_relay import current_notices
 from core.node.gossip import NodeGossip
 from core.node.leader import Leader
+from core.node.leadership.resignation import ResignationPolicy
 from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
 from core.node.prices import Prices
-from core.node.resignation import ResignationPolicy
 from core.node.results import NodeResults
 from core.runtime.hosts.systemd import journal
 from core.runtime.kernel_compiling import KernelSwitch

@@ -5,13 +5,13 @@ from __future__ import annotations
 import sys
 from types import FunctionType, MethodType
 
-from .clocks import now_ns
 from .hooks import COROUTINE, GENERATORS, original_of
 from .lookup import ABSENT, layers_of, member_of, refusal_of, timed_layer
 from .loops import NEXT_ITEM, LoopSource, Site, loops_around
 from .recording import Recorder
 from .rewriting import line_of
 from .scouts import Scouts
+from .spans import now_ns
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

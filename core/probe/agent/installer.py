@@ -11,12 +11,11 @@ from types import CodeType, FrameType, FunctionType
 
 from . import lookup
 from .carriers import CARRIERS, carry_greenlets
-from .clocks import now_ns
 from .hooks import FOLDER, Hook, hide_frames
 from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder
 from .rewriting import with_block
-from .spans import Role, Span, State
+from .spans import Role, Span, State, now_ns
 from .wrappers import StageBlock, wrapper_for
 
 TYPE_CHECKING = False

@@ -36,10 +36,9 @@ import sys
 from _struct import pack
 
 from . import marks
-from .clocks import now_ns, time_ns
 from .recording import Recorder
 from .sampler import Sampler
-from .spans import OUTSIDE, Cycle, Role, Span
+from .spans import OUTSIDE, Cycle, Role, Span, now_ns, time_ns
 from .watch import available_evidence
 
 TYPE_CHECKING = False

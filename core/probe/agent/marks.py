@@ -7,11 +7,10 @@ from _thread import get_ident as thread_id
 from functools import wraps
 from types import CodeType
 
-from .clocks import now_ns
 from .hooks import ASYNC_GENERATOR, COROUTINE, GENERATORS, hide_frames
 from .lookup import layers_of, refusal_of
 from .recording import SPANS_MAX, SWITCHES_MAX, Recorder
-from .spans import NO_SPAN, OUTSIDE, Call, Role, Span, State, get_call, set_call
+from .spans import NO_SPAN, OUTSIDE, Call, Role, Span, State, get_call, now_ns, set_call
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

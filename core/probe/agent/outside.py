@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from enum import Enum
 
-from .clocks import now_ns
+from .spans import now_ns
 from .watch import ThreadLog, _cpu_ns
 
 TYPE_CHECKING = False

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import sys
 
-from .clocks import now_ns
 from .hooks import is_probe_code
 from .installer import Installer
 from .lookup import module_name
 from .recording import Recorder
-from .spans import Cycle
+from .spans import Cycle, now_ns
 from .stacks import Frame, stack_of
 from .waits import Places, awaited_tasks, callers, task_wait
 from .watch import OVERDUE_NS, ThreadLog

@@ -10,8 +10,7 @@ import sys
 from _thread import get_ident as thread_id
 from collections import deque, namedtuple
 
-from .clocks import now_ns
-from .spans import Call, Cycle, get_call
+from .spans import Call, Cycle, get_call, now_ns
 from .stacks import Frame, stack_from
 
 TYPE_CHECKING = False

@@ -17,7 +17,6 @@ from . import marks
 from .candidates import Candidates
 from .carriers import CHILD_VARIABLE, with_probe
 from .chosen import ChosenCycle
-from .clocks import now_ns
 from .hooks import FOLDER, Hook, end_exchanges, hide_exchanges
 from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
@@ -27,7 +26,7 @@ from .points import NEVER_NS
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
-from .spans import Role, Span
+from .spans import Role, Span, now_ns
 from .stacks import stack_from, stack_of
 from .watch import TICK_S
 

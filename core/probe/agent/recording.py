@@ -7,10 +7,9 @@ from _thread import get_ident as thread_id
 from collections import deque
 from time import thread_time_ns
 
-from .clocks import now_ns
 from .hooks import Hook
 from .points import Chain, Points
-from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, set_call
+from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
 from .waits import Places
 from .watch import NOTABLE_NS, OFF_CORE_MIN_NS, ROWS_KEPT, Watch
 

@@ -7,14 +7,13 @@ from _thread import get_ident as thread_id
 from types import CodeType
 
 from .candidates import Candidates
-from .clocks import now_ns
 from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_name, name_of, refusal_of
 from .outside import Outside
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
-from .spans import CURRENT_CALL, Cycle, Role, State
+from .spans import CURRENT_CALL, Cycle, Role, State, now_ns
 from .stacks import (
     awaiting_frames,
     stack_from,

@@ -5,14 +5,13 @@ from __future__ import annotations
 from time import thread_time_ns
 from types import FunctionType
 
-from .clocks import now_ns
 from .hooks import GENERATORS, NO_FUNCTION, exchange_code, running_code, with_object
 from .installer import Installer
 from .lookup import layers_of, members_of, timed_layer
 from .points import Points
 from .recording import Recorder
 from .rewriting import BLOCK, with_block
-from .spans import State
+from .spans import State, now_ns
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -1,15 +1,21 @@
-"""What the probe records: spans, their positions in the call tree, and the calls and cycles in progress."""
+"""What the probe records: spans, their positions in the call tree, the calls and cycles in progress, and times."""
 
 from __future__ import annotations
 
+import time
 from contextvars import ContextVar
 from enum import Enum
+from functools import partial
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from types import CodeType
     from typing import Any
+
+# The clocks are wrapped, because freezegun replaces the bare functions in every module.
+now_ns = partial(time.perf_counter_ns)
+time_ns = partial(time.time_ns)
 
 
 class Role(str, Enum):

@@ -18,7 +18,7 @@ from functools import partial
 from itertools import repeat
 from time import process_time_ns, sleep, thread_time_ns
 
-from .clocks import now_ns
+from .spans import now_ns
 from .stacks import Frame, stack_of, thread_ids
 from .waits import Places, Wait, awaits_worker, callers, read_task_file, shows_system_calls, thread_wait
 

@@ -8,10 +8,9 @@ from functools import partial
 from time import thread_time_ns
 
 from .carriers import CARRIERS
-from .clocks import now_ns
 from .hooks import COROUTINE, Hook
 from .recording import Recorder
-from .spans import Role, get_call
+from .spans import Role, get_call, now_ns
 from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False

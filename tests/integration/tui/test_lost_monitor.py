@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from core.node.unattended import CAPTION
+from core.node.leadership.unattended import CAPTION
 from core.runtime.session import Session, stop_session
 from core.runtime.session.attendance import Attendance
 from tests.support.paths import REPOSITORY

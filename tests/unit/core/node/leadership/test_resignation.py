@@ -11,7 +11,7 @@ import pytest
 
 from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
-from core.node.resignation import FIRST_ROUND_S, ResignationPolicy, resign_without_strategy
+from core.node.leadership.resignation import FIRST_ROUND_S, ResignationPolicy, resign_without_strategy
 from core.state.entries import Applied, DecisionBatch, sum_of
 from net.messages import Mode
 from net.simulation.cluster import Cluster
@@ -101,7 +101,7 @@ def test_a_leader_resigns_if_f_plus_one_voters_run_more_strategies(failed: tuple
 def test_a_node_gossips_and_resigns_only_for_a_strategy_that_never_worked(
     monkeypatch: pytest.MonkeyPatch, steps: int, silent: int, fault: str, failed: int
 ) -> None:
-    monkeypatch.setattr("core.node.resignation.PATIENCE_S", 0.0)
+    monkeypatch.setattr("core.node.leadership.resignation.PATIENCE_S", 0.0)
     state, agreement, gossip = Mock(), Mock(), Mock()
     state.membership.voters = VOTERS
     gossip.peers_with_gateway_link.return_value, gossip.failed_strategies.return_value = {2, 3}, 0

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from core.model.records import VenueState
-from core.node.unattended import CAPTION, SlowingLeader
+from core.node.leadership.unattended import CAPTION, SlowingLeader
 from core.runtime.session import Session
 from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
