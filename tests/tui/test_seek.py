@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from itertools import pairwise
+from unittest.mock import AsyncMock
 
 import pytest
 from rich.console import Console
@@ -103,7 +104,7 @@ def test_looking_back_does_not_end_at_the_empty_picture_of_a_monitor_that_attach
 def test_a_replay_has_the_experiments_of_its_session(tmp_path, monkeypatch):
     given = {}
     monkeypatch.setattr(MonitorApp, "__init__", lambda app, client, **options: given.update(options))
-    monkeypatch.setattr(MonitorApp, "run", lambda app: None)
+    monkeypatch.setattr("tui.cli.running.run_app", AsyncMock())
     session = recorded_session(tmp_path / "session", experiments=[{"label": "batching"}])
     arguments = build_parser().parse_args(["replay", str(session.directory)])
     arguments.run(arguments, Console())

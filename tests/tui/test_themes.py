@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from textual.color import Color
@@ -43,7 +44,7 @@ def test_a_recording_is_shown_in_it_too(tmp_path: Path, monkeypatch: pytest.Monk
     remember(tmp_path / "theme", LIGHT.name)
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     monkeypatch.setattr("tui.cli.commands.must_have_terminal", lambda: None)
-    monkeypatch.setattr(MonitorApp, "run", lambda app: shown.append(app.theme))
+    monkeypatch.setattr("tui.cli.running.run_app", AsyncMock(side_effect=lambda app: shown.append(app.theme)))
     monkeypatch.setattr("sys.argv", ["tradetui", "replay", str(recording)])
     with pytest.raises(SystemExit) as ended:
         main()

@@ -27,6 +27,7 @@ class User:
             return False, None
 
         monkeypatch.setattr(core.launch.start, "start_swarm", start)
+        monkeypatch.setattr("core.runtime.session.attendance.Attendance.require", lambda _: None)
         monkeypatch.setattr(tui.cli.monitor, "_show", show)
 
     def run(self, *words, answer="", terminal=True):
