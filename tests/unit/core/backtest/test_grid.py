@@ -100,6 +100,7 @@ def test_worker_processes_find_the_same(cross: Backtester) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.swarm  # It waits for other processes in real time, so it must not run at idle priority.
 def test_dask_workers_find_the_same(cross: Backtester, tmp_path: Path) -> None:
     with dask_cluster(tmp_path) as (address, _):
         found = search(cross, cross.period(), GRID, scheduler=address)[1]
