@@ -20,8 +20,9 @@ from core.runtime.session import stop_session
 from core.runtime.settings import load_settings
 from core.state.signed_changes import TradingState
 from tests.support.processes.joined_hosts import PATIENCE_S, THIS_RELEASE, Processes, found_swarm
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
 from tests.support.processes.webhook import Response, Webhook, webhook
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 

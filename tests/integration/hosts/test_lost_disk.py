@@ -18,7 +18,7 @@ from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from tests.support.net.rosters import Signatories
 from tests.support.processes.joined_hosts import PATIENCE_S, found_swarm
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from tests.support.hosts.market import STRATEGY
 from tests.support.hosts.network import Network
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.ssh import SSH_TOOLS, Ssh, pull_the_plug
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 HOSTS = {"n0": "node", "n1": "node", "n2": "node", "n3": "node", "g0": "gateway", "g1": "gateway"}
 

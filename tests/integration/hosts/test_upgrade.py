@@ -35,7 +35,7 @@ from tests.support.processes.joined_hosts import (
     trading_site,
     watching,
 )
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 

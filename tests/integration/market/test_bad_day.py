@@ -37,7 +37,8 @@ from core.state.entries import DecisionBatch, decode
 from core.venue.control_client import control_request
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from tests.support.processes.exchange import exchange_process
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 LENGTH_S = max(150, int(os.environ.get("BAD_DAY_S", "1200")))
 HEALTHY = ("AAAUSDT", "BBBUSDT", "小猫USDT")

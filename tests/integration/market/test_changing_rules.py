@@ -13,8 +13,9 @@ from core.model.records import OrderRow, OrderState
 from core.report.verify import verify
 from core.runtime.session import Session
 from core.venue.process import TRADER
-from tests.support.processes.swarm import RunningSwarm, running_session, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_session, running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 STRATEGY = """\
 import numpy as np

@@ -10,8 +10,8 @@ import pytest
 from core.market.live.books import LiveBooks
 from core.market.live.opening import source_of
 from core.market.spec import Instruments
-from tests.support.processes.swarm import until
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 
 @pytest.mark.slow

@@ -17,8 +17,9 @@ from core.market.load import load_market
 from core.model.records import OrderState
 from core.report.verify import verify
 from core.runtime.session import Session
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 STRATEGY = """\
 import numpy as np

@@ -17,8 +17,9 @@ from core.report.verify import verify
 from core.runtime.session import Session
 from core.state.entries import DecisionBatch, decode
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 SYMBOLS = "AAPL,GE,KO"
 

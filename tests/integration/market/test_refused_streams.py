@@ -11,8 +11,9 @@ import pytest
 
 from core.report.verify import verify
 from core.runtime.session import Session
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 SYMBOLS = "BAC,CVX,GE,HD,JNJ,JPM,KO,PEP,PG,XOM"
 """The outage skips 600 recorded days. None of these quadruples meanwhile, which would rightly halt trading."""

@@ -16,7 +16,8 @@ from core.model.node_status import NodeStatus
 from core.model.toggles import Consensus
 from core.report.verify import verify
 from core.runtime.session import Session
-from tests.support.processes.swarm import RunningSwarm, running, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 

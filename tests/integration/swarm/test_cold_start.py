@@ -7,7 +7,8 @@ import asyncio
 import pytest
 
 from kernels.warm import KERNELS
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 
 @pytest.mark.swarm

@@ -14,7 +14,8 @@ from net.messages import Phase
 from net.storage.log import DurableLog
 from net.storage.records import CertificateRecord, decode_record
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import PATIENT, running_swarm, until
+from tests.support.processes.swarm import PATIENT, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 

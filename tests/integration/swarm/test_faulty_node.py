@@ -13,7 +13,8 @@ from core.runtime.session import Session
 from core.state.entries import DecisionBatch, decode
 from net.messages import EntryKind
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import PATIENT, RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import PATIENT, RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
 

@@ -10,7 +10,8 @@ import pytest
 
 from core.model.records import Fault
 from core.runtime.session import SessionError
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 

@@ -20,7 +20,8 @@ from core.venue.events import OrderAccepted
 from core.venue.journal import read_events
 from core.venue.process import journal_path
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 

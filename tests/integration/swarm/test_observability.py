@@ -21,7 +21,8 @@ from core.tracing.otlp import SpanKind, trace_id
 from tests.support.paths import REPOSITORY
 from tests.support.processes.browser import free_ports
 from tests.support.processes.otlp_receiver import Received, otlp_receiver
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240), pytest.mark.xdist_group("observability")]
 pytest.importorskip("opentelemetry.proto", reason="pip install '.[otel]'")

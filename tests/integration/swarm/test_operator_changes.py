@@ -16,7 +16,8 @@ from core.model.toggles import Consensus, Toggles
 from core.runtime.session import Session, SessionError
 from core.state.signed_changes import CONSENSUS_OF
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 

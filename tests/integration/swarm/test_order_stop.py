@@ -19,7 +19,8 @@ from core.report.verify import Finding, verify
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import process_ids, process_state, running, until
+from tests.support.processes.swarm import process_ids, process_state, running
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -20,7 +20,8 @@ from core.venue.binance.server import unix_ms
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
-from tests.support.processes.swarm import RunningSwarm, process_ids, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, process_ids, running_swarm
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 

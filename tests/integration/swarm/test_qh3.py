@@ -10,7 +10,8 @@ import pytest
 
 from core.runtime.session import Session
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 

@@ -18,7 +18,8 @@ from core.recorder.replay import Replay, write_csv
 from core.report.slow_causes import read_slow_causes
 from core.runtime.hosts.records import Part
 from core.runtime.session import Session
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from core.model.records import Fault
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
 

@@ -18,7 +18,8 @@ from core.protocols.fix.message import FixMessage
 from core.runtime.settings import load_settings
 from core.venue.process import ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
 

@@ -12,7 +12,8 @@ from core.model.records import SwarmSnapshot
 from core.report.evidence import read_evidence
 from core.report.profit import equity_curve
 from core.runtime.session import Session
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 

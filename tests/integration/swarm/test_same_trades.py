@@ -23,7 +23,8 @@ from core.venue.journal import read_events
 from core.venue.process import journal_path
 from tests.support.market.recordings import Sheet
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 

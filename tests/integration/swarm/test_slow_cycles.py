@@ -10,7 +10,8 @@ import pytest
 
 from tests.support.causes.hidden_proc import hiding
 from tests.support.causes.planting import misjudged, plant_in_place, plant_in_swarm
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.skipif(sys.platform != "linux", reason="the evidence comes from /proc")]
 

@@ -13,7 +13,8 @@ from core.commands.swarm.parameters import parameters_command
 from core.report.verify import verify
 from core.runtime.session import Session, SessionError
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
 

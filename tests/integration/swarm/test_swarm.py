@@ -17,7 +17,8 @@ from core.model.toggles import FIELD_OF_KEY, Consensus, differences, in_words, p
 from core.runtime.session import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 

@@ -34,7 +34,8 @@ from core.venue.events import OrderAccepted, Traded, VenueEvent
 from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, SYMBOLS, flat_market
 from tests.support.processes.books import check_books
 from tests.support.processes.exchange import exchange_process
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 

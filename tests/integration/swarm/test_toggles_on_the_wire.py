@@ -30,7 +30,7 @@ from net.transport.link import CONTROL_STREAM, ROUND_STREAMS, Link, StreamKind
 from net.wire.codec import decode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import rows_as_maps
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 

@@ -18,8 +18,9 @@ from core.runtime.session import GATEWAY_ID, SessionError
 from core.state.signed_changes import TradingState
 from net.identity import Identity, Roster, RosterEntry
 from tests.support.paths import REPOSITORY
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
 HERE = {"PYTHONPATH": str(REPOSITORY)}

@@ -21,7 +21,8 @@ import psutil
 import pytest
 
 from tests.support.processes.browser import CHROMIUM, Page, answers, browser_page, free_port, start
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.swarm,

@@ -15,8 +15,9 @@ from core.client.pushes import STALE_AFTER_S
 from core.runtime.endpoints import monitor_transport_settings
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from tests.support.paths import REPOSITORY
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import until
 from tui.app import TICK_S
 
 HERE = {"PYTHONPATH": str(REPOSITORY)}

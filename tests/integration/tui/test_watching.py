@@ -15,8 +15,9 @@ import pytest
 
 from tests.support.paths import REPOSITORY
 from tests.support.processes.browser import CHROMIUM, answers, browser_page, free_port, start
-from tests.support.processes.swarm import RunningSwarm, running_swarm, until
+from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.xdist_group("watching")]
 HERE = {"PYTHONPATH": str(REPOSITORY)}

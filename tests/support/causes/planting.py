@@ -23,7 +23,8 @@ from core.model.records import Fault
 from core.model.traced_cycles import CycleCause, TracedCycle
 from core.recorder.recording import SessionRecording
 from tests.support.causes.stalls import Stalls
-from tests.support.processes.swarm import running_swarm, until
+from tests.support.processes.swarm import running_swarm
+from tests.support.waiting import until
 
 HERE = Path(__file__).parent
 KINDS = tuple(Stalls.KINDS)

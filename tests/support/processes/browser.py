@@ -18,7 +18,7 @@ from typing import IO, Any
 import websockets
 
 from tests.support.paths import REPOSITORY
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 CHROMIUM = next(
     (path for name in ("chromium", "chromium-browser", "google-chrome") if (path := shutil.which(name))), None

@@ -24,7 +24,7 @@ from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded, VenueEvent
 from tests.support.market.in_turn import EXCHANGE_FLAGS, STRATEGY, SYMBOLS, flat_market
 from tests.support.processes.exchange import ExchangeProcess, exchange_process
-from tests.support.processes.swarm import until
+from tests.support.waiting import until
 
 Run = Callable[..., tuple[int, str, str]]
 """Takes a host's name and a command; returns the exit code, standard output and standard error."""

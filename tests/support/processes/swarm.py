@@ -7,7 +7,7 @@ import os
 import signal
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from core.runtime.kernel_compiling import all_compiled, compile_in_subprocess
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from core.state.signed_changes import TradingState
+from tests.support.waiting import until
 
 BACK = ["d", "d", "d", *(key for key in reversed(FIELD_OF_KEY) if key != "d")]
 """Every toggle key again, the DTW kernel first: it must not stay at plain Python, where a cycle takes seconds."""
@@ -30,16 +31,6 @@ PATIENT = {"election_timeout_ms": 4_000}
 
 By default, a late leader is replaced. A node that alone gives up on it casts no vote until the leader next changes.
 """
-
-
-async def until(condition: Callable[[], object], timeout_s: float, what: str) -> float:
-    """Wait for `condition`; returns the seconds it took. Fails with `what` after `timeout_s`."""
-    began = time.monotonic()
-    while not condition():
-        if time.monotonic() - began > timeout_s:
-            raise AssertionError(f"{what}: not within {timeout_s:g} s")
-        await asyncio.sleep(0.02)
-    return time.monotonic() - began
 
 
 def process_ids(session: Session) -> dict[str, int]:

@@ -21,10 +21,10 @@ from core.runtime.settings import load_settings
 from net.identity import Identity, RosterEntry
 from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint, TransportSettings
-from tests.support.processes.swarm import until
 from tests.support.sessions.node_reports import SESSION, report
 from tests.support.sessions.past import flip_a_bit
 from tests.support.state.machine import make_state
+from tests.support.waiting import until
 
 LAST = 100
 NEW = 3
