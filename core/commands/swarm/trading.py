@@ -48,9 +48,10 @@ def is_obeyed(answer: TradingAnswer, state: TradingState) -> bool:
 
 
 def _has_reported(client: SwarmClient) -> bool:
-    """Return whether the leader and the gateway have sent their status.
+    """Return whether the client knows the leader, reaches the gateway, and has every connected member's status.
 
-    A change to a less strict trading state needs a timestamp later than the last change in those reports.
+    `tradetui resume` waits for this. Its request must carry a later timestamp than the halt that it lifts, and the
+    client learns the halt's timestamp from the members' status.
     """
     snapshot = client.snapshot()
     return snapshot.gateway_connected and snapshot.leader is not None and client.has_heard_linked

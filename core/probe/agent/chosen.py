@@ -97,7 +97,10 @@ class _Passes:
             call.cycle.has_beat = True
 
     def drop_left(self) -> None:
-        """Drop the last pass of a loop that has been left. Nothing marks its end, so its length is unknown."""
+        """Discard the unfinished cycle after the program exits its loop.
+
+        Nothing marks the end of the loop's last pass, so the duration of that cycle is unknown.
+        """
         for cycle in list(self._recorder.open):
             if cycle.span is not self._span or not cycle.frame_id or "gevent" in sys.modules:
                 continue

@@ -74,7 +74,11 @@ class _Stop(Exception):
 
 
 def compare_and_exit(call: Call, isolation: Isolation, random_state: Any, turn_fd: int, report_fd: int) -> NoReturn:
-    """Wait for the program's `Turn`, compare, write the report, and exit without running any exit handlers."""
+    """Compare the old and the new function in this forked copy of the program, and then end the copy.
+
+    The copy first waits until the program lets it start, by sending a `Turn` on `turn_fd`. It writes the report to
+    `report_fd`, and exits without running the program's exit handlers.
+    """
     try:
         try:
             if isolation.failure:
@@ -169,7 +173,11 @@ class _Comparison:
 
     @contextlib.contextmanager
     def _worker(self, form: str, job: Callable[[_Worker], None]) -> Iterator[_Supervised]:
-        """Fork a worker that loads the function `form`, which is "old", "new" or "empty", and runs `job`."""
+        """Run `job` in a forked worker process, and yield a handle on the worker. Leaving the block kills the worker.
+
+        `form` selects the function that the worker calls: "old", "new", or "empty" for a function that does nothing,
+        whose outcome shows the arguments as they were before the call.
+        """
         read_fd, write_fd = os.pipe()
         pid = self.isolation.fork()
         if pid == 0:
