@@ -21,6 +21,10 @@ HEADLINE = "all.cycles_per_s.3ms"
 """Name of the row that compares all optimisations on with all off."""
 BATCHING = "toggle.b.others_on"
 """Name of the batching row. Batching gives most of the total speed-up if its ratio exceeds the total's square root."""
+CONSENSUS = "toggle.m.others_on"
+"""Name of the row that compares auto mode with Byzantine mode, with all other optimisations on."""
+LATENCY = "latency.p50"
+"""Name of the row with the median time from a bar's close to the first order."""
 FILE_BYTES_MAX = 4 * MIB
 _SAME_MACHINE = ("processor", "cores", "python")
 
@@ -126,18 +130,37 @@ def to_readme(document: Mapping[str, Any]) -> str:
                 "- Most of that factor comes from batching, which decides a cycle's 20 proposals in one round instead "
                 f"of 20: with all other optimisations on, it makes the median cycle {_times(batching)} as fast."
             )
+        lines.append(_trust_line(rows.get(CONSENSUS)))
     toggles = {_words(name): rows[f"toggle.{key}"] for key, name in FIELD_OF_KEY.items() if f"toggle.{key}" in rows}
     for label, chosen in (("Optimisations that help", is_gain), ("Optimisations that hurt", is_loss)):
         if found := [f"{_times(row)} as fast with {name}" for name, row in toggles.items() if chosen(row)]:
             lines.append(f"- {label} when switched on alone: the median cycle is {', '.join(found)}.")
     if unclear := [name for name, row in toggles.items() if not is_gain(row) and not is_loss(row)]:
         lines.append(f"- Optimisations that make no clear difference when switched on alone: {', '.join(unclear)}.")
+    latency = rows.get(LATENCY)
+    if latency is not None and latency.theirs is not None:
+        lines.extend(("", _latency_line(latency)))
     short = ", in the benchmarks' short form" if document["settings"]["form"] == "short" else ""
     under = (
         f"{_machine(document)}, with 3 ms of injected venue latency{short}. Each speed-up below is followed by its "
         "95 % confidence interval:"
     )
     return "\n".join((BEGIN, under, "", *lines, END))
+
+
+def _trust_line(consensus: Row | None) -> str:
+    """Return the README's warning that all optimisations include auto mode, with that mode's speed-up if measured."""
+    warning = '- "All on" replaces Byzantine consensus with auto mode, which **trusts every node for ordinary orders**'
+    if consensus is None:
+        return f"{warning}."
+    return f"{warning}: with all other optimisations on, it makes the median cycle {_times(consensus)} as fast."
+
+
+def _latency_line(latency: Row) -> str:
+    return (
+        f"At a local exchange, the swarm's first order arrives {latency.ours:.0f} ms after a bar closes, against "
+        f"{latency.theirs:.0f} ms for the baseline ({latency.against}). Both are medians."
+    )
 
 
 def _times(row: Row) -> str:

@@ -222,6 +222,23 @@ def test_the_readme_credits_batching_only_if_the_results_do(tmp_path, batching, 
     assert ("Most of that factor comes from batching" in to_readme(document)) is is_most
 
 
+def test_the_readme_says_whom_all_optimisations_trust_and_what_that_gains(tmp_path):
+    document = read_document(document_of(tmp_path))
+    document["rows"] = [asdict(Row("all.cycles_per_s.3ms", "ms", 1.0, "off", 2.0, 10.6, 9.0, 12.0))]
+    assert "**trusts every node for ordinary orders**." in to_readme(document)
+    document["rows"].append(asdict(Row("toggle.m.others_on", "ms", 1.0, "off", 2.0, 1.7, 1.5, 1.9)))
+    gain = "ordinary orders**: with all other optimisations on, it makes the median cycle 1.7 times (1.5–1.9) as fast."
+    assert gain in to_readme(document)
+
+
+def test_the_readme_compares_the_order_latency_only_if_a_baseline_was_measured(tmp_path):
+    document = read_document(document_of(tmp_path))
+    document["rows"] = [asdict(Row("latency.p50", "ms", 30.2, "ccxt.pro loop", 6.1, 0.2, 0.1, 0.3))]
+    assert "30 ms after a bar closes, against 6 ms for the baseline (ccxt.pro loop)" in to_readme(document)
+    document["rows"] = [asdict(Row("latency.p50", "ms", 30.2))]
+    assert "after a bar closes" not in to_readme(document)
+
+
 def test_a_loss_is_reported_as_a_loss(tmp_path):
     document = read_document(document_of(tmp_path))
     document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
