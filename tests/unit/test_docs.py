@@ -1,4 +1,4 @@
-"""The files, commands and links that the manual names exist, and its hand-written pages stay within their budget."""
+"""The files, commands and links that the manual names exist."""
 
 from __future__ import annotations
 
