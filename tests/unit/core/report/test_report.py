@@ -238,7 +238,7 @@ def test_whatever_was_measured_is_in_the_report(session):
     assert "b batching on→off" in text
     assert "0.50 × (0.45–0.55)" in text
     assert "ended early: the lead keeps changing" in text
-    assert "Nothing is left" not in text
+    assert "Every toggle is on in this profile. See 'Projected and measured' for the measured gain of each." in text
     assert [each["ratio"] for each in to_dict(report)["experiments"]] == [0.5, 0.9]
 
 
