@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
@@ -127,19 +127,15 @@ def test_errors_are_the_same(numpy_only):
 
 def test_only_the_thread_that_loads_sees_the_compiled_form_until_it_is_loaded(numpy_only):
     seen: dict[str, bool] = {}
-    inside, go_on = threading.Event(), threading.Event()
 
     def call() -> None:
-        seen["loading"], seen["another kernel"] = readiness.is_compiled("risk"), readiness.is_compiled("dtw_batch")
-        inside.set()
-        assert go_on.wait(280)
+        seen["loading"] = readiness.is_compiled("risk")
+        seen["another kernel"] = readiness.is_compiled("dtw_batch")
+        with ThreadPoolExecutor(1) as other_thread:
+            seen["elsewhere"] = other_thread.submit(readiness.is_compiled, "risk").result()
 
-    thread = threading.Thread(target=readiness.load, args=("risk", call))
-    thread.start()
-    assert inside.wait(280)
-    seen["elsewhere"] = readiness.is_compiled("risk")
-    go_on.set()
-    thread.join(10)
+    with ThreadPoolExecutor(1) as loading_thread:
+        loading_thread.submit(readiness.load, "risk", call).result()
     assert seen == {"loading": True, "another kernel": False, "elsewhere": False}
     assert readiness.is_compiled("risk")
     assert "risk" not in readiness.postponed()
