@@ -14,6 +14,7 @@ from core.launch.sweep import OneAfterAnother, SweepFile, sweep
 from core.launch.sweep_run import Run, execute, read_spec, runs_of
 from core.strategy.mining.workers import DaskCluster
 from tests.support.processes.dask_cluster import dask_cluster
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(1_800)]
 
@@ -69,12 +70,12 @@ def test_a_run_ends_with_whoever_started_it(tmp_path: Path) -> None:
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     starter = subprocess.Popen([sys.executable, "-c", code], env=environment)
     try:
-        _until(lambda: _processes(tmp_path, "core.launch.process"), 120, "the swarm")
+        block_until(lambda: _processes(tmp_path, "core.launch.process"), 120, "the swarm")
         assert _processes(tmp_path, "core.launch.sweep_run")
     finally:
         starter.kill()
         starter.wait()
-    _until(lambda: not _processes(tmp_path, "core."), 60, "the end of every process")
+    block_until(lambda: not _processes(tmp_path, "core."), 60, "the end of every process")
 
 
 def _processes(folder: Path, module: str) -> list[int]:
@@ -89,10 +90,3 @@ def _processes(folder: Path, module: str) -> list[int]:
         if module in command and str(folder) in command and state != "Z":
             found.append(int(entry.name))
     return found
-
-
-def _until(condition, timeout_s: float, what: str) -> None:
-    began = time.monotonic()
-    while not condition():
-        assert time.monotonic() - began < timeout_s, f"{what}: not within {timeout_s:g} s"
-        time.sleep(0.1)

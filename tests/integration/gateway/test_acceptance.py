@@ -20,7 +20,7 @@ from core.protocols.credentials import Credentials, load_credentials
 from core.venue.binance import server as server_module
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, Venue
-from tests.support.gateway.acceptance import both, run, state_of, until
+from tests.support.gateway.acceptance import both, run, state_of
 from tests.support.venue import session as venue_session
 from tests.support.venue.cuts import ask
 from tests.support.venue.session import (
@@ -36,6 +36,7 @@ from tests.support.venue.session import (
     running_venue,
     venue_settings,
 )
+from tests.support.waiting import until
 
 PROTOCOLS = ["binance", "fix", "ccxt"]
 

@@ -12,8 +12,9 @@ from core.gateway.reconcile import NEVER_REACHED
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from core.venue.process import TRADER
-from tests.support.gateway.acceptance import both, run, state_of, until
+from tests.support.gateway.acceptance import both, run, state_of
 from tests.support.venue.session import authority, check_agreement, request
+from tests.support.waiting import until
 
 pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 

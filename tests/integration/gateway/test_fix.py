@@ -28,6 +28,7 @@ from tests.support.venue.session import (
     running_gateway,
     running_venue,
 )
+from tests.support.waiting import until
 
 
 def run(work: Awaitable[None], timeout_s: float = 60) -> None:
@@ -36,11 +37,6 @@ def run(work: Awaitable[None], timeout_s: float = 60) -> None:
             await work
 
     asyncio.run(bounded())
-
-
-async def until(condition: object) -> None:
-    while not condition():  # type: ignore[operator]
-        await asyncio.sleep(0.002)
 
 
 def test_a_fill_while_away_comes_by_resend_and_is_reconciled(tmp_path: Path) -> None:

@@ -18,8 +18,9 @@ from core.protocols.fix.message import FixMessage, timestamp
 from core.protocols.fix.party import Counterparty
 from core.protocols.fix.session import FixSession, SessionIdentity
 from core.protocols.fix.store import MessageStore
-from tests.support.gateway.acceptance import state_of, until
+from tests.support.gateway.acceptance import state_of
 from tests.support.venue.session import HOST, SCALE, Trader, authority, request
+from tests.support.waiting import until
 
 PARTY = Counterparty("DESK-7", "BROKER", "password", True, frozenset(), ((1, "ACC"), (21, "1")))
 

@@ -12,8 +12,9 @@ import pytest
 from core.model.orders import TRANSFER, initialise
 from core.model.records import OrderState as S
 from core.model.records import VenueState
-from tests.support.gateway.acceptance import both, run, state_of, until
+from tests.support.gateway.acceptance import both, run, state_of
 from tests.support.venue.session import Trader, authority, request, running_gateway
+from tests.support.waiting import until
 
 
 @pytest.mark.slow

@@ -43,6 +43,7 @@ from tests.support.venue.session import (
     running_venue,
     venue_settings,
 )
+from tests.support.waiting import until
 
 
 def run(work: Awaitable[None]) -> None:
@@ -55,11 +56,6 @@ def run(work: Awaitable[None]) -> None:
 
 def accepted(directory: Path) -> list[OrderAccepted]:
     return [e for e in read_events(journal_path(directory / "venue")) if isinstance(e, OrderAccepted)]
-
-
-async def until(condition: object) -> None:
-    while not condition():  # type: ignore[operator]
-        await asyncio.sleep(0.002)
 
 
 def test_orders_fill_and_repeat_gives_the_recorded_outcome(tmp_path: Path) -> None:

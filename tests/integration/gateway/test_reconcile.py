@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,15 +23,10 @@ from tests.support.venue.session import (
     running_gateway,
     running_venue,
 )
+from tests.support.waiting import until
 
 RESTS = request(1, 0, side=1, limit_ticks=9_000, time_in_force=TimeInForce.GTC)
 CONNECTED_ONCE = [VenueState.RECONCILING, VenueState.CONNECTED]
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 def go_silent(venue: Venue, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,11 +16,11 @@ import pytest
 from core.client.client import linked
 from core.runtime.process_care import EXIT_STOPPED
 from tests.support.chaos import judge
-from tests.support.chaos.faults import until
 from tests.support.hosts.host import CommandError, Host
 from tests.support.hosts.network import inside
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.swarm import HostedSwarm, session_of
+from tests.support.waiting import NO_TIMEOUT, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 
@@ -89,7 +89,7 @@ async def kills(logs: Path) -> list[float]:
         killed = [host.process for host in gateways]
         for host in gateways:
             host.signal(signal.SIGKILL)
-        await until(lambda: all(host.process not in killed and host.is_ready() for host in gateways))
+        await until(lambda: all(host.process not in killed and host.is_ready() for host in gateways), NO_TIMEOUT)
     async with asyncio.timeout(120):
         while not any(each["detail"].startswith("halted") for each in (await status(swarm.operator))["members"]):
             await asyncio.sleep(1)
@@ -127,7 +127,7 @@ async def commands(logs: Path) -> None:
     for words in (("limits",), ("parameters",), ("members",), ("resolve",), ("reduce",), ("resume",)):
         await run(*words)
     async with linked(session_of(swarm.operator)) as monitor:
-        await until(lambda: monitor.snapshot().leader is not None)
+        await until(lambda: monitor.snapshot().leader is not None, NO_TIMEOUT)
         assert set(monitor.snapshot().hosts) >= {"node-0", "gateway"}
         assert (await monitor.export_profile(home / "profiles", "", 0.3) / "profile.folded").exists()
     assert "replicates" in await run("experiment", "aa", "--attach", "--replicates", 6)
@@ -150,7 +150,7 @@ async def commands(logs: Path) -> None:
     assert "equity" in await run("pnl")
 
     assert (await run("stop")).endswith("desk: stopped\n")
-    await asyncio.wait_for(until(lambda: len(exits) == len(swarm.roles)), 60)
+    await asyncio.wait_for(until(lambda: len(exits) == len(swarm.roles), NO_TIMEOUT), 60)
     assert set(exits.values()) == {EXIT_STOPPED}
 
 

@@ -20,6 +20,7 @@ from net.consensus.epoch import Epoch, make_epoch, sign_change, sign_switch
 from net.consensus.membership import Member, Membership, decode_membership
 from net.messages import Mode
 from net.transport.settings import QuicLibrary
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
 
@@ -139,12 +140,11 @@ class Trading:
                     raise
             first_id += 1_000_000
 
-    async def until(self, decided: int) -> None:
-        """Wait for that many decisions from now on."""
-        wanted = self.decided + decided
-        while self.decided < wanted:
-            assert not self._task.done(), self._task
-            await asyncio.sleep(0.05)
+    async def decide(self, count: int) -> None:
+        """Wait for `count` more decisions."""
+        wanted = self.decided + count
+        await until(lambda: self.decided >= wanted or self._task.done(), 1_800, f"{count} more decisions")
+        assert not self._task.done(), self._task
 
     async def stop(self) -> None:
         self._stopped = True
@@ -168,7 +168,7 @@ async def catch_up(folder: Path, mode: str, decisions: int) -> None:
         await submit(cluster, list(range(2_000_000_000, 2_000_000_010)), random.Random(1))
         await cluster.kill(down)
         trading = Trading(cluster)
-        await trading.until(decisions)
+        await trading.decide(decisions)
 
         async def is_back(node: int, away_at: int) -> None:
             def back(statuses: dict[int, dict[str, Any]]) -> bool:
@@ -188,11 +188,11 @@ async def catch_up(folder: Path, mode: str, decisions: int) -> None:
         away_at = (await cluster.statuses())[wiped]["commit_index"]
         await cluster.kill(wiped)
         (folder / f"node-{wiped}" / "log").unlink()
-        await trading.until(decisions // 10)
+        await trading.decide(decisions // 10)
         await cluster.start(wiped)
         await is_back(wiped, away_at)
         before = trading.decided
-        await trading.until(100)
+        await trading.decide(100)
         assert trading.decided > before, "trading went on"
         await trading.stop()
 

@@ -22,7 +22,8 @@ from net.transport.framing import FrameError, Framer, frame
 from net.wire.codec import WireError, decode, encode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import decode_records, encode_records
-from tests.support.net.endpoints import Member, pair, until
+from tests.support.net.endpoints import Member, pair
+from tests.support.waiting import until
 
 RESIDENT_GROWTH_MAX = 24 << 20
 """Bytes; a single unbounded allocation of a hostile length would be far above."""
@@ -148,7 +149,7 @@ async def attack_link(count: int, seed: int) -> None:
                 # From the version byte on: what starts like a link frame is another test's matter.
                 link.write_control(frame(bytes((0xD1,)) + vandal.message()[1:]))
                 sent += 1
-            await until(lambda want=sent: counted(b) == want, "all are counted")
+            await until(lambda want=sent: counted(b) == want, what="all are counted")
             b.messages.clear()
         assert b.endpoint.messages_malformed > 0
         assert b.endpoint.connected(0), "a malformed message costs the message, not the link"
@@ -184,7 +185,9 @@ async def attack_socket(count: int, seed: int) -> None:
                 stranger.sendto(damaged_datagram(random, real), b.address)
                 if sent % 50 == 49:
                     await asyncio.sleep(0)
-            await until(lambda: b.endpoint.datagrams_received - received >= 0.9 * count, "they are read", 60)
+            await until(
+                lambda: b.endpoint.datagrams_received - received >= 0.9 * count, what="they are read", timeout_s=60
+            )
             # Some name a live connection and fail its decryption; a few of those are the member's own.
             kept = link.datagrams_received - routed
             assert b.endpoint.datagrams_dropped - dropped + kept == b.endpoint.datagrams_received - received
@@ -213,7 +216,7 @@ async def first_flight(a, b) -> bytes:
 
     a.endpoint._udp = Tap()
     a.endpoint.reconnect(1)
-    await until(lambda: a.endpoint.connected(1) and b.endpoint.links()[0].reconnects, "the reconnect")
+    await until(lambda: a.endpoint.connected(1) and b.endpoint.links()[0].reconnects, what="the reconnect")
     a.endpoint._udp = udp
     return next(data for data in sent if data[0] & 0xF0 == 0xC0 and len(data) >= 1_200)
 

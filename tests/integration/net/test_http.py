@@ -26,7 +26,8 @@ from core.node.http_pages import ControlPages, load_or_create_token
 from core.venue.binance.rest import HttpParser
 from net.transport.http import HttpRequest, PlainHttpServer, parse_head
 from net.transport.peers import REFUSAL_REASONS_MAX
-from tests.support.net.endpoints import Member, each_library, pair, until
+from tests.support.net.endpoints import Member, each_library, pair
+from tests.support.waiting import until
 
 EVENTS = (EventRow(1, Severity.INFO, "node 0", 'a "line"'),)
 
@@ -94,7 +95,7 @@ def test_http3_on_the_quic_port_wants_the_token(tmp_path: Path) -> None:
             assert (await get_http3(b.address, "/status", "0" * 64))[0] == 401
             assert a.endpoint.connected(1)
             assert b.endpoint.connected(0)
-            await until(lambda: len(b.endpoint._links) == 1, "the clients' connections are gone")
+            await until(lambda: len(b.endpoint._links) == 1, what="the clients' connections are gone")
             assert not b.endpoint.refusals
 
     asyncio.run(scenario())
@@ -113,9 +114,9 @@ def test_without_an_answerer_http3_is_refused_and_an_idle_client_is_closed(tmp_p
             assert set(b.endpoint.refusals) == {"serves no HTTP"}
             b.endpoint.http_answer = pages(b, tmp_path)[0].answer
             async with connect(*b.address, configuration=configuration):
-                await until(lambda: b.endpoint._unproven == 1, "the idle client holds a place")
+                await until(lambda: b.endpoint._unproven == 1, what="the idle client holds a place")
                 b.endpoint.settings = replace(b.endpoint.settings, proof_s=0.3)
-                await until(lambda: b.endpoint._unproven == 0, "and loses it in time")
+                await until(lambda: b.endpoint._unproven == 0, what="and loses it in time")
 
     asyncio.run(scenario())
 

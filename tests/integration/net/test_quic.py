@@ -22,7 +22,8 @@ from net.transport.qh3_connection import Qh3Connection
 from net.transport.roster.follower import member_addresses
 from net.transport.udp import Address
 from net.wire.codec import CodecKind
-from tests.support.net.endpoints import Member, each_library, pair, roster_of, started, until
+from tests.support.net.endpoints import Member, each_library, pair, roster_of, started
+from tests.support.waiting import until
 
 Runner = Callable[[Coroutine[Any, Any, None]], None]
 
@@ -48,7 +49,7 @@ def test_messages_arrive_whole_and_once_both_ways(run: Runner, multiplexing: boo
                 assert b.endpoint.send(0, message, round_id=number % 7)
                 if number % 50 == 0:
                     await asyncio.sleep(0)
-            await until(lambda: len(a.messages) == len(b.messages) == 300, "300 messages each way")
+            await until(lambda: len(a.messages) == len(b.messages) == 300, what="300 messages each way")
             for member, peer in ((a, 1), (b, 0)):
                 got = [message for sender, message in member.messages if sender == peer]
                 assert sorted(got, key=lambda m: m.height) == sent  # type: ignore[union-attr]
@@ -68,7 +69,7 @@ def test_eight_mebibytes_pass_flow_control(multiplexing: bool) -> None:
             large = telemetry(8 << 20)
             assert b.endpoint.send(0, large)
             assert b.endpoint.send(0, vote(1))
-            await until(lambda: len(a.messages) == 2, "both messages", 60)
+            await until(lambda: len(a.messages) == 2, what="both messages", timeout_s=60)
             assert {type(message) for _, message in a.messages} == {Application, Vote}
             assert (1, large) in a.messages
 
@@ -88,7 +89,9 @@ def test_24_mebibytes_pass_over_one_link(plain: str, monkeypatch: pytest.MonkeyP
             assert isinstance(link.quic, SteadyConnection) is not bool(plain)
             for number in range(1, 7):
                 assert b.endpoint.send(0, telemetry(4 << 20))
-                await until(lambda count=number: len(a.messages) == count, f"message {number} of 4 MiB", 60)
+                await until(
+                    lambda count=number: len(a.messages) == count, what=f"message {number} of 4 MiB", timeout_s=60
+                )
             assert a.endpoint._peers[1].link is link
             assert link.bytes_received > 24 << 20
 
@@ -105,7 +108,7 @@ def test_what_was_delivered_is_heard_although_the_link_is_closed_at_once() -> No
             assert a.endpoint.send(1, large)
             assert await a.endpoint.delivered(60)
             await a.endpoint.close()
-            await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), "the link's end")
+            await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), what="the link's end")
             assert b.messages == [(0, large)]
         async with pair() as (a, b):
             b.vanish()
@@ -133,7 +136,7 @@ def test_keys_are_renewed_under_load(monkeypatch: pytest.MonkeyPatch) -> None:
                 assert a.endpoint.send(1, vote(number))
                 assert b.endpoint.send(0, vote(number))
                 await asyncio.sleep(0.001)
-            await until(lambda: len(a.messages) == len(b.messages) == number, "every message")
+            await until(lambda: len(a.messages) == len(b.messages) == number, what="every message")
             assert not [*a.reasons(PeerEventKind.DISCONNECTED), *b.reasons(PeerEventKind.DISCONNECTED)]
 
     asyncio.run(scenario())
@@ -146,7 +149,7 @@ def test_more_rounds_at_once_than_the_peer_allows_streams() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
             for number in range(500):
                 assert a.endpoint.send(1, vote(number), round_id=number + 1)
-            await until(lambda: len(b.messages) == 500, "all rounds")
+            await until(lambda: len(b.messages) == 500, what="all rounds")
             assert await a.endpoint.delivered(5)
 
     asyncio.run(scenario())
@@ -161,7 +164,7 @@ def test_rounds_share_a_fixed_number_of_lasting_streams() -> None:
                 assert a.endpoint.send(1, vote(number), round_id=number + 1)
                 if number % 20 == 0:
                     await asyncio.sleep(0.002)
-            await until(lambda: len(b.messages) == 1_000, "all rounds")
+            await until(lambda: len(b.messages) == 1_000, what="all rounds")
             assert a.endpoint.links()[0].open_streams == 1 + ROUND_STREAMS
             assert len(b.endpoint._peers[0].link._framers) == 1 + ROUND_STREAMS
 
@@ -178,10 +181,10 @@ def test_a_peer_of_an_earlier_release_may_open_a_stream_for_each_message() -> No
                 stream_id = link.quic.get_next_available_stream_id(is_unidirectional=True)
                 link.quic.send_stream_data(stream_id, a.endpoint._encode(vote(number)), end_stream=True)
             a.endpoint.mark_dirty(link)
-            await until(lambda: len(b.messages) == 500, "all rounds")
+            await until(lambda: len(b.messages) == 500, what="all rounds")
             # One control stream, plus the last ones whose acknowledgement may still be under way.
-            await until(lambda: a.endpoint.links()[0].open_streams <= 2, "the dialler's streams end")
-            await until(lambda: b.endpoint.links()[0].open_streams <= 2, "the acceptor's streams end")
+            await until(lambda: a.endpoint.links()[0].open_streams <= 2, what="the dialler's streams end")
+            await until(lambda: b.endpoint.links()[0].open_streams <= 2, what="the acceptor's streams end")
 
     asyncio.run(scenario())
 
@@ -197,7 +200,7 @@ def test_orders_keep_their_order_when_multiplexing_is_switched(before: bool) -> 
             a.endpoint.send(1, sent[0])
             a.endpoint.set_multiplexing(not before)
             a.endpoint.send(1, sent[1])
-            await until(lambda: len(b.messages) == 2, "both messages")
+            await until(lambda: len(b.messages) == 2, what="both messages")
             assert [len(message.body) for _, message in b.messages] == [200_000, 1]
 
     asyncio.run(scenario())
@@ -215,7 +218,7 @@ def test_every_switch_takes_effect_between_two_messages() -> None:
                     for _ in range(20):
                         assert a.endpoint.send(1, vote(number), round_id=number)
                         number += 1
-            await until(lambda: len(b.messages) == number, "all messages")
+            await until(lambda: len(b.messages) == number, what="all messages")
             assert {message.height for _, message in b.messages} == set(range(number))  # type: ignore[union-attr]
             assert b.endpoint.messages_malformed == 0
 
@@ -229,12 +232,12 @@ def test_broadcast_encodes_once_and_reaches_everybody(monkeypatch: pytest.Monkey
         async with started(*members):
             for member in members[1:]:
                 members[0].endpoint.dial(member.endpoint.identity.id, member.address)
-            await until(lambda: all(members[0].endpoint.connected(peer) for peer in (1, 2, 3)), "three links")
+            await until(lambda: all(members[0].endpoint.connected(peer) for peer in (1, 2, 3)), what="three links")
             encoded: list[Message] = []
             encode = members[0].endpoint._encode
             monkeypatch.setattr(members[0].endpoint, "_encode", lambda m: (encoded.append(m), encode(m))[1])
             members[0].endpoint.broadcast((1, 2, 3), vote(5))
-            await until(lambda: all(len(member.messages) == 1 for member in members[1:]), "three deliveries")
+            await until(lambda: all(len(member.messages) == 1 for member in members[1:]), what="three deliveries")
             assert encoded == [vote(5)]
 
     asyncio.run(scenario())
@@ -253,7 +256,8 @@ def test_the_lower_id_dials_and_an_operator_always_does() -> None:
                     if one is not other:
                         one.endpoint.dial(other.endpoint.identity.id, other.address)
             await until(
-                lambda: all(link.connected for one in members.values() for link in one.endpoint.links()), "all links"
+                lambda: all(link.connected for one in members.values() for link in one.endpoint.links()),
+                what="all links",
             )
             dialled = {
                 (number, peer)
@@ -273,16 +277,16 @@ def test_a_peer_that_vanishes_is_noticed_and_its_successor_is_dialled() -> None:
         async with pair() as (a, b):
             b.vanish()
             assert a.endpoint.send(1, vote(1))
-            await until(lambda: a.reasons(PeerEventKind.DISCONNECTED), "the dialler notices")
+            await until(lambda: a.reasons(PeerEventKind.DISCONNECTED), what="the dialler notices")
             assert a.reasons(PeerEventKind.DISCONNECTED) == ["no heartbeat for 0.5 s"]
             assert not a.endpoint.send(1, vote(2))
             assert a.endpoint.links()[0].shed == 1
             successor = Member(b.endpoint.identity, b.endpoint.roster, TransportSettings())
             successor.endpoint._listen = b.address
             async with started(successor):
-                await until(lambda: a.endpoint.connected(1), "the successor is dialled")
+                await until(lambda: a.endpoint.connected(1), what="the successor is dialled")
                 assert a.endpoint.send(1, vote(3))
-                await until(lambda: successor.messages, "its first message")
+                await until(lambda: successor.messages, what="its first message")
                 assert successor.messages == [(0, vote(3))]
                 assert a.endpoint.links()[0].reconnects == 1
 
@@ -298,12 +302,12 @@ def test_a_restarted_dialler_replaces_its_stale_connection() -> None:
             again = Member(a.endpoint.identity, a.endpoint.roster, patient)
             async with started(again):
                 again.endpoint.dial(1, b.address)
-                await until(lambda: again.endpoint.connected(1), "the newer connection")
-                await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), "the older one ends")
+                await until(lambda: again.endpoint.connected(1), what="the newer connection")
+                await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), what="the older one ends")
                 assert b.reasons(PeerEventKind.DISCONNECTED) == ["replaced by a newer connection"]
                 assert b.endpoint.connected(0)
                 assert b.endpoint.send(0, vote(1))
-                await until(lambda: again.messages, "a message over the newer one")
+                await until(lambda: again.messages, what="a message over the newer one")
 
     asyncio.run(scenario())
 
@@ -323,7 +327,7 @@ def test_a_peer_that_stalls_for_300_ms_keeps_its_link() -> None:
             endpoint._loop.add_reader(endpoint._udp.fileno(), endpoint._readable)
             endpoint._sweep()
             assert a.endpoint.send(1, vote(1))
-            await until(lambda: b.messages, "the message after the stall")
+            await until(lambda: b.messages, what="the message after the stall")
             assert not a.reasons(PeerEventKind.DISCONNECTED)
             assert not b.reasons(PeerEventKind.DISCONNECTED)
 
@@ -339,7 +343,7 @@ def test_an_own_stall_is_not_held_against_the_peers() -> None:
             a.endpoint._sweep_due_at = a.endpoint.clock() - 3.0
             a.endpoint._sweep()
             assert a.endpoint.connected(1)
-            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "the peer answers")
+            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="the peer answers")
             assert b.endpoint.connected(0)
 
     asyncio.run(scenario())
@@ -355,7 +359,7 @@ def test_a_slow_peer_sheds_beyond_its_bounds_and_gets_what_was_taken() -> None:
             assert status.queued_messages <= 8
             assert status.queued_bytes <= 1 << 20
             assert status.shed == taken.count(False) > 0
-            await until(lambda: len(b.messages) == taken.count(True), "everything taken arrives")
+            await until(lambda: len(b.messages) == taken.count(True), what="everything taken arrives")
             assert a.endpoint.send(1, telemetry(32 << 10))
 
     asyncio.run(scenario())
@@ -390,11 +394,11 @@ def test_a_handler_that_raises_is_reported_and_the_link_lives_on() -> None:
         async with pair() as (a, b):
             b.endpoint._on_message = lambda peer, message: 1 / 0  # type: ignore[assignment,return-value]
             a.endpoint.send(1, vote(1))
-            await until(lambda: reported, "the report")
+            await until(lambda: reported, what="the report")
             assert reported == ["on_message raised on a Vote of peer 0"]
             b.endpoint._on_message = lambda peer, message: b.messages.append((peer, message))
             a.endpoint.send(1, vote(2))
-            await until(lambda: b.messages, "the next message")
+            await until(lambda: b.messages, what="the next message")
 
     asyncio.run(scenario())
 
@@ -414,7 +418,7 @@ def test_a_link_that_breaks_as_it_is_to_send_takes_none_with_it(monkeypatch: pyt
         async with started(speaker, first, second):
             for number, member in ((1, first), (2, second)):
                 speaker.endpoint.dial(number, member.address)
-            await until(lambda: all(speaker.endpoint.connected(each) for each in (1, 2)), "both connect")
+            await until(lambda: all(speaker.endpoint.connected(each) for each in (1, 2)), what="both connect")
             broken = speaker.endpoint._peers[1].link
             whole = Link.transmit
 
@@ -425,7 +429,7 @@ def test_a_link_that_breaks_as_it_is_to_send_takes_none_with_it(monkeypatch: pyt
 
             monkeypatch.setattr(Link, "transmit", breaks)
             speaker.endpoint.broadcast((1, 2), vote(1))
-            await until(lambda: [message for _, message in second.messages] == [vote(1)], "the other hears")
+            await until(lambda: [message for _, message in second.messages] == [vote(1)], what="the other hears")
             assert broken not in speaker.endpoint._links
             assert speaker.endpoint.connected(2)
             assert set(reported) == {"a connection failed while sending"}
@@ -442,8 +446,8 @@ def test_a_link_that_breaks_on_an_event_takes_none_with_it_that_was_heard_in_the
         async with started(first, second, acceptor):
             for member in (first, second):
                 member.endpoint.dial(2, acceptor.address)
-            await until(lambda: all(each.endpoint.connected(2) for each in (first, second)), "both connect")
-            await until(lambda: all(acceptor.endpoint.connected(each) for each in (0, 1)), "and are heard")
+            await until(lambda: all(each.endpoint.connected(2) for each in (first, second)), what="both connect")
+            await until(lambda: all(acceptor.endpoint.connected(each) for each in (0, 1)), what="and are heard")
             broken = acceptor.endpoint._peers[0].link
             whole = Link._on_stream_data
 
@@ -481,7 +485,7 @@ def test_the_instrument_is_told_of_both_halves() -> None:
         async with pair() as (a, b):
             a.endpoint.instrument, b.endpoint.instrument = sender, receiver = Recorder(), Recorder()
             a.endpoint.send(1, vote(1))
-            await until(lambda: b.messages, "the message")
+            await until(lambda: b.messages, what="the message")
             assert len(sender.spans["serialized"]) == len(receiver.spans["serialized"]) == 1
             assert len(sender.spans["sent"]) >= 2
             assert all(span >= 0 for spans in sender.spans.values() for span in spans)
@@ -506,9 +510,11 @@ def test_a_reconnect_resumes_with_early_data_when_asked_to() -> None:
 
     async def reconnected(a: Member, b: Member, number: int) -> None:
         # The ticket follows the handshake; a heartbeat's answer says that it has come.
-        await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "a heartbeat")
+        await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat")
         a.endpoint.reconnect(1)
-        await until(lambda: b.endpoint.links()[0].reconnects == number and a.endpoint.connected(1), "the reconnect")
+        await until(
+            lambda: b.endpoint.links()[0].reconnects == number and a.endpoint.connected(1), what="the reconnect"
+        )
 
     asyncio.run(scenario())
 
@@ -519,12 +525,12 @@ def test_an_acceptor_without_resumption_gives_a_full_handshake() -> None:
     async def scenario() -> None:
         settings = TransportSettings(zero_rtt=True)
         async with pair(settings, replace(settings, zero_rtt=False)) as (a, b):
-            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "a heartbeat")
+            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat")
             a.endpoint.reconnect(1)
-            await until(lambda: b.endpoint.links()[0].reconnects == 1 and a.endpoint.connected(1), "the reconnect")
+            await until(lambda: b.endpoint.links()[0].reconnects == 1 and a.endpoint.connected(1), what="the reconnect")
             assert not a.endpoint.links()[0].resumed
             assert a.endpoint.send(1, vote(1))
-            await until(lambda: b.messages, "a message")
+            await until(lambda: b.messages, what="a message")
 
     asyncio.run(scenario())
 
@@ -544,7 +550,7 @@ def test_the_acknowledgement_rides_with_the_reply() -> None:
                 # qh3 acknowledges no sooner than 1 ms after its last send. After a stall, `until` can return earlier.
                 await asyncio.sleep(0.003)
                 assert a.endpoint.send(1, vote(number))
-                await until(lambda want=number: len(unacknowledged) == want, "the reply")
+                await until(lambda want=number: len(unacknowledged) == want, what="the reply")
             assert unacknowledged[1:] == [0] * 5  # the end of the handshake may still be under way beside the first
 
     asyncio.run(scenario())
@@ -556,7 +562,7 @@ def test_much_is_acknowledged_while_it_comes() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(ack_delay_s=120.0, heartbeat_s=60.0, dead_after_s=600.0)) as (a, b):
             assert a.endpoint.send(1, Application(Channel.OPINION, 1, 1, 1, 0, b"", bytes(200_000)))
-            await until(lambda: b.messages, "all of it")
+            await until(lambda: b.messages, what="all of it")
 
     asyncio.run(scenario())
 
@@ -573,17 +579,17 @@ def test_a_link_to_whoever_looks_on_is_quieter_and_its_end_is_noticed_later() ->
         async with started(node, peer, monitor):
             node.endpoint.dial(1, peer.address)
             monitor.endpoint.dial(0, node.address)
-            await until(lambda: all(link.connected for link in node.endpoint.links()), "both links")
+            await until(lambda: all(link.connected for link in node.endpoint.links()), what="both links")
             sent = {link.peer: link.datagrams_sent for link in node.endpoint.links()}
 
             def since(peer_id: int) -> int:
                 return next(x for x in node.endpoint.links() if x.peer == peer_id).datagrams_sent - sent[peer_id]
 
-            await until(lambda: since(1) >= 16, "eight heartbeats, or four of both sides")
+            await until(lambda: since(1) >= 16, what="eight heartbeats, or four of both sides")
             assert since(200) <= since(1) / 2
             peer.vanish()
             monitor.vanish()
-            await until(lambda: len(node.reasons(PeerEventKind.DISCONNECTED)) == 2, "both are gone")
+            await until(lambda: len(node.reasons(PeerEventKind.DISCONNECTED)) == 2, what="both are gone")
             assert node.reasons(PeerEventKind.DISCONNECTED) == ["no heartbeat for 0.5 s", "no heartbeat for 1.5 s"]
 
     asyncio.run(scenario())
@@ -602,7 +608,7 @@ def test_one_way_load_does_not_pass_for_silence() -> None:
                 number += 1
                 assert a.endpoint.send(1, vote(number))
                 await asyncio.sleep(0.001)
-            await until(lambda: len(b.messages) == number, "every message")
+            await until(lambda: len(b.messages) == number, what="every message")
             assert not a.reasons(PeerEventKind.DISCONNECTED)
             assert not b.reasons(PeerEventKind.DISCONNECTED)
 
@@ -619,7 +625,7 @@ def test_a_name_with_addresses_of_both_families_is_dialled_in_the_sockets_own(mo
         a, b = (Member(each, roster_of(identities), TransportSettings()) for each in identities)
         async with started(a, b):
             a.endpoint.dial(1, ("n1.example", b.address[1]))
-            await until(lambda: a.endpoint.connected(1), "the link", 5.0)
+            await until(lambda: a.endpoint.connected(1), what="the link", timeout_s=5.0)
             listed = Roster([RosterEntry(1, "node-1", "node", identities[1].public_key, ("n1.example", 7))])
             assert await member_addresses(listed) == [("127.0.0.1", 7)]
 

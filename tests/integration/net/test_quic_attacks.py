@@ -19,7 +19,8 @@ from net.transport.endpoint import PeerEventKind, TransportSettings
 from net.transport.framing import FrameError, Framer, frame
 from net.transport.link import Connection, HandshakeRefusal, Link, LinkState
 from net.wire.codec import CodecKind, encode
-from tests.support.net.endpoints import Member, each_library, pair, roster_of, started, until
+from tests.support.net.endpoints import Member, each_library, pair, roster_of, started
+from tests.support.waiting import until
 
 MESSAGE = Vote(1, Phase.NOTARIZE, 1, 1, b"d" * 32, 0, b"s" * 64)
 DIALLER, ACCEPTOR, OTHER = 1, 2, 3
@@ -91,7 +92,7 @@ def test_a_false_proof_is_refused_by_name(attack: Callable[[Scene], None], reaso
         attacker = Member(scene.attacker, scene.attacker_roster, TransportSettings())
         async with started(acceptor, attacker):
             attacker.endpoint.dial(scene.target, acceptor.address)
-            await until(lambda: attacker.endpoint.refusals[reason], "the attacker is told")
+            await until(lambda: attacker.endpoint.refusals[reason], what="the attacker is told")
             assert set(acceptor.endpoint.refusals) == {reason}
             assert acceptor.reasons(PeerEventKind.REFUSED)[0] == reason
             assert not acceptor.reasons(PeerEventKind.CONNECTED)
@@ -113,7 +114,7 @@ async def attempt(
     monkeypatch.setattr(Link, "_send_proof", lambda link, acceptor: instead_of_proof(link))
     async with started(acceptor, dialler):
         dialler.endpoint.dial(2, acceptor.address)
-        await until(lambda: acceptor.endpoint.refusals, "the refusal")
+        await until(lambda: acceptor.endpoint.refusals, what="the refusal")
         assert not acceptor.messages
         assert not acceptor.reasons(PeerEventKind.CONNECTED)
     return acceptor
@@ -171,7 +172,7 @@ def test_a_relayed_proof_is_worthless_on_another_connection(monkeypatch: pytest.
         async with pair() as (a, b):
             assert len(proofs) == 1
             a.endpoint.reconnect(1)
-            await until(lambda: b.endpoint.refusals, "the refusal")
+            await until(lambda: b.endpoint.refusals, what="the refusal")
             assert proofs[1] != proofs[0]
             assert set(b.endpoint.refusals) == {HandshakeRefusal.WRONG_SIGNATURE}
 
@@ -209,11 +210,11 @@ def test_a_proof_that_was_made_for_a_relay_convinces_nobody_behind_it(monkeypatc
         monkeypatch.setattr(Link, "_on_unproven_frame", overhear)
         async with started(deceived, middle, honest):
             deceived.endpoint.dial(ACCEPTOR, middle.address)
-            await until(lambda: overheard, "the relay gets the proof")
+            await until(lambda: overheard, what="the relay gets the proof")
             proof = framing.parse_proof(overheard[0])
             assert (proof.dialler, proof.acceptor) == (DIALLER, ACCEPTOR)
             middle.endpoint.dial(ACCEPTOR, honest.address)
-            await until(lambda: honest.endpoint.refusals, "the refusal")
+            await until(lambda: honest.endpoint.refusals, what="the refusal")
             assert set(honest.endpoint.refusals) == {HandshakeRefusal.WRONG_SIGNATURE}
             assert not honest.reasons(PeerEventKind.CONNECTED)
 
@@ -233,7 +234,7 @@ def test_a_certificate_is_worth_nothing_without_its_key() -> None:
         false.endpoint._configurations._certificate = copied
         async with started(dialler, false):
             dialler.endpoint.dial(1, false.address)
-            await until(lambda: dialler.endpoint.refusals, "the refusal")
+            await until(lambda: dialler.endpoint.refusals, what="the refusal")
             assert HandshakeRefusal.WRONG_CERTIFICATE not in dialler.endpoint.refusals, "it is the pinned one"
             assert not false.endpoint.refusals
             assert not [*dialler.reasons(PeerEventKind.CONNECTED), *false.reasons(PeerEventKind.CONNECTED)]
@@ -250,7 +251,7 @@ def test_an_impostor_acceptor_is_refused_before_the_dialler_says_a_word() -> Non
         false = Member(impostor, roster_of([honest[0], impostor]), TransportSettings())
         async with started(dialler, false):
             dialler.endpoint.dial(1, false.address)
-            await until(lambda: dialler.endpoint.refusals, "the refusal")
+            await until(lambda: dialler.endpoint.refusals, what="the refusal")
             assert set(dialler.endpoint.refusals) == {HandshakeRefusal.WRONG_CERTIFICATE}
             assert not false.reasons(PeerEventKind.CONNECTED)
             assert not dialler.endpoint._tickets.holds(1)
@@ -264,7 +265,7 @@ def test_a_ticket_counts_only_from_a_link_that_was_up() -> None:
 
     async def scenario() -> None:
         async with pair(TransportSettings(zero_rtt=True)) as (a, _):
-            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "a heartbeat")
+            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat")
             good = a.endpoint._peers[1].link
             assert good is not None
             planted = Link(a.endpoint, good.quic, good.address, dials=True, peer=1, tickets=list(good.tickets))
@@ -284,7 +285,7 @@ def test_a_replayed_ticket_gets_nothing() -> None:
 
     async def scenario() -> None:
         async with pair(TransportSettings(zero_rtt=True)) as (a, b):
-            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "a heartbeat")
+            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat")
             assert a.endpoint._udp is not None
             send, flight = a.endpoint._udp.send, []
 
@@ -300,7 +301,7 @@ def test_a_replayed_ticket_gets_nothing() -> None:
             udp = a.endpoint._udp
             a.endpoint._udp = Tap()  # type: ignore[assignment]
             a.endpoint.reconnect(1)
-            await until(lambda: b.endpoint.links()[0].resumed, "the resumed connection")
+            await until(lambda: b.endpoint.links()[0].resumed, what="the resumed connection")
             a.endpoint._udp = udp
             used = [link for link in b.endpoint._links if link.redeemed_from]
             assert len(used) == 1
@@ -314,14 +315,14 @@ def test_a_replayed_ticket_gets_nothing() -> None:
                 retries = b.endpoint.retries_sent
                 for data in first:
                     replayer.sendto(data, b.address)
-                await until(lambda: b.endpoint.retries_sent > retries, "a stranger's copy gets a Retry")
+                await until(lambda: b.endpoint.retries_sent > retries, what="a stranger's copy gets a Retry")
                 assert dict(b.endpoint.turned_away())["answered with Retry"] == b.endpoint.retries_sent
                 assert set(b.endpoint._links) == before
                 # Even from the member's own address:
                 b.endpoint._peers[0].proven_address = replayer.getsockname()
                 for data in first:
                     replayer.sendto(data, b.address)
-                await until(lambda: set(b.endpoint._links) - before, "the copy opens a connection")
+                await until(lambda: set(b.endpoint._links) - before, what="the copy opens a connection")
                 (copy,) = set(b.endpoint._links) - before
                 assert list(copy.redeemed_from) == []
                 assert copy.state is not LinkState.UP
@@ -339,12 +340,12 @@ def test_a_ticket_of_another_identity_is_refused() -> None:
         owner, thief, acceptor = members
         async with started(*members):
             owner.endpoint.dial(2, acceptor.address)
-            await until(lambda: owner.endpoint.links()[1].round_trip_ms > 0, "a heartbeat")
+            await until(lambda: owner.endpoint.links()[1].round_trip_ms > 0, what="a heartbeat")
             link = owner.endpoint._peers[2].link
             assert link is not None
             thief.endpoint._tickets.hold(2, link.tickets[-1])
             thief.endpoint.dial(2, acceptor.address)
-            await until(lambda: acceptor.endpoint.refusals, "the refusal")
+            await until(lambda: acceptor.endpoint.refusals, what="the refusal")
             assert set(acceptor.endpoint.refusals) == {HandshakeRefusal.TICKET_MISMATCH}
             # Its next dial may have been let in by now: with its own identity and no ticket, as any member's.
             first, *later = [event for event in acceptor.events if event.peer != 0]
@@ -364,13 +365,13 @@ def test_a_dialler_that_gives_up_is_no_refusal(monkeypatch: pytest.MonkeyPatch) 
         dialler = Member(identities[0], roster_of(identities), TransportSettings())
         async with started(acceptor, dialler):
             dialler.endpoint.dial(1, acceptor.address)
-            await until(lambda: dialler.endpoint._peers[1].attempt, "the dial")
+            await until(lambda: dialler.endpoint._peers[1].attempt, what="the dial")
             link = dialler.endpoint._peers[1].attempt
             assert link is not None
-            await until(lambda: acceptor.endpoint._links, "the acceptor hears of it")
+            await until(lambda: acceptor.endpoint._links, what="the acceptor hears of it")
             dialler.endpoint._peers[1].dials = False
             link.close(HandshakeRefusal.NO_ANSWER, refused=False)
-            await until(lambda: not acceptor.endpoint._links, "the acceptor lets go")
+            await until(lambda: not acceptor.endpoint._links, what="the acceptor lets go")
             assert not acceptor.endpoint.refusals
             assert not acceptor.events
 
@@ -385,13 +386,13 @@ def test_a_hostile_length_from_a_proven_peer_ends_its_link_and_a_bad_message_doe
             assert link is not None
             link.write_control(frame(b"\xd1\x63 no message"))
             assert a.endpoint.send(1, MESSAGE)
-            await until(lambda: b.messages, "the message after the bad one")
+            await until(lambda: b.messages, what="the message after the bad one")
             assert b.endpoint.messages_malformed == 1
             assert not b.reasons(PeerEventKind.DISCONNECTED)
             link.write_control(framing.LENGTH.pack((16 << 20) + 1))
-            await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), "the link ends")
+            await until(lambda: b.reasons(PeerEventKind.DISCONNECTED), what="the link ends")
             assert "16777217 bytes" in b.reasons(PeerEventKind.DISCONNECTED)[0]
-            await until(lambda: a.endpoint.connected(1) and b.endpoint.connected(0), "and is dialled again")
+            await until(lambda: a.endpoint.connected(1) and b.endpoint.connected(0), what="and is dialled again")
 
     asyncio.run(scenario())
 
@@ -409,7 +410,7 @@ def test_noise_on_the_socket_is_counted_and_disturbs_nobody() -> None:
                     vandal.sendto(b"\xc0\x00\x00\x00\x01\x08" + source.randbytes(1_194), b.address)
                     await asyncio.sleep(0)
             assert a.endpoint.send(1, MESSAGE)
-            await until(lambda: b.messages, "a message in spite of it")
+            await until(lambda: b.messages, what="a message in spite of it")
             assert b.endpoint.datagrams_dropped > 300
             assert not b.reasons(PeerEventKind.DISCONNECTED)
             assert b.endpoint._unproven <= b.endpoint.settings.unproven_max

@@ -14,7 +14,8 @@ from net.identity import Identity, Roster
 from net.messages import Channel, GossipDelta, GossipDigest, GossipVersion, Message, Phase, Vote
 from net.transport.endpoint import Endpoint, TransportSettings
 from net.transport.tickets import TICKETS_MAX, TicketStore
-from tests.support.net.endpoints import Member, each_library, on_its_library, pair, roster_of, started, until
+from tests.support.net.endpoints import Member, each_library, on_its_library, pair, roster_of, started
+from tests.support.waiting import until
 
 QUESTION = GossipDigest((GossipVersion(0, 1, 2),))
 ANSWER = GossipDelta((), (GossipVersion(0, 1, 2),))
@@ -54,8 +55,8 @@ async def connected(dialler: Member, acceptor: Member) -> None:
     # The acceptor knows where the dialler is, as in a roster: no Retry.
     acceptor.endpoint.dial(0, dialler.address)
     dialler.endpoint.dial(1, acceptor.address)
-    await until(lambda: dialler.endpoint.connected(1) and acceptor.endpoint.connected(0), "the pair connects")
-    await until(lambda: dialler.endpoint.links()[0].round_trip_ms > 0, "a heartbeat, and the ticket with it")
+    await until(lambda: dialler.endpoint.connected(1) and acceptor.endpoint.connected(0), what="the pair connects")
+    await until(lambda: dialler.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat, and the ticket with it")
 
 
 @pytest.mark.slow
@@ -115,7 +116,7 @@ def test_early_data_that_is_rejected_is_said_again(tmp_path: Path) -> None:
             async with started(again):
                 await connected(again, acceptor)
                 assert not again.endpoint.links()[0].resumed
-                await until(lambda: again.messages == [(1, ANSWER)], "the answer")
+                await until(lambda: again.messages == [(1, ANSWER)], what="the answer")
                 assert acceptor.messages == [(0, QUESTION)] * 2
 
     asyncio.run(scenario())
@@ -143,7 +144,7 @@ def test_only_questions_ride_in_early_data(tmp_path: Path, message: Message) -> 
             again.endpoint.early_message = lambda peer: message
             async with started(again):
                 again.endpoint.dial(1, acceptor.address)
-                await until(lambda: acceptor.endpoint.refusals, "the refusal")
+                await until(lambda: acceptor.endpoint.refusals, what="the refusal")
                 assert set(acceptor.endpoint.refusals) == {"spoke before the proof"}
                 assert acceptor.messages == [(0, QUESTION)]
 
@@ -177,7 +178,7 @@ def test_a_ticket_of_one_that_is_no_member_any_more_vouches_for_nothing(
             kept.roster = change(kept.roster)
             again = kept.member(1, acceptor.address)
             async with started(again):
-                await until(lambda: again.endpoint.refusals[refusal], "the refusal")
+                await until(lambda: again.endpoint.refusals[refusal], what="the refusal")
                 assert again.messages == [], "nothing was read under the ticket"
         assert reported == []
 
@@ -193,8 +194,8 @@ def test_a_dial_that_nobody_answers_keeps_its_ticket(tmp_path: Path) -> None:
         async with started(dialler):
             async with started(acceptor):
                 await connected(dialler, acceptor)
-            await until(lambda: not dialler.endpoint._tickets.holds(1), "a dial shows the ticket")
-            await until(lambda: dialler.endpoint._tickets.holds(1), "it comes back")
+            await until(lambda: not dialler.endpoint._tickets.holds(1), what="a dial shows the ticket")
+            await until(lambda: dialler.endpoint._tickets.holds(1), what="it comes back")
 
     asyncio.run(scenario())
 
@@ -204,7 +205,7 @@ def test_a_dial_that_nobody_answers_keeps_its_ticket(tmp_path: Path) -> None:
 def test_the_store_redeems_once_bounds_itself_and_survives_damage(tmp_path: Path) -> None:
     async def tickets() -> list:
         async with pair(RESUMING) as (a, _):
-            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, "a heartbeat")
+            await until(lambda: a.endpoint.links()[0].round_trip_ms > 0, what="a heartbeat")
             link = a.endpoint._peers[1].link
             assert link is not None
             return list(link.tickets)
@@ -231,12 +232,12 @@ def test_gossip_digests_ride_in_datagrams_when_multiplexed() -> None:
     async def scenario() -> None:
         async with pair(TransportSettings(multiplexing=True)) as (a, b):
             assert a.endpoint.send(1, QUESTION)
-            await until(lambda: b.messages == [(0, QUESTION)], "the digest")
+            await until(lambda: b.messages == [(0, QUESTION)], what="the digest")
             assert b.endpoint.links()[0].open_streams <= 1, "the control stream alone"
             assert b.endpoint.send(0, ANSWER)
-            await until(lambda: a.messages == [(1, ANSWER)], "the answer, on a stream")
+            await until(lambda: a.messages == [(1, ANSWER)], what="the answer, on a stream")
             large = GossipDigest(tuple(GossipVersion(k, 1, 2) for k in range(2_000)))
             assert a.endpoint.send(1, large)
-            await until(lambda: b.messages[-1] == (0, large), "a digest that fits no datagram")
+            await until(lambda: b.messages[-1] == (0, large), what="a digest that fits no datagram")
 
     asyncio.run(scenario())

@@ -14,9 +14,10 @@ import pytest
 
 from core.profiling import attaching
 from core.runtime.session import Session, SessionError
-from tests.support.profiling.command import CYCLE, TRADETUI, result_in, wait_until, write_bot
+from tests.support.profiling.command import CYCLE, TRADETUI, result_in, write_bot
 from tests.support.profiling.probed import PYTHON, environment
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.slow
 
@@ -98,7 +99,7 @@ def start_bot(start, *options, first=""):
 
 
 def wait_for(state):
-    wait_until(lambda: Path("state").exists() and Path("state").read_text(encoding="utf-8") == state)
+    block_until(lambda: Path("state").exists() and Path("state").read_text(encoding="utf-8") == state, 120)
 
 
 def attach(start, pid, *words):
@@ -129,7 +130,7 @@ def test_a_bot_that_ends_while_attached_flushes_its_files(start):
     attach(start, bot.pid, *CYCLE)
     wait_for("changed")
     size_bytes = Path("output").stat().st_size
-    wait_until(lambda: Path("output").stat().st_size > size_bytes + 8_192)
+    block_until(lambda: Path("output").stat().st_size > size_bytes + 8_192, 120)
     Path("end").touch()
     assert bot.wait(WAIT_S) == 0
     assert Path("trades").read_text(encoding="utf-8") == "fill"
@@ -143,13 +144,13 @@ def test_a_bot_is_unchanged_after_twenty_attachments(start, tmp_path):
         result = result_in(tmp_path)
         assert (result["cycles"], result["spans"]["bot:score"]["count"]) == (20, 40)
         wait_for("same")
-    wait_until(lambda: probes_in_memory() == 0)
+    block_until(lambda: probes_in_memory() == 0, 120)
     assert_unharmed(bot)
 
 
 def probes_in_memory():
     Path("count").touch()
-    wait_until(lambda: not Path("count").exists())
+    block_until(lambda: not Path("count").exists(), 120)
     return int(Path("counted").read_text(encoding="utf-8"))
 
 
@@ -158,12 +159,12 @@ def probes_in_memory():
 def test_a_signal_to_the_command_only_detaches(start, number, code):
     bot = start_bot(start)
     command = attach(start, bot.pid, *CYCLE, "--session", "session")
-    wait_until(lambda: list(Path("session").glob("recording*")))
+    block_until(lambda: list(Path("session").glob("recording*")), 120)
     wait_for("changed")
     code_of_second, errors = outcome(attach(start, bot.pid, *CYCLE))
     assert (code_of_second, "it has a probe already" in errors) == (2, True)
     Path("fork").touch()
-    wait_until(Path("child").exists)
+    block_until(Path("child").exists, 120)
     assert Path("child").read_text(encoding="utf-8") == "same"
     command.send_signal(number)
     assert outcome(command) == (code, "")
@@ -189,7 +190,7 @@ def test_the_end_of_the_monitor_detaches(start, tmp_path, is_killed):
             screen.send(b"l")
             shows("the program runs on without the probe")
             assert screen.wait(WAIT_S) == 0
-        wait_until(lambda: Session(tmp_path / "session").running() is None)
+        block_until(lambda: Session(tmp_path / "session").running() is None, 120)
     assert_unharmed(bot)
 
 
@@ -199,7 +200,7 @@ def test_the_result_is_written_when_the_bot_ends(start, tmp_path):
     command = attach(start, bot.pid, *CYCLE)
     wait_for("changed")
     size = Path("output").stat().st_size
-    wait_until(lambda: Path("output").stat().st_size > size + 10_000)
+    block_until(lambda: Path("output").stat().st_size > size + 10_000, 120)
     Path("end").touch()
     assert (outcome(command), bot.wait(WAIT_S)) == ((0, ""), 0)
     assert result_in(tmp_path)["cycles"] > 0
@@ -209,7 +210,7 @@ def test_the_result_is_written_when_the_bot_ends(start, tmp_path):
 def test_a_bot_that_wakes_after_the_command_has_ended_notices_nothing(start):
     bot = start_bot(start)
     Path("block").touch()
-    wait_until(lambda: Path("blocked").exists() and psutil.Process(bot.pid).status() == psutil.STATUS_SLEEPING)
+    block_until(lambda: Path("blocked").exists() and psutil.Process(bot.pid).status() == psutil.STATUS_SLEEPING, 120)
     command = attach(start, bot.pid, *CYCLE)
     assert "the probe has not entered the program" in command.stderr.readline()
     command.terminate()

@@ -19,8 +19,9 @@ from core.profiling.plan import Plan
 from core.profiling.session import ProgramFile, create_program_session, log_file
 from core.report.program.findings import make_program_report
 from core.runtime.session import Session, SessionError, find_session, running_sessions
-from tests.support.profiling.command import CYCLE, TRADETUI, wait_until, write_bot
+from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import block_until, until
 
 pytestmark = pytest.mark.slow
 
@@ -34,12 +35,6 @@ def folder(tmp_path, monkeypatch):
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     yield tmp_path
     (tmp_path / "end").touch()
-
-
-async def until(condition):
-    async with asyncio.timeout(WAIT_S):
-        while not condition():
-            await asyncio.sleep(0.02)
 
 
 async def connected(session, **options):
@@ -142,7 +137,7 @@ def test_the_program_outlives_its_collector(folder, number):
     assert f"runs on as process {pid}" in stop.stdout
     assert psutil.pid_exists(pid)
     (folder / "end").touch()
-    wait_until(lambda: log_file(session).read_text(encoding="utf-8") == "finished\n")
+    block_until(lambda: log_file(session).read_text(encoding="utf-8") == "finished\n", 120)
 
 
 def test_another_cycle_is_chosen_in_the_monitor_and_the_report_covers_only_that(folder):
@@ -153,7 +148,7 @@ def test_another_cycle_is_chosen_in_the_monitor_and_the_report_covers_only_that(
         screen.send(b"\x1b[B\r")
         assert screen.pump(WAIT_S, lambda shown: "│ cycle  " in shown) is not None, screen.text()
         (folder / "end").touch()
-        wait_until(lambda: Session(folder / "session").running() is None)
+        block_until(lambda: Session(folder / "session").running() is None, 120)
     report = make_program_report(Session(folder / "session"))
     assert report.cycles[0].cycle > report.run.program.former_cycles > 0
     assert not report.run.program.is_guess

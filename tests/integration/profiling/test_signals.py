@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 
-from tests.support.profiling.command import CYCLE, TRADETUI, result_in, wait_until, write_bot
+from tests.support.profiling.command import CYCLE, TRADETUI, result_in, write_bot
+from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.slow
 
@@ -37,7 +38,7 @@ def command(tmp_path):
             process.stdin.write("typed\n")
             process.stdin.flush()
             assert process.stdout.readline() == "typed\n"
-            wait_until((tmp_path / "started").exists)
+            block_until((tmp_path / "started").exists, 120)
             yield process
         finally:
             (tmp_path / "end").touch()

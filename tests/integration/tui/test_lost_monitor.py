@@ -6,7 +6,6 @@ import asyncio
 import os
 import subprocess
 import sys
-import time
 
 import pytest
 
@@ -16,6 +15,7 @@ from core.runtime.session.attendance import Attendance
 from tests.support.paths import REPOSITORY
 from tests.support.tui.installed import BOT
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 TIMEOUT_S = 120
@@ -50,12 +50,14 @@ def expect(terminal, words):
 
 
 def wait_for_status(session, *, is_slowed):
-    deadline_s = time.monotonic() + TIMEOUT_S
-    while True:
+    outputs = []
+
+    def is_shown():
         status = subprocess.run([*TRADETUI, "status", session.directory], capture_output=True, encoding="utf-8")
-        if status.returncode == 0 and (CAPTION in status.stdout) == is_slowed:
-            return
-        assert time.monotonic() < deadline_s, status.stdout
+        outputs.append(status.stdout)
+        return status.returncode == 0 and (CAPTION in status.stdout) == is_slowed
+
+    block_until(is_shown, TIMEOUT_S, lambda: outputs[-1])
 
 
 def crash(method, *words):

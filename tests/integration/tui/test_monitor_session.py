@@ -19,6 +19,7 @@ from core.runtime.session import Session, running_sessions, stop_session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import process_ids
 from tests.support.tui.terminal import Terminal
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 MONITOR = [sys.executable, "-m", "tui.cli.commands"]
@@ -58,10 +59,12 @@ class Watcher:
 
 def wait(terminal: Terminal, condition: Callable[[], object], timeout_s: float, what: str) -> None:
     """Keep drawing until `condition` holds."""
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, f"{what}\n{terminal.text()}"
+
+    def holds_after_drawing() -> object:
         terminal.pump(0.1)
+        return condition()
+
+    block_until(holds_after_drawing, timeout_s, lambda: f"{what}\n{terminal.text()}")
 
 
 def gives_way(pid: int) -> bool:
@@ -120,10 +123,7 @@ def test_a_whole_sitting(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             terminal.send(b"k")
             assert terminal.wait(60) == 0
             before = watcher.last_cycle()
-            deadline = time.monotonic() + 60
-            while watcher.last_cycle() <= before + 5:
-                assert time.monotonic() < deadline, "trading goes on without a monitor"
-                time.sleep(0.05)
+            block_until(lambda: watcher.last_cycle() > before + 5, what="trading goes on without a monitor")
     finally:
         terminal.close()
     again = Terminal(MONITOR, columns=80, rows=24)

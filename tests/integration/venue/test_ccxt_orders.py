@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,7 @@ import pytest
 from core.protocols.credentials import load_credentials
 from core.venue.process import Venue
 from tests.support.venue.session import running_venue, venue_settings
+from tests.support.waiting import until
 
 ccxt = pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
 
@@ -41,12 +42,6 @@ async def connected(folder: Path, secret: str = "") -> AsyncIterator[tuple[Any, 
             yield exchange, venue
         finally:
             await exchange.close()
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Within the minute that `connected` lasts."""
-    while not condition():
-        await asyncio.sleep(0.005)
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from core.venue.binance.server import unix_ms
 from core.venue.exchange import NewOrder
 from core.venue.journal import JournalError
 from core.venue.process import TRADER, Venue
-from tests.support.gateway.acceptance import run, state_of, until
+from tests.support.gateway.acceptance import run, state_of
 from tests.support.venue.session import (
     Trader,
     authority,
@@ -26,6 +26,7 @@ from tests.support.venue.session import (
     request,
     running_venue,
 )
+from tests.support.waiting import until
 
 
 def fill_the_disk(venue: Venue, monkeypatch: pytest.MonkeyPatch) -> None:

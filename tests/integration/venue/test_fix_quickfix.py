@@ -12,6 +12,7 @@ from core.protocols.credentials import load_credentials
 from core.venue.process import TRADER, Venue
 from tests.support.processes.own_process import in_own_process
 from tests.support.venue.session import running_venue, venue_settings
+from tests.support.waiting import block_until
 
 side = pytest.importorskip("tests.support.venue.quickfix_side", reason="QuickFIX is not installed here")
 
@@ -60,20 +61,20 @@ def test_orders_fills_cancel_replace_status_and_refusals(tmp_path: Path) -> None
         trader.order("rest-2", "1", "10", "90.00")
         trader.until("rest-2", "0")
         trader.send("AF", t584="all", t585="7")
-        side.wait_for(lambda: trader.heard[-1].get(584) == "all", "the mass status")
+        block_until(lambda: trader.heard[-1].get(584) == "all", what="the mass status")
         assert (trader.heard[-1][11], trader.heard[-1][911], trader.heard[-1][912]) == ("rest-2", "1", "Y")
         trader.send("F", t11="cancel", t41="rest-2", t55="S0", t54="1", t38="10")
         trader.until("rest-2", "4", original=True)
         trader.send("F", t11="again", t41="rest-2", t55="S0", t54="1", t38="10")
-        side.wait_for(lambda: trader.heard[-1][35] == "9", "the cancel is refused")
+        block_until(lambda: trader.heard[-1][35] == "9", what="the cancel is refused")
         assert (trader.heard[-1][434], trader.heard[-1][58]) == ("1", "-2011 Unknown order sent.")
         trader.send("G", t11="gone", t41="never", t55="S0", t54="1", t38="4", t40="2", t44="90.00")
-        side.wait_for(lambda: trader.heard[-1].get(11) == "gone", "the replacement is refused")
+        block_until(lambda: trader.heard[-1].get(11) == "gone", what="the replacement is refused")
         assert (trader.heard[-1][434], trader.heard[-1][102]) == ("2", "1")
         trader.send("H", t11="fill", t55="S0", t54="1")
         trader.until("fill", "0", "F", "I")
         trader.send("H", t11="never", t55="S0", t54="1")
-        side.wait_for(lambda: trader.heard[-1].get(11) == "never", "a status of nothing")
+        block_until(lambda: trader.heard[-1].get(11) == "never", what="a status of nothing")
         assert (trader.heard[-1][150], trader.heard[-1][39]) == ("I", "8")
         for name, changes, code in (
             ("fill", {"t38": "6"}, "-2010"),
@@ -85,11 +86,11 @@ def test_orders_fills_cancel_replace_status_and_refusals(tmp_path: Path) -> None
             terms = {"t11": name, "t55": "S0", "t54": "1", "t38": "5", "t40": "2", "t44": "90.00", "t59": "1"}
             count = len(trader.heard)
             trader.send("D", **terms | changes)
-            side.wait_for(lambda count=count: len(trader.heard) > count, f"{name} is refused")
+            block_until(lambda count=count: len(trader.heard) > count, what=f"{name} is refused")
             assert trader.heard[-1][150] == "8"
             assert trader.heard[-1][58].startswith(code)
         trader.send("AF", t584="none", t585="7")
-        side.wait_for(lambda: trader.heard[-1].get(584) == "none", "the mass status of nothing")
+        block_until(lambda: trader.heard[-1].get(584) == "none", what="the mass status of nothing")
         assert trader.heard[-1][911] == "0"
         assert not [m for m in trader.administrative if m[35] == "3"], "QuickFIX or we rejected a message"
         assert venue.exchange.accounts[TRADER].base[0] == 4
@@ -114,7 +115,7 @@ def test_a_drop_is_made_good_by_a_resend(tmp_path: Path) -> None:
             venue.server.publish()
 
         loop.call_soon_threadsafe(drop_and_fill)
-        side.wait_for(lambda: trader.logons == 2, "QuickFIX logs on again")
+        block_until(lambda: trader.logons == 2, what="QuickFIX logs on again")
         trader.until("rest", "0", "F")
         assert trader.heard[-1][43] == "Y", "it must have come as a possible duplicate, by resend"
         trader.order("after", "2", "10", "80.00")

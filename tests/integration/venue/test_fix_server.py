@@ -17,6 +17,7 @@ from core.protocols.fix.session import COMP_ID, FixSession, SessionIdentity, log
 from core.protocols.fix.store import MessageStore
 from core.venue.process import TRADER, Venue
 from tests.support.venue.session import HOST, running_venue, venue_settings
+from tests.support.waiting import until
 
 ORDER = {11: "a", 55: "S0", 54: "1", 38: "5", 40: "2", 44: "90.00"}
 
@@ -59,8 +60,7 @@ async def client_of(folder: Path) -> AsyncIterator[tuple[Client, Venue]]:
     async with asyncio.timeout(30), running_venue(folder) as (venue, _):
         client = Client(folder)
         await asyncio.get_running_loop().create_connection(lambda: client.link, HOST, venue.fix_port)
-        while not client.link.is_logged_on:
-            await asyncio.sleep(0.001)
+        await until(lambda: client.link.is_logged_on)
         yield client, venue
 
 

@@ -18,18 +18,13 @@ from tests.support.chaos.judge import can_trade
 from tests.support.chaos.schedule import EXCHANGE, GATEWAYS, NODES, Fault, Kind
 from tests.support.hosts.host import EXIT_DAMAGED, RESTART_S, CommandError, Host
 from tests.support.hosts.swarm import HostedSwarm, session_of
+from tests.support.waiting import NO_TIMEOUT, until
 
-POLL_S = 0.1
 EXCUSED_S = 5.0
 """A process may still end for this long after its disk has room again."""
 DAMAGE_NOTICED_S = 4.0
 """How long a restarted process gets to report a flipped bit, before another disk may be harmed."""
 HALT_REASON = "scheduled"
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await asyncio.sleep(POLL_S)
 
 
 @contextlib.contextmanager
@@ -97,7 +92,7 @@ class Faults:
     async def replace_hosts(self) -> None:
         """Play the operator who replaces members."""
         while True:
-            await until(lambda: self._successors)
+            await until(lambda: self._successors, NO_TIMEOUT)
             old, new = next(iter(self._successors.items()))
             if new is old:
                 await old.destroy()
@@ -110,14 +105,16 @@ class Faults:
     async def resume_after_halts(self) -> None:
         """Play the operator who resumes trading after the product has halted it."""
         while True:
-            await until(lambda: self._monitor.snapshot().trading == "halted" and not self._halt_turn.locked())
+            await until(
+                lambda: self._monitor.snapshot().trading == "halted" and not self._halt_turn.locked(), NO_TIMEOUT
+            )
             async with self._halt_turn:
                 self.halts[self._monitor.snapshot().trading_reason] += 1
                 await self._resume()
 
     async def _resume(self) -> None:
         while True:
-            await until(lambda: self._monitor.snapshot().leader is not None)
+            await until(lambda: self._monitor.snapshot().leader is not None, NO_TIMEOUT)
             with contextlib.suppress(CommandError):
                 await self._swarm.operator.tradetui("resume")
             await asyncio.sleep(1.5)  # until the monitor's next news
@@ -128,7 +125,7 @@ class Faults:
         """Apply a fault, and return when it has ended."""
         if fault.kind in (Kind.LOST_DISK, Kind.FLIPPED_BIT, Kind.MEMBER_CHANGE):
             async with self._disk_turn:
-                await until(lambda: self.is_repaired or self.is_over)
+                await until(lambda: self.is_repaired or self.is_over, NO_TIMEOUT)
                 await self._apply_now(fault)
         elif fault.kind is Kind.LIAR or fault.detail == "m":
             async with self._mode_turn:
@@ -214,7 +211,7 @@ class Faults:
     async def _flip(self, host: Host, seed: int) -> None:
         """Flip one bit of a member's stored state, and kill the member so that it reads its files again."""
         host.signal(signal.SIGKILL)
-        await until(lambda: host.process is None)
+        await until(lambda: host.process is None, NO_TIMEOUT)
         folder = session_of(host).directory / self._swarm.names[host]
         source = random.Random(seed)
         # A node's log or a gateway's journal gets half of the flips; the rest go by size.

@@ -20,12 +20,14 @@ from core.client.alerts import alerts
 from core.client.client import SwarmClient
 from core.report.orders.sources import FINAL_STATES, complete_reports, order_sources
 from tests.support.chaos import account, judge
-from tests.support.chaos.faults import POLL_S, Faults, until
+from tests.support.chaos.faults import Faults
 from tests.support.chaos.schedule import Action, Deed, Fault, Kind, action, actions, schedule
 from tests.support.hosts import market
 from tests.support.hosts.host import CommandError
 from tests.support.hosts.swarm import HostedSwarm, session_of
+from tests.support.waiting import NO_TIMEOUT, until
 
+POLL_S = 0.1
 RECONCILE_S = 6
 DIFFERENCE_MAX_S = 2 * RECONCILE_S + judge.PAUSE_MAX_S
 """How long the books may differ from the account without an alert, while the swarm could trade."""
@@ -137,8 +139,11 @@ class Run:
 
     async def _until_all_trade(self) -> None:
         since_s = time.time()
-        while len({order.instrument for order in self._orders() if order.time_s > since_s}) < len(market.SYMBOLS):
-            await asyncio.sleep(0.5)
+
+        def traded() -> set[object]:
+            return {order.instrument for order in self._orders() if order.time_s > since_s}
+
+        await until(lambda: len(traded()) >= len(market.SYMBOLS), NO_TIMEOUT, every_s=0.5)
 
     async def _trade(self) -> None:
         plan, faults = self._plan, self._faults
@@ -157,7 +162,7 @@ class Run:
             faults.is_over = True
             async with _within(90, "the operator's repairs"):
                 await asyncio.gather(*applying)
-                await until(lambda: faults.is_repaired)
+                await until(lambda: faults.is_repaired, NO_TIMEOUT)
             async with _within(45, "orders in every instrument after the last fault"):
                 await self._until_all_trade()
             for task in helpers:
@@ -186,7 +191,7 @@ class Run:
 
     async def _keep_spans(self) -> None:
         while True:
-            await until(self._faults.could_trade)
+            await until(self._faults.could_trade, NO_TIMEOUT)
             self._note("the swarm could trade")
             start_s = time.time()
             self._spans.append((start_s, start_s))
@@ -224,7 +229,7 @@ class Run:
             return snapshot.results is not None and not snapshot.results.orders_open and not snapshot.orders_in_doubt
 
         async with _within(45, "the results of all orders"):
-            await until(is_settled)
+            await until(is_settled, NO_TIMEOUT)
         timeline = asyncio.create_task(self._keep_timeline())
         await self._act_during_halt()
         with suppress(TimeoutError):  # the judge then names the differences

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from datetime import date, timedelta
 from pathlib import Path
 
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import Network
+from tests.support.waiting import until
 
 PORT = 9000
 SYMBOLS = [f"S{k:02}" for k in range(12)]
@@ -62,9 +62,7 @@ class Exchange:
         (self.host.home / "flat.csv").write_text(self._prices(), encoding="utf-8")
         self._network.expose(self.host.name, PORT)
         self.host.start("exchange", "--data", "flat.csv", "--port", PORT, *self.flags.split())
-        async with asyncio.timeout(120):
-            while not self._keys.exists():
-                await asyncio.sleep(0.05)
+        await until(self._keys.exists, 120, "the exchange's keys")
 
     def connect(self, host: Host) -> None:
         """Let a host reach the exchange on its own loopback."""

@@ -13,6 +13,7 @@ from aiohttp import web
 
 from core.market.live.source import OpenedBar
 from core.market.spec import Instruments
+from tests.support.waiting import until
 
 TRADED = Instruments(("BTCUSDT",), 0.01, 0.001)
 
@@ -89,14 +90,18 @@ async def following(work: object) -> AsyncIterator[Callable[[Callable[[], object
     """Run the coroutine `work` during the block. Yields a function that waits for a condition, unless `work` fails."""
     task = asyncio.ensure_future(work)
 
-    async def until(condition: Callable[[], object]) -> None:
-        while not condition():
+    async def until_or_failure(condition: Callable[[], object]) -> None:
+        def holds() -> bool:
+            if condition():
+                return True
             if task.done():
                 task.result()
-            await asyncio.sleep(0.002)
+            return False
+
+        await until(holds, 300)
 
     try:
-        yield until
+        yield until_or_failure
     finally:
         task.cancel()
         with suppress(asyncio.CancelledError):

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -13,6 +12,7 @@ from net.identity import Identity, Roster, RosterEntry
 from net.messages import Message
 from net.transport.endpoint import Endpoint, PeerEvent, PeerEventKind, TransportSettings
 from net.transport.settings import QuicLibrary
+from tests.support.waiting import until
 
 LIBRARIES: tuple[QuicLibrary, QuicLibrary] = ("aioquic", "aioquic")
 """What members with an even and with an odd id run on."""
@@ -63,16 +63,6 @@ def roster_of(identities: list[Identity], roles: dict[int, str] | None = None) -
     )
 
 
-async def until(condition: Callable[[], object], what: str, timeout_s: float = 20.0) -> None:
-    """Wait for `condition`; the time-out is only there to end a broken test."""
-    try:
-        async with asyncio.timeout(timeout_s):
-            while not condition():
-                await asyncio.sleep(0.005)
-    except TimeoutError:
-        raise AssertionError(f"never happened: {what}") from None
-
-
 @asynccontextmanager
 async def started(*members: Member) -> AsyncIterator[None]:
     try:
@@ -96,5 +86,5 @@ async def pair(
     dialler, acceptor = Member(identities[0], roster, used), Member(identities[1], roster, acceptor_settings or used)
     async with started(dialler, acceptor):
         dialler.endpoint.dial(1, acceptor.address)
-        await until(lambda: dialler.endpoint.connected(1) and acceptor.endpoint.connected(0), "the pair connects")
+        await until(lambda: dialler.endpoint.connected(1) and acceptor.endpoint.connected(0), what="the pair connects")
         yield dialler, acceptor

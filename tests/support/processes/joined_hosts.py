@@ -7,7 +7,6 @@ import contextlib
 import itertools
 import subprocess
 import sys
-import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -124,10 +123,8 @@ async def orders_arrive(exchange: ExchangeProcess, what: str, count: int = 10) -
     def accepted() -> int:
         return sum(isinstance(event, OrderAccepted) for event in exchange.events())
 
-    wanted, deadline_s = accepted() + count, time.monotonic() + PATIENCE_S
-    while accepted() < wanted:
-        assert time.monotonic() < deadline_s, f"no orders {what}"
-        await asyncio.sleep(0.5)
+    wanted = accepted() + count
+    await until(lambda: accepted() >= wanted, PATIENCE_S, f"orders {what}", every_s=0.5)
 
 
 async def settle(client: SwarmClient) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -32,12 +30,6 @@ def supervised(folder: Path, monkeypatch: pytest.MonkeyPatch, body: str) -> tupl
     supervisor = Supervisor(session, settings)
     supervisor._ready = True
     return session, supervisor
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 def told(session: Session) -> SupervisorStatus:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -54,10 +52,3 @@ def write_bot(folder: Path, ending: str) -> tuple[str, ...]:
 def result_in(folder: Path) -> dict[str, Any]:
     """Read the file of `--json result.json`."""
     return json.loads((folder / "result.json").read_text(encoding="utf-8"))
-
-
-def wait_until(condition: Callable[[], object], timeout_s: float = 120) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.02)

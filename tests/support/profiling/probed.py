@@ -8,7 +8,6 @@ import subprocess
 import sys
 import tempfile
 import textwrap
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -18,6 +17,7 @@ from typing import TypeVar
 from core.probe import probe
 from core.profiling.messages import Closed, Cycle, Cycles, Message, Span
 from core.profiling.wire import Config, Listener, Program
+from tests.support.waiting import block_until
 
 PYTHON = os.environ.get("TRADETUI_TEST_PYTHON", sys.executable)
 """The interpreter of the programs. Set the variable to test the probe on another version of Python."""
@@ -50,11 +50,15 @@ class Probed:
             self.on_message(program, message)
 
     def until(self, condition: Callable[[], object], timeout_s: float = 120) -> None:
-        deadline = time.monotonic() + timeout_s
-        while not condition():
-            assert time.monotonic() < deadline, (self.messages[-5:], self.stderr)
-            time.sleep(0.01)
+        """Read the probe's messages until `condition` is true."""
+
+        def holds() -> object:
+            if condition():
+                return True
             self.poll()
+            return condition()
+
+        block_until(holds, timeout_s, lambda: str((self.messages[-5:], self.stderr)))
 
     def release(self) -> None:
         """Let the program pass one `input()`."""

@@ -29,6 +29,7 @@ from core.runtime.session import Session
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import process_ids, running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import NO_TIMEOUT, until
 from tui.app import FRAME_S as TICK_S
 from tui.app import MonitorApp
 from tui.dialogs.guide import StaircaseScreen
@@ -95,9 +96,8 @@ async def take_screens() -> dict[str, str]:
             await asyncio.sleep(1.0)
             pictures[f"{mode}-{columns}x{rows}"] = picture(app)
 
-    async def until(is_done) -> None:
-        while not is_done():
-            await asyncio.sleep(0.5)
+    async def until_shown(is_done) -> None:
+        await until(is_done, NO_TIMEOUT, every_s=0.5)
         await asyncio.sleep(6)  # the response to the key leaves the last line
 
     async with monitored("screens") as (app, pilot):
@@ -113,11 +113,11 @@ async def take_screens() -> dict[str, str]:
         await asyncio.sleep(1.0)
         pictures["span-120x40"] = picture(app)
         await pilot.press("escape", "e")
-        await until(lambda: app.shown().profile is not None)
+        await until_shown(lambda: app.shown().profile is not None)
         await take("profile")
         app.action_experiment("c")
         await pilot.press("enter")
-        await until(lambda: app.shown().results)
+        await until_shown(lambda: app.shown().results)
         await take("compare")
     return pictures
 

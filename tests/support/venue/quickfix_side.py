@@ -8,8 +8,6 @@ from __future__ import annotations
 import itertools
 import sys
 import threading
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -17,6 +15,7 @@ import pytest
 quickfix = pytest.importorskip("quickfix", reason="quickfix-py has wheels for Linux up to Python 3.12 only")
 
 from core.protocols.fix.session import COMP_ID, logon_signature  # noqa: E402
+from tests.support.waiting import block_until  # noqa: E402
 
 TIMEOUT_S = 15.0
 _NUMBERS = itertools.count(1)
@@ -51,13 +50,6 @@ TargetCompID={target}
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{kind}.cfg").write_text(text, encoding="utf-8")
     return quickfix.SessionSettings(str(folder / f"{kind}.cfg"))
-
-
-def wait_for(condition: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"{what}: not within {TIMEOUT_S:g} s"
-        time.sleep(0.01)
 
 
 class Fields(dict[int, str]):
@@ -140,7 +132,9 @@ class Trader(quickfix.Application):
         return [m[150] for m in self.heard if m[35] == "8" and m.get(tag) == name]
 
     def until(self, name: str, *types: str, original: bool = False) -> None:
-        wait_for(lambda: self.reports(name, original=original) == list(types), f"{name}: {types} of {self.heard}")
+        block_until(
+            lambda: self.reports(name, original=original) == list(types), what=f"{name}: {types} of {self.heard}"
+        )
 
 
 ACCEPTOR = "EXCHANGE"

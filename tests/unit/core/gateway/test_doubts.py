@@ -17,9 +17,9 @@ from core.gateway.reconcile import NEVER_REACHED
 from core.gateway.settings import GatewaySettings
 from core.model.orders import TRANSFER, Order, OrderRequest, initialise
 from core.model.records import OrderState as S
-from tests.support.gateway.acceptance import until
 from tests.support.gateway.fake_connector import FakeTrader, authority, request
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+from tests.support.waiting import until
 
 HOUR_MS = 3_600_000
 LATE_ORDER = {"symbol": "S0", "side": "BUY", "quantity": "10", "price": "1.00", "newClientOrderId": "tt-a"}

@@ -19,6 +19,7 @@ from tests.support.gateway.guard import led
 from tests.support.gateway.kill_switch import Bench, narrowed
 from tests.support.state.machine import KEYS, make_state
 from tests.support.state.trading import ACTIVE, HALTED, OPERATOR, press
+from tests.support.waiting import until
 
 
 def test_a_press_is_obeyed_and_answered(tmp_path: Path) -> None:
@@ -131,7 +132,7 @@ def test_a_link_that_stays_away_halts_and_tells_the_nodes(tmp_path: Path, folder
         bench = Bench(tmp_path / folder, link_loss_s=0.01)
         bench.switch.watch_link(VenueState.CONNECTED)
         bench.switch.watch_link(VenueState.DOWN)
-        await asyncio.sleep(0.05)
+        await until(lambda: bench.wire.sent)
         assert bench.is_halted()
         assert [(node, message.kind) for node, message in bench.wire.sent] == [
             (0, OrderKind.TRADING),

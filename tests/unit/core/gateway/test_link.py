@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -13,6 +12,7 @@ from core.gateway.connector import NoAnswer, VenueTrade, VenueUpdate
 from core.model.records import OrderState as S
 from core.model.records import VenueState
 from tests.support.gateway.fake_connector import FakeTrader, authority, request, run_gateway
+from tests.support.waiting import until
 
 
 def run(directory: Path, work: Callable[[FakeTrader], Awaitable[None]]) -> None:
@@ -112,8 +112,7 @@ def test_responses_share_a_commit_while_orders_wait_but_do_not_wait_for_those(tm
         expire("a")
         expire("b")
         assert not trader.reports
-        while len(trader.reports) < 2:
-            await asyncio.sleep(0.001)
+        await until(lambda: len(trader.reports) >= 2)
         expire("c")
         assert [report.client_order_id for report in trader.reports] == ["a", "b", "c"]
 

@@ -29,6 +29,7 @@ from net.wire.kinds import CodecKind
 from tests.support.gateway.guard import NODES, at_step, byzantine, led, payload_of
 from tests.support.gateway.order_desk import LEADER, OTHER, PAYLOAD, STEP, Desk, run
 from tests.support.state.machine import KEYS, batch, proposals
+from tests.support.waiting import until
 
 VOTERS = all_voters({node: KEYS[node].verify_key.encode() for node in NODES})
 
@@ -200,10 +201,7 @@ def test_orders_of_an_epoch_that_nobody_tells_of_are_refused_at_last(
         kind, body = desk.answer()
         assert (kind, len(desk.wire.sent)) == (OrderKind.REFUSED, 1), "one waits, no more fit"
         assert "too few nodes have reported that epoch to the gateway so far" in body["reason"]
-        for _ in range(200):
-            if len(desk.wire.sent) == 2:
-                break
-            await asyncio.sleep(0.01)
+        await until(lambda: len(desk.wire.sent) == 2)
         assert "too few nodes reported their epoch within" in desk.answer()[1]["reason"]
         desk.guard.set_members(VOTERS, {1: Mode.BFT, 2: Mode.BFT})
         desk.desk.epoch_known()

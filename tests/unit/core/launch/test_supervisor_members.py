@@ -10,7 +10,8 @@ import pytest
 from core.launch.supervisor import QUICK_DEATHS_MAX, Supervisor
 from core.runtime.session import Session
 from core.runtime.settings import load_settings, write_settings
-from tests.support.processes.supervised import OBEYS, states_of, supervised, told, until
+from tests.support.processes.supervised import OBEYS, states_of, supervised, told
+from tests.support.waiting import until
 
 
 def test_a_node_that_is_wanted_twice_is_one_process(tmp_path: Path) -> None:

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes.supervised import states_of, supervised, until
+from tests.support.processes.supervised import states_of, supervised
+from tests.support.waiting import until
 
 
 @pytest.mark.slow

@@ -15,7 +15,8 @@ from core.launch.supervisor import StartError, Supervisor
 from core.runtime.module_command import module_command
 from core.runtime.session import Session
 from core.runtime.settings import load_settings
-from tests.support.processes.supervised import OBEYS, states_of, supervised, told, until
+from tests.support.processes.supervised import OBEYS, states_of, supervised, told
+from tests.support.waiting import until
 
 
 def starting(folder: Path, monkeypatch: pytest.MonkeyPatch, node_1: str) -> tuple[Session, Supervisor]:

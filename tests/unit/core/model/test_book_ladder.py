@@ -16,6 +16,7 @@ from core.model.orders import Order, OrderRequest, TimeInForce, initialise
 from core.model.records import OrderState
 from core.model.scale import MarketScale
 from net.messages import Application, Channel
+from tests.support.waiting import until
 
 SCALE = MarketScale.of(("AAPL", "MSFT"), 0.01, 0.001)
 
@@ -88,11 +89,11 @@ def test_one_question_at_a_time_of_each_monitor_and_bad_ones_are_told_why() -> N
         assert "'NONE' is not traded" in str(answers[3][1]["text"])
         assert answers[4][1]["refused"]
         ladders.answer(300, question(5))
-        await asyncio.sleep(0.01)
+        await until(lambda: wire.sent[-1][1] == 5)
         assert wire.sent[-1][:2] == (300, 5)
         without = Ladders(wire, object(), SCALE, list)
         without.answer(300, question(6))
-        await asyncio.sleep(0.01)
+        await until(lambda: wire.sent[-1][1] == 6)
         assert "gateway_protocol does not provide order books" in str(wire.sent[-1][2]["text"])
         await ladders.close()
 

@@ -26,9 +26,9 @@ from core.runtime.session import Session, SessionError
 from core.runtime.settings import load_settings, write_settings
 from core.runtime.settings.editing import write_changes
 from net.identity import Identity, Roster, RosterEntry
-from tests.support.processes.supervised import until
 from tests.support.processes.webhook import Response, webhook
 from tests.support.tui.fixtures import FakeSession
+from tests.support.waiting import until
 
 HEALTHY = FakeSession(seed=3, cycles=5).snapshot()
 IDENTITIES = [Identity.generate(300 + k) for k in range(3)]

@@ -21,6 +21,7 @@ from core.runtime.settings import load_settings
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.preflight import settings_at
 from tests.support.gateway.scripted_exchange import ScriptedExchange
+from tests.support.waiting import until
 
 
 def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -37,8 +38,7 @@ def test_commissions_by_asset_and_role(tmp_path: Path, monkeypatch: pytest.Monke
         async with asyncio.timeout(20), exchange.running():
             trader = FakeTrader(tmp_path / "gateway", connector=exchange.connector(tmp_path))
             await trader.gateway.start()
-            while "BNB" not in trader.connector._messages.prices:
-                await asyncio.sleep(0.005)
+            await until(lambda: "BNB" in trader.connector._messages.prices)
             for name, side, lots in (("tt-a", 1, 1_000), ("tt-b", -1, 999)):
                 await trader.gateway.submit([request(name, side=side, lots=lots)], authority()).answered()
             await trader.gateway.stop()
@@ -75,8 +75,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
         async with asyncio.timeout(20), exchange.running():
             trader = FakeTrader(tmp_path / "gateway", connector=exchange.connector(tmp_path))
             await trader.gateway.start()
-            while "BNB" not in trader.connector._messages.prices:
-                await asyncio.sleep(0.005)
+            await until(lambda: "BNB" in trader.connector._messages.prices)
             for name, side in orders:
                 await trader.gateway.submit([request(name, side=side)], authority()).answered()
             await trader.gateway.stop()

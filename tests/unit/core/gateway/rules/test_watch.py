@@ -17,6 +17,7 @@ from core.market.symbol_rules import UNLISTED
 from core.model.records import OrderState, VenueState
 from tests.support.gateway.fake_connector import FakeTrader, authority, request
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+from tests.support.waiting import until
 
 TENS = [{"filterType": "LOT_SIZE", "minQty": "10", "stepSize": "10"}]
 
@@ -32,11 +33,6 @@ def at_exchange(folder: Path, exchange: ScriptedExchange, work: Callable[[FakeTr
             assert trader.errors == []
 
     asyncio.run(bounded())
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await asyncio.sleep(0.002)
 
 
 async def order(trader: FakeTrader, name: str, instrument: int, lots: int) -> OrderState:
@@ -168,7 +164,7 @@ def test_readings_repeat_and_a_run_of_failures_is_reported_once(monkeypatch: pyt
         rules = RulesWatch(source, 0.001, errors.append)
         rules.on_change = lambda before: changes.append(rules.current[0].lot_size)
         running = asyncio.create_task(rules.run(lambda: True))
-        await asyncio.wait_for(until(lambda: len(changes) == 2), 20)
+        await until(lambda: len(changes) == 2)
         running.cancel()
 
     asyncio.run(work())
@@ -193,7 +189,7 @@ def test_a_halt_that_the_connection_brings_is_read_again_sooner(monkeypatch: pyt
         await asyncio.sleep(0)
         assert rules.refresh()
         assert rules.current[0].status == "BREAK"
-        await asyncio.wait_for(until(lambda: not rules.current[0].status), 20)
+        await until(lambda: not rules.current[0].status)
         running.cancel()
 
     asyncio.run(work())

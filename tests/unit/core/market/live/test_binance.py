@@ -21,6 +21,7 @@ from core.market.live.source import OpenedBar, SourceError
 from core.market.spec import Instruments
 from core.runtime.settings import Settings, load_settings
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.waiting import until
 
 TRADED = Instruments(("BTCUSDT", "ETHUSDT"), 0.0, 0.0, (0.01, 0.01), (0.001, 0.001), (1, 1))
 
@@ -98,8 +99,7 @@ def test_a_market_is_opened_once_and_its_stream_says_what_its_answers_say(tmp_pa
             assert opened.history.shape == (HISTORY_ROWS, 2, 5)
             source, teller = BinanceMarket(f"http://{address}", market.traded), Teller()
             following = asyncio.create_task(source.follow_bars(teller))
-            while len(teller.closed_bars) < 4:
-                await asyncio.sleep(0.05)
+            await until(lambda: len(teller.closed_bars) >= 4, 300)
             following.cancel()
             await asyncio.gather(following, return_exceptions=True)
             assert teller.times_heard >= 4

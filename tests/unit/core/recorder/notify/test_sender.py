@@ -25,6 +25,7 @@ from core.runtime.settings import ConfigError, Settings, load_settings, read_set
 from core.runtime.settings.editing import with_text, write_changes
 from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
+from tests.support.waiting import block_until
 
 HOSTILE = "no cash'; touch owned; \" $(touch owned) `touch owned`\n\x1b[31m"
 
@@ -133,10 +134,7 @@ def test_a_command_that_hangs_is_ended_with_what_it_started(tmp_path: Path, monk
         if started.exists() and started.read_text(encoding="utf-8"):
             break
     child = Path("/proc") / started.read_text(encoding="utf-8").strip()
-    deadline = time.monotonic() + 10
-    while child.exists() and "zombie" not in (child / "status").read_text() and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert not child.exists() or "zombie" in (child / "status").read_text()
+    block_until(lambda: not child.exists() or "zombie" in (child / "status").read_text(), 10, "the end of the child")
 
 
 @pytest.mark.parametrize(("command", "said"), [("/nowhere/tell", "cannot be run: No such file"), ("false", "code 1")])

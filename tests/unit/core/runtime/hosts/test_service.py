@@ -16,8 +16,8 @@ from core.runtime.hosts.records import PAGE_BYTES, Part, Snapshot, is_in_part
 from core.runtime.hosts.service import stop_order
 from core.runtime.session import Session, SessionError, create_session
 from core.runtime.settings import load_settings
-from tests.support.net.endpoints import until
 from tests.support.sessions.served import host_of, served
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -84,7 +84,7 @@ def test_a_download_continues_where_it_ended_and_a_recorder_is_reached_through_a
         (recorder_host.directory / "market.csv").write_text("prices")
         async with linked(recorder_host, read_only=True) as recorder, linked(host_of(session, "operator-0")) as link:
             recorder.serve_as_recorder()
-            await until(lambda: swarm.members["node-1"].service._recorders, "the recorder registers")
+            await until(lambda: swarm.members["node-1"].service._recorders, what="the recorder registers")
             contacts = await contact_members(link)
             first = await download(contacts, (Part.LOG,), cache, lambda size: None)
             assert "run the command again" in first[0].problem

@@ -6,7 +6,6 @@ import gzip
 import html
 import threading
 import zlib
-from collections.abc import Callable
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -29,6 +28,7 @@ from core.strategy.news.headlines import (
     unpacked,
 )
 from core.strategy.news.tone import score
+from tests.support.waiting import block_until
 
 ATOM = """<?xml version="1.0"?><feed xmlns="http://www.w3.org/2005/Atom"><title>x</title><id>x</id>
 <updated>2024-01-01T00:00:00Z</updated>{}</feed>"""
@@ -37,16 +37,6 @@ ATOM = """<?xml version="1.0"?><feed xmlns="http://www.w3.org/2005/Atom"><title>
 def atom(*titles: str) -> bytes:
     entries = "".join(f"<entry><title>{title}</title><id>{title}</id></entry>" for title in titles)
     return ATOM.format(entries).encode()
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    """Poll until true; the suite's own timeout ends a wait that never is."""
-    pause = threading.Event()
-    for _ in range(1000):
-        if condition():
-            return
-        pause.wait(0.02)
-    raise AssertionError("waited 20 s in vain")
 
 
 @pytest.mark.parametrize(
@@ -116,9 +106,9 @@ def test_rss_file_is_read_in_the_background_and_tagged(tmp_path: Path) -> None:
     feed = RssHeadlines(str(path), ("GE", "AAPL"), aliases={"AAPL": ("apple",)}, interval_s=0.05)
     found: list[Headline] = []
     try:
-        wait_for(lambda: bool(found.extend(feed.fetch(5)) or len(found) >= 3))
+        block_until(lambda: bool(found.extend(feed.fetch(5)) or len(found) >= 3))
         path.write_bytes(atom("GE wins order", "News at last"))
-        wait_for(lambda: bool(found.extend(feed.fetch(6)) or len(found) >= 4))
+        block_until(lambda: bool(found.extend(feed.fetch(6)) or len(found) >= 4))
     finally:
         feed.close()
     assert [(h.text, h.instruments) for h in found[::-1][1:]] == [
@@ -134,11 +124,11 @@ def test_a_feed_that_cannot_be_read_is_an_event_and_no_more(tmp_path: Path) -> N
     feed = RssHeadlines(str(tmp_path / "missing.xml"), ("GE",), interval_s=0.05)
     events: list[str] = []
     try:
-        wait_for(lambda: bool(events.extend(feed.take_events()) or events))
+        block_until(lambda: bool(events.extend(feed.take_events()) or events))
         assert "missing.xml" in events[0]
         assert "next try" in events[0]
         (tmp_path / "missing.xml").write_bytes(atom("It is there now"))
-        wait_for(lambda: [h.text for h in feed.fetch(1)] == ["It is there now"])
+        block_until(lambda: [h.text for h in feed.fetch(1)] == ["It is there now"])
     finally:
         feed.close()
 
@@ -162,7 +152,7 @@ def test_rss_over_http_with_an_error_then_an_answer() -> None:
     threading.Thread(target=server.serve_forever, daemon=True).start()
     feed = RssHeadlines(f"http://127.0.0.1:{server.server_port}/", (), interval_s=0.05, timeout_s=5)
     try:
-        wait_for(lambda: [h.text for h in feed.fetch(1)] == ["Over the wire"])
+        block_until(lambda: [h.text for h in feed.fetch(1)] == ["Over the wire"])
         assert "500" in feed.take_events()[0]
     finally:
         feed.close()
@@ -193,7 +183,7 @@ def test_an_answer_that_is_no_http_is_an_event_and_the_next_one_is_read(answer: 
         threading.Thread(target=server.serve_forever, daemon=True).start()
         feed = RssHeadlines(f"http://127.0.0.1:{server.server_address[1]}/", (), interval_s=0.05, timeout_s=5)
         try:
-            wait_for(lambda: [h.text for h in feed.fetch(1)] == ["After all"])
+            block_until(lambda: [h.text for h in feed.fetch(1)] == ["After all"])
             assert "cannot be read" in feed.take_events()[0]
         finally:
             feed.close()
@@ -207,10 +197,10 @@ def test_headlines_that_waited_too_long_are_not_news(tmp_path: Path) -> None:
     feed = RssHeadlines(str(path), (), interval_s=0.05, age_max_s=300.0, clock=lambda: now[0])
     found: list[Headline] = []
     try:
-        wait_for(lambda: bool(feed._queue))
+        block_until(lambda: bool(feed._queue))
         now[0] += 301.0
         path.write_bytes(atom("Heard as the leader", "Heard as a follower"))
-        wait_for(lambda: bool(found.extend(feed.fetch(9)) or found))
+        block_until(lambda: bool(found.extend(feed.fetch(9)) or found))
         assert [h.text for h in found] == ["Heard as the leader"]
     finally:
         feed.close()
@@ -234,10 +224,10 @@ def test_what_the_feed_itself_dates_long_ago_is_no_news(tmp_path: Path) -> None:
     feed = RssHeadlines(str(path), (), interval_s=0.05, unix_clock=lambda: now_s)
     found: list[Headline] = []
     try:
-        wait_for(lambda: bool(found.extend(feed.fetch(1)) or found))
+        block_until(lambda: bool(found.extend(feed.fetch(1)) or found))
         assert [h.text for h in found] == ["Of no date", "Of now"], "a node that is started again hears no old news"
         path.write_bytes(rss(*old, ("Told late", now_s - 700.0), ("Dug out", 1_550_000_000.0)))
-        wait_for(lambda: bool(found.extend(feed.fetch(2)) or len(found) > 2))
+        block_until(lambda: bool(found.extend(feed.fetch(2)) or len(found) > 2))
         assert [h.text for h in found[2:]] == ["Told late"]
     finally:
         feed.close()
@@ -316,7 +306,7 @@ def test_a_feed_is_asked_for_changes_alone_and_read_in_the_encoding_of_its_heade
     feed = RssHeadlines(f"http://127.0.0.1:{server.server_port}/", (), interval_s=0.02, timeout_s=5)
     found: list[Headline] = []
     try:
-        wait_for(lambda: bool(found.extend(feed.fetch(1)) or len(found) >= 2))
+        block_until(lambda: bool(found.extend(feed.fetch(1)) or len(found) >= 2))
         assert [h.text for h in found] == ["Nestlé up", "Nestlé down"]
         assert asked[:4] == [(None, "gzip"), ('"1"', "gzip"), ('"1"', "gzip"), ('"1"', "gzip")]
         assert feed.take_events() == [], "a document that has not changed is no trouble"
@@ -333,7 +323,7 @@ def test_the_queue_is_bounded_and_keeps_the_newest(tmp_path: Path) -> None:
     feed = RssHeadlines(str(path), (), interval_s=60)
     found: list[Headline] = []
     try:
-        wait_for(lambda: bool(found.extend(feed.fetch(1)) or found))
+        block_until(lambda: bool(found.extend(feed.fetch(1)) or found))
     finally:
         feed.close()
     assert len(found) == QUEUE_MAX

@@ -12,6 +12,7 @@ from core.runtime.settings import ConfigError, Settings, load_settings
 from core.runtime.strategy_source import strategy_source
 from core.strategy import guarded, load
 from core.strategy.user import trial
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -55,8 +56,7 @@ def test_the_event_loop_runs_during_a_check_and_cancelling_ends_the_child(tmp_pa
 
     async def cancel_while_importing() -> None:
         check = asyncio.create_task(load.check_strategies_async(settings_with(tmp_path, code)))
-        while not pid_file.is_symlink() and not check.done():
-            await asyncio.sleep(0.01)
+        await until(lambda: pid_file.is_symlink() or check.done(), 300)
         check.cancel()
         with pytest.raises(asyncio.CancelledError):
             await check

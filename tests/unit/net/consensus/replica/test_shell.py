@@ -20,6 +20,7 @@ from net.consensus.simplex.deciding import SafetyViolation
 from net.consensus.submissions import TooManySubmissions
 from net.messages import Certificate, Committed, ConsensusMessage, Entry, EntryKind, FetchEntries, Mode, Phase
 from net.storage.log import LogError
+from tests.support.waiting import until
 
 GOOD, BAD = FetchEntries(1, 1, 1), FetchEntries(1, 2, 1)
 PROOF = Certificate(Mode.RAFT, 1, bytes(32), Phase.FINALIZE, 1, 1, bytes(32), bytes(32), (), ())
@@ -182,7 +183,7 @@ def test_a_timer_that_breaks_the_core_stops_the_shell_and_who_waits_for_a_read_h
         await asyncio.sleep(0)
         core.error, core.deadline = KeyError("slot"), 0.0
         shell.deliver(1, GOOD)
-        await asyncio.sleep(0.01)
+        await until(lambda: owner.failures)
         assert [type(error) for error in owner.failures] == [KeyError]
         with pytest.raises(asyncio.CancelledError):
             await read

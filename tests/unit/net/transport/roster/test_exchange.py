@@ -12,8 +12,9 @@ from net.transport.endpoint import REVOKED, PeerEventKind, TransportSettings
 from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_change
 from net.transport.roster.exchange import DATAGRAM_BYTES, RosterExchange
 from net.transport.roster.follower import RosterFollower
-from tests.support.net.endpoints import Member, started, until
+from tests.support.net.endpoints import Member, started
 from tests.support.net.rosters import Signatories
+from tests.support.waiting import until
 
 
 class Network:
@@ -100,9 +101,9 @@ def test_an_endpoint_admits_a_member_that_brings_its_admission_and_cuts_off_a_re
                 follower = RosterFollower(swarm.chain, node.endpoint, lambda change: None)
                 telling = asyncio.create_task(follower.run(asks_first=True))
                 node.endpoint.dial(100)
-                await until(lambda: node.endpoint.connected(100), "the new node's link")
+                await until(lambda: node.endpoint.connected(100), what="the new node's link")
                 swarm.change(revoked=[4])
-                await until(lambda: node.reasons(PeerEventKind.REFUSED), "the refusal of the revoked key")
+                await until(lambda: node.reasons(PeerEventKind.REFUSED), what="the refusal of the revoked key")
                 telling.cancel()
         assert gateway.reasons(PeerEventKind.DISCONNECTED) == [REVOKED]
 

@@ -25,6 +25,7 @@ from core.model.records import VenueState
 from core.protocols.credentials import Credentials, CredentialsError, signature
 from tests.support.gateway.fake_connector import INSTRUMENTS, FakeTrader, authority, request
 from tests.support.gateway.scripted_exchange import Refused, ScriptedExchange
+from tests.support.waiting import until
 
 Work = Callable[[ScriptedExchange, FakeTrader], Awaitable[None]]
 
@@ -52,11 +53,6 @@ class Silent:
     def drained(self) -> None: ...
 
     def lost(self, reason: str) -> None: ...
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await asyncio.sleep(0.005)
 
 
 async def order(gateway: Gateway[Any], name: str = "tt-a", **terms: int) -> S:
