@@ -372,6 +372,7 @@ class Cluster(Truth):
         for effect in effects:
             if isinstance(effect, Persist):
                 node.disk.records.append(effect.record)
+                self.check_record(node, effect.record)
             elif isinstance(effect, RewriteLog):
                 if effect.may_wait and self.random.random() < self.faults.no_room:
                     self.counts["log not cut for want of room"] += 1
@@ -433,6 +434,8 @@ class Cluster(Truth):
             replica = node.replica
             if message.voter == sender and replica is not None and replica.mode is Mode.BFT:
                 self.check_fast_vote(message, len(replica.membership.voters))
+        if isinstance(message, Vote) and message.phase is Phase.NULLIFY and message.voter == sender:
+            self._given_up.add((sender, message.epoch, message.view))
         messages = [message]
         if self._adversary is not None:
             self._adversary.overhear(message)

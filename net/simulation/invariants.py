@@ -12,7 +12,8 @@ from net.consensus.membership import byzantine_quorum
 from net.consensus.payload_batch import payloads_of
 from net.consensus.replica.core import Replica
 from net.former_names import former_arguments
-from net.messages import Committed, Mode, Vote
+from net.messages import Committed, Mode, Phase, Vote
+from net.storage.records import VoteRecord, decode_record
 
 
 class InvariantBroken(AssertionError):
@@ -119,6 +120,10 @@ class Truth:
         """The (epoch, next mode) pairs for which the operator has signed a switch."""
         self._fast_votes: dict[tuple[int, int], dict[tuple[int, bytes], set[int]]] = {}
         """The honest FAST voters, keyed by (epoch, height) and then by (view, digest)."""
+        self._given_up: set[tuple[int, int, int]] = set()
+        """The (voter, epoch, view) of each NULLIFY vote that has been sent."""
+        self.voted_at: dict[int, float] = {}
+        """When each honest node last voted for a Byzantine proposal."""
 
     def note(self, text: str) -> None:
         self.trace.append(f"{self.now:9.4f} {text}")
@@ -130,6 +135,16 @@ class Truth:
 
     def payloads(self) -> list[bytes]:
         return [payload for each in self._truth for payload in payloads_of(each.entry)]
+
+    def check_record(self, node: SimulatedNode, data: bytes) -> None:
+        """Check that an honest node never votes for a proposal in a view that it gave up (rules R1 and F1)."""
+        record = decode_record(data)
+        if node.id in self.byzantine or not isinstance(record, VoteRecord):
+            return
+        if record.phase in (Phase.NOTARIZE, Phase.FAST):
+            if (node.id, record.epoch, record.view) in self._given_up:
+                raise InvariantBroken(f"node {node.id} votes in view {record.view}, which it gave up")
+            self.voted_at[node.id] = self.now
 
     def check_fast_vote(self, vote: Vote, n: int) -> None:
         """Record an honest node's FAST vote, and check that at most one block per height can ever be committed.

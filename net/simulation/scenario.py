@@ -30,6 +30,7 @@ CHECKPOINTS = ConsensusSettings(
 SEQUENTIAL = ConsensusSettings(bft_window=1, relay_votes=False)
 PROGRESS_LIMIT_S = 40.0
 REPLACING_INTERVAL_S = 0.3
+ROLL_CALL_INTERVAL_S = 0.5
 ROUND_S = 6.0
 CRITICAL_STRETCH = 16
 """Length, in entries, of the ranges of the log in which `is_critical` treats every payload as critical."""
@@ -220,6 +221,7 @@ class Scenario:
         self._faults_end = True
         cluster.heal()
         self._demand_progress()
+        self._demand_that_all_vote()
         return cluster
 
     def _schedule(self, steps: Sequence[Step]) -> None:
@@ -350,6 +352,34 @@ class Scenario:
         strange = [payload for payload in cluster.payloads() if payload not in known]
         if strange and not cluster.byzantine:
             raise InvariantBroken(f"decided what nobody submitted: {strange[:3]}")
+
+    def _demand_that_all_vote(self) -> None:
+        """Check that every honest voter votes for a new Byzantine proposal: a quorum's progress does not show that."""
+        cluster = self.cluster
+        began = cluster.now
+        number = 0
+        while absent := self._voters_absent_since(began):
+            if cluster.now > began + PROGRESS_LIMIT_S:
+                raise InvariantBroken(
+                    f"seed {self.seed}: nodes {absent} do not vote {PROGRESS_LIMIT_S} s after the faults stopped"
+                )
+            number += 1
+            self._propose(absent[0], [b"critical roll call %d" % number])
+            cluster.run(cluster.now + ROLL_CALL_INTERVAL_S, lambda: not self._voters_absent_since(began))
+
+    def _voters_absent_since(self, since: float) -> list[int]:
+        """Return the honest voters that have not voted for a Byzantine proposal after `since`."""
+        cluster = self.cluster
+        absent = []
+        for node in cluster.honest:
+            replica = node.replica
+            bft = None if replica is None else replica.log.bft
+            if bft is None or not bft.state.voting:
+                continue
+            # A Byzantine leader can leave out any node, by sending it no proposals.
+            if bft.leader not in cluster.byzantine and cluster.voted_at.get(node.id, since) <= since:
+                absent.append(node.id)
+        return absent
 
     # -- members that are replaced one after another ---------------------------------------------------------------
 

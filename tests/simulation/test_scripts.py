@@ -39,19 +39,21 @@ def test_figure_8_shows_what_counting_old_terms_would_do(monkeypatch: pytest.Mon
         run_script(FOLDER / "raft_figure_8.txt")
 
 
+@pytest.mark.parametrize("script", ["bft_false_start.txt", "bft_relayed_false_start.txt"])
 @pytest.mark.parametrize("plant", [extend_anything, start_a_view_from_the_decided])
 def test_the_false_start_shows_what_rule_r3_is_for(
-    plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
+    plant: Callable[[pytest.MonkeyPatch], None], script: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plant(monkeypatch)
     with pytest.raises(AssertionError, match="decides"):
-        run_script(FOLDER / "bft_false_start.txt")
+        run_script(FOLDER / script)
 
 
-def test_the_fast_equivocation_shows_what_rule_f5_is_for(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("script", ["bft_fast_equivocation.txt", "bft_relayed_fast_equivocation.txt"])
+def test_the_fast_equivocation_shows_what_rule_f5_is_for(script: str, monkeypatch: pytest.MonkeyPatch) -> None:
     fast_count_the_equivocator(monkeypatch)
     with pytest.raises(SafetyViolation, match="does not extend the log"):
-        run_script(FOLDER / "bft_fast_equivocation.txt")
+        run_script(FOLDER / script)
 
 
 if __name__ == "__main__":

@@ -261,6 +261,11 @@ class Replica:
         return self.log.voting
 
     @property
+    def abstains(self) -> bool:
+        """Whether this node gave up the current Byzantine view, and so votes for no proposal until the next one."""
+        return self.log.bft is not None and self.log.bft.state.nullified
+
+    @property
     def verifier(self) -> Verifier:
         return self.log.verifier
 

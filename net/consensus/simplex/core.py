@@ -22,6 +22,8 @@ R7  Every vote is on disk before it is sent, and remains binding after a restart
     its proposal, which R8 covers.
 R8  A leader has its view on disk before it proposes in it, and gives up that view after a restart. It never proposes or
     NOTARIZE-votes there again, so it cannot contradict a vote that it has forgotten.
+R9  It may send NULLIFY(w, 0) for a view w above its current one. That is its one NULLIFY of w (R5), so by R1 and R4 it
+    will not vote there. `net.consensus.simplex.renewal` uses this to bring back a replica that gave up a view alone.
 
 Invariants, and why they hold:
 
@@ -43,7 +45,7 @@ I5  Progress: let H be the highest N that an honest node sent for view v. That n
 
 This module is the interface. `BftState` holds the state that all parts share, `BftViews` monitors the leader and
 changes views, `BftVoting` proposes, votes and builds certificates, `BftDeciding` commits the blocks that they decide,
-and `Proofs` stores evidence against Byzantine nodes.
+`ViewRenewal` brings back replicas that abstain, and `Proofs` stores evidence against Byzantine nodes.
 
 The tests: `test_r1_...` to `test_r7_...` of `tests/unit/net/consensus/simplex/test_core.py` and, for R8,
 `test_a_leader_that_restarts_gives_up_the_view_that_it_proposed_in`. The simulation checks I4 and the certificates after
@@ -64,6 +66,7 @@ from net.consensus.payload_batch import contents_of
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.deciding import BftDeciding
 from net.consensus.simplex.proofs import Proofs
+from net.consensus.simplex.renewal import ViewRenewal
 from net.consensus.simplex.state import BftState
 from net.consensus.simplex.views import BftViews, for_fetch
 from net.consensus.simplex.votes import Slot
@@ -79,6 +82,7 @@ from net.messages import (
     EvidenceNotice,
     FetchBlock,
     Forward,
+    Phase,
     Propose,
     Vote,
 )
@@ -122,6 +126,7 @@ class BftCore:
             state, self._views, self._proofs, sign, verifier, settings, out, self._on_certificate
         )
         self._deciding = BftDeciding(state, self._views, self._voting, verifier, settings, self._decided, out)
+        self._renewal = ViewRenewal(state, self._views, settings, out)
 
     def _go_on(self, now: float) -> None:
         self._voting.go_on(now)
@@ -170,7 +175,7 @@ class BftCore:
 
     def start(self, now: float) -> list[Effect]:
         state = self.state
-        self._views.heard_leader(now)
+        self._views.start(now)
         self._out.add(LeaderChanged(state.leader, state.view))
         if state.led_before_restart == state.view:
             self._views.nullify(now)
@@ -190,6 +195,8 @@ class BftCore:
         match message:
             case Vote():
                 self._voting.on_vote(sender, message, now)
+                if message.phase is Phase.NULLIFY:
+                    self._renewal.check(now)
             case Propose():
                 slot = self._voting.on_propose(sender, message, now)
                 if slot is not None:
@@ -272,6 +279,7 @@ class BftCore:
         if self.state.sealed:
             return []
         self._views.tick(now)
+        self._renewal.check(now)
         if self._deciding.check_at is not None and now >= self._deciding.check_at:
             self._deciding.check_finalizations(now)
         if self._voting.relay_at is not None and now >= self._voting.relay_at:
@@ -285,8 +293,11 @@ class BftCore:
             return None
         if self._deciding.check_at is not None:
             return self._deciding.check_at  # always due: it is set to the current time
-        due, relay_at = self._views.next_deadline(), self._voting.relay_at
-        return due if relay_at is None or (due is not None and due < relay_at) else relay_at
+        earliest = self._views.next_deadline()
+        for due in (self._voting.relay_at, self._renewal.check_at):
+            if due is not None and (earliest is None or due < earliest):
+                earliest = due
+        return earliest
 
     def install(self, committed: Committed, now: float) -> list[Effect]:
         """Install the next committed entry from a peer. The caller must have verified its certificate."""

@@ -99,6 +99,10 @@ class BftState:
     def leader_of(self, view: int) -> int:
         return self.nodes[view % len(self.nodes)]
 
+    def view_before_renewal(self, view: int) -> int:
+        """Return the view just before the next one that the leader of `view` leads."""
+        return view + len(self.nodes) - 1
+
     @property
     def in_first_view(self) -> bool:
         return self.view == self.first_view
@@ -371,8 +375,16 @@ class BftState:
         )
         return Block(entry, parent, digest, message, persisted=True)
 
+    def _is_advance_vote(self, vote: VoteRecord) -> bool:
+        """Return whether `vote` gave up a whole view while this node had not left an earlier one (R9)."""
+        if vote.phase is not Phase.NULLIFY or vote.height:
+            return False
+        earlier = range(max(self.view, self.committed_view), vote.view)
+        return any(self.nullifications.of(view, self.node) is None for view in earlier)
+
     def _restore_vote(self, vote: VoteRecord) -> None:
-        self.restore_view(vote.view)
+        if not self._is_advance_vote(vote):
+            self.restore_view(vote.view)
         if vote.phase is Phase.NULLIFY:
             message = Vote(
                 self.epoch.number, vote.phase, vote.view, vote.height, vote.digest, self.node, vote.signature

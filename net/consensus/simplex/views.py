@@ -56,6 +56,12 @@ class BftViews:
         self._ignoring_views = 0
         self._resend_at: float | None = None
         self._answered_at: dict[int, float] = {}
+        self.entered_at = 0.0
+        """When this node entered the current view, or started in it."""
+
+    def start(self, now: float) -> None:
+        self.entered_at = now
+        self._leader_heard_at = now
 
     # -- timers -------------------------------------------------------------------------------------------------------
 
@@ -94,6 +100,10 @@ class BftViews:
 
     def heard_leader(self, now: float) -> None:
         self._leader_heard_at = now
+
+    def hears_leader(self, now: float) -> bool:
+        """Return whether a message from the leader arrived within the election timeout."""
+        return now < self._leader_heard_at + self._settings.election_timeout_max_s
 
     def decided(self) -> None:
         """Reset the progress timers and their backoff after a commit."""
@@ -164,6 +174,12 @@ class BftViews:
         self._cast_nullify(state.view, *self._report())
         self._check_nullified(now)
 
+    def nullify_in_advance(self, view: int, now: float) -> None:
+        """Give up all of `view`, which this node has not reached, and stay in the current view (R9)."""
+        assert view > self._state.view
+        self._cast_nullify(view, 0, NO_DIGEST)
+        self._check_nullified(now)
+
     def _report(self) -> tuple[int, bytes]:
         return self._state.finalize_top + 1, NO_DIGEST
 
@@ -210,13 +226,15 @@ class BftViews:
     def _check_nullified(self, now: float) -> None:
         """Enter the next view if a quorum has voted to NULLIFY this one.
 
-        Otherwise, cast this node's own NULLIFY vote if the leader or f + 1 nodes have cast theirs.
+        Then give up the view that this node is in, if its leader or f + 1 nodes have done so.
         """
         state = self._state
         highest = state.nullifications.highest_view_with(state.quorum)
         if highest is not None and highest >= state.view:
+            if highest == state.view_before_renewal(state.view):
+                # Send the quorum first, or peers would pass through each view that this node is about to give up.
+                self._out.send_all(state.nullifications.votes(highest))
             self.enter(highest + 1, now)
-            return
         resigned = state.nullifications.of(state.view, state.leader) is not None
         if not state.nullified and (resigned or state.nullifications.count(state.view) > state.faults):
             self.nullify(now)
@@ -233,6 +251,7 @@ class BftViews:
         if (ignored_at := self._ignored_at()) is not None and now >= ignored_at:
             self._ignoring_views += 1
         state.enter_view(view)
+        self.entered_at = now
         self._oldest, self._oldest_since = None, now
         self._barren_views += 1
         self._waiting_since = now

@@ -1,6 +1,6 @@
 """Byzantine scenarios as text, in the words of `script` and these. View 4 is the first, led by S1; S2 leads view 5.
 
-    > cluster 4 [relay_votes=1]   votes go to everybody unless they are relayed; fast_path=1
+    > cluster 4 [relay_votes=0]   votes go through the leader, as in a swarm, or else to everybody; fast_path=1
     > liar S1                     its own messages never leave; it says only what follows
     > says S1->S2,S3 propose 4 a [after b]    S1 proposes, in view 4, a block of payload `a` behind `b` or the root
     > says S1->S2 notarize 4 a    or `finalize`: a vote for the block of payload `a`, whoever proposed it
@@ -60,7 +60,7 @@ class BftWorld(ScriptedWorld):
     # -- commands --------------------------------------------------------------------------------------------------
 
     def do_cluster(self, voters: str, *options: str) -> None:
-        self.set_options({"relay_votes": 0.0} | {name: float(value) for name, value in (o.split("=") for o in options)})
+        self.set_options({name: float(value) for name, value in (o.split("=") for o in options)})
         self.membership = all_voters(roster_of(int(voters)))
         epoch = first_epoch(Mode.BFT, 0, self.membership)
         self.epoch = with_fast_path(epoch) if self.settings.fast_path else epoch
