@@ -19,14 +19,19 @@ pytest.register_assert_rewrite("tests.support")
 
 from tests.support.event_loop import SteadyPolicy  # noqa: E402
 
+pytest_plugins = ["tests.support.virtual.plugin"]
+
 asyncio.set_event_loop_policy(SteadyPolicy())
 
 # With the default thresholds, the collector takes a sixth of the tests' processor time.
 gc.set_threshold(50_000, 10, 10)
 
-# No test may fail because the machine is busy.
-settings.register_profile("untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("untimed")
+# No test may fail because the machine is busy, or by chance. `--hypothesis-profile random` tries new examples.
+settings.register_profile(
+    "random", settings.default, derandomize=False, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.register_profile("repeatable", settings.get_profile("random"), derandomize=True)
+settings.load_profile("repeatable")
 
 
 class FailOnSkip:

@@ -33,7 +33,7 @@ from tests.support.processes.joined_hosts import (
 )
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.swarm
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
 
 
 async def replace_everybody(folder: Path, toggles: str) -> None:

@@ -53,6 +53,7 @@ async def next_fill(swarm: RunningSwarm, symbol: str) -> OrderRow:
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
 def test_paper_orders_follow_a_new_lot_and_tick_and_leave_dust_alone(tmp_path: Path) -> None:
     async def sitting() -> Session:
         async with running_exchange(tmp_path / "exchange", "--bar", "1s") as (venue, address):
@@ -76,6 +77,7 @@ def test_paper_orders_follow_a_new_lot_and_tick_and_leave_dust_alone(tmp_path: P
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
 def test_a_new_lot_and_the_commissions_fractions_outlast_a_lost_journal(tmp_path: Path) -> None:
     async def sitting() -> Session:
         async with running_exchange(tmp_path / "exchange", "--bar", "1s", "--fees-in", "received") as (venue, address):
@@ -105,6 +107,7 @@ def test_a_new_lot_and_the_commissions_fractions_outlast_a_lost_journal(tmp_path
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
 def test_a_stopped_session_resumes_after_a_new_lot_and_a_removal(tmp_path: Path) -> None:
     async def sitting() -> Session:
         async with running_exchange(tmp_path / "exchange", "--bar", "1s") as (venue, address):

@@ -52,6 +52,7 @@ async def is_filled(swarm: RunningSwarm, symbol: str) -> None:
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
 @pytest.mark.parametrize(
     ("toggles", "fault", "state"),
     [

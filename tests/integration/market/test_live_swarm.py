@@ -45,6 +45,7 @@ def bars_by_node(session: Session, folder: Path) -> list[dict[tuple[int, int], s
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
 def test_a_live_market_is_traded_on_prices_that_the_nodes_agree_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,7 +19,7 @@ from core.runtime.session import Session
 from tests.support.processes.swarm import RunningSwarm, running, running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
 
 INTERVAL = 32
 

@@ -14,10 +14,10 @@ from net.messages import Phase
 from net.storage.log import DurableLog
 from net.storage.records import CertificateRecord, decode_record
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import PATIENT, running_swarm
+from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 
 def test_a_swarm_on_the_fast_path_survives_its_leader_a_switch_and_a_liar(tmp_path: Path) -> None:
@@ -25,7 +25,7 @@ def test_a_swarm_on_the_fast_path_survives_its_leader_a_switch_and_a_liar(tmp_pa
 
     async def sitting() -> Session:
         flags = {"toggles": "b,m=bft,p", "fast_path": True, "fault_equivocate_node": culprit, "pace": "10/s"}
-        async with running_swarm(tmp_path, **flags, **PATIENT) as swarm:
+        async with running_swarm(tmp_path, **flags) as swarm:
             assert "Byzantine fast path" in swarm.snapshot().captions
             await until(lambda: culprit in accused(swarm.snapshot()), 30, "the liar is named")
             leader = swarm.snapshot().leader

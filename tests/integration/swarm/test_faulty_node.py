@@ -13,12 +13,12 @@ from core.runtime.session import Session
 from core.state.entries import DecisionBatch, decode
 from net.messages import EntryKind
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import PATIENT, RunningSwarm, running_swarm
+from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
 
-FLAGS = {"toggles": "b,m=bft,p", "pace": "10/s", **PATIENT}
+FLAGS = {"toggles": "b,m=bft,p", "pace": "10/s"}
 
 
 def texts(swarm: RunningSwarm) -> list[str]:

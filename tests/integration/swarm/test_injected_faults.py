@@ -13,7 +13,7 @@ from core.runtime.session import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.swarm
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
 
 
 def lag(swarm: RunningSwarm, node: int) -> int:

@@ -19,7 +19,7 @@ from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
 
 
 def modes(swarm: RunningSwarm) -> set[Consensus]:

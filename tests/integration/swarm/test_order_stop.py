@@ -19,10 +19,10 @@ from core.report.verify import Finding, verify
 from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from tests.support.processes.books import check_books
-from tests.support.processes.swarm import process_ids, process_state, running
+from tests.support.processes.swarm import is_paused, process_ids, running
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(240)]
 
 FAR_AWAY = {"toggles": "b,m=raft,p,c", "venue_latency_ms": 250.0, "pace": "20/s"}
 """Orders are always on the wire: a cycle does not wait for a venue that answers after many cycles."""
@@ -60,7 +60,7 @@ async def freeze_gateway_and_venue_with_orders_on_the_wire(session: Session) -> 
         await until(lambda: verify(session).counts["orders in doubt"] > 0, 60, "orders are on the wire")
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
-        await until(lambda: all(process_state(pid) == "T" for pid in pids), 60, "both are frozen")
+        await until(lambda: all(map(is_paused, pids)), 60, "both are frozen")
         if verify(session).counts["orders in doubt"] > 0:
             return
         for pid in pids:

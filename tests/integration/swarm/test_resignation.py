@@ -11,7 +11,7 @@ from core.model.records import Fault
 from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
 
 
 def test_a_raft_leader_that_keeps_proposing_beyond_the_limits_hands_over(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
 
 
 async def resolve(swarm: RunningSwarm, *arguments: str) -> subprocess.CompletedProcess[str]:

@@ -15,7 +15,7 @@ from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 CYCLES = 60
 HOLD = """\

@@ -16,7 +16,7 @@ from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 LEANING = """\
 import numpy as np

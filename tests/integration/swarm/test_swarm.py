@@ -23,6 +23,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
 
+@pytest.mark.virtual
 def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
     """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
 
@@ -83,6 +84,7 @@ async def kill_leader(swarm: RunningSwarm) -> None:
     await until(is_back, 60, "it rejoins")
 
 
+@pytest.mark.virtual
 def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_doubled(tmp_path: Path) -> None:
     """Leaders, the venue, the gateway, on a market whose instruments have ticks and lots of their own.
 

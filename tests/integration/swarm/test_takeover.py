@@ -37,7 +37,7 @@ from tests.support.processes.exchange import exchange_process
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.swarm
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
 
 KILLS = int(os.environ.get("GATEWAY_KILLS", "50"))
 IN_FLIGHT_MS = 500

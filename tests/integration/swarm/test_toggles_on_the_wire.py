@@ -1,38 +1,33 @@
-"""What each toggle changes on every link. The whole swarm runs in one event loop, over real sockets."""
+"""What each toggle changes on every link."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from itertools import permutations, product
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from core.client.client import SwarmClient
-from core.gateway.process import run_gateway_process
 from core.model.messages import OrderKind, unpack
 from core.model.toggles import OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
-from core.node.node import run_node_process
 from core.node.opinions import OpinionKind, unwrapped
-from core.recorder.process import run_recorder_process
-from core.runtime.session import GATEWAY_ID, OPERATOR_ID, create_session
-from core.runtime.settings import load_settings
-from core.venue.process import run_venue_process
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from net.messages import AppendEntries, Application, Channel, Message, Vote
 from net.transport.endpoint import Endpoint
 from net.transport.link import CONTROL_STREAM, ROUND_STREAMS, Link, StreamKind
 from net.wire.codec import decode
 from net.wire.kinds import CodecKind
 from net.wire.layouts import rows_as_maps
+from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.virtual, pytest.mark.timeout(240)]
 
 NODES = range(4)
 STANDBY = GATEWAY_ID + 1
@@ -112,29 +107,9 @@ class Tap:
 
 
 @asynccontextmanager
-async def swarm_in_this_loop(folder: Path, toggles: str) -> AsyncIterator[SwarmClient]:
-    session = create_session(load_settings(gateways=2, toggles=toggles, durability="none"), folder / "session")
-    bodies: list[Callable[..., Any]] = [
-        run_venue_process,
-        *(partial(run_gateway_process, gateway_id=each) for each in (GATEWAY_ID, STANDBY)),
-        *(partial(run_node_process, node) for node in NODES),
-        run_recorder_process,
-    ]
-    running: list[tuple[asyncio.Event, asyncio.Task[None]]] = []
-    monitor = SwarmClient(session, owns_swarm=False)
-    try:
-        for body in bodies:
-            stopping, ready = asyncio.Event(), asyncio.Event()
-            running.append((stopping, asyncio.create_task(body(session, stopping, ready.set))))
-            await until(ready.is_set, PATIENCE_S, f"{body} starts")
-        await monitor.connect()
-        await until(lambda: monitor.cycles, PATIENCE_S, "the first cycle")
-        yield monitor
-    finally:
-        await monitor.close()
-        for stopping, _ in running:
-            stopping.set()
-        await asyncio.gather(*(task for _, task in running))
+async def monitored_swarm(folder: Path, toggles: str) -> AsyncIterator[SwarmClient]:
+    async with virtual_swarm(folder, gateways=2, toggles=toggles) as swarm:
+        yield swarm.client
 
 
 async def switch(monitor: SwarmClient, toggles: Toggles) -> None:
@@ -144,7 +119,6 @@ async def switch(monitor: SwarmClient, toggles: Toggles) -> None:
 
 @pytest.fixture
 def tap(monkeypatch: pytest.MonkeyPatch) -> Tap:
-    monkeypatch.setattr("core.recorder.process.give_way", lambda: None)  # it would lower the test run's priority
     return Tap(monkeypatch)
 
 
@@ -157,8 +131,8 @@ def test_every_link_follows_s_x_and_z(tmp_path: Path, tap: Tap) -> None:
     )
 
     async def scenario() -> None:
-        async with swarm_in_this_loop(tmp_path, "optimised,-s,-x") as monitor:
-            assert len(tap.clients) == 2
+        async with monitored_swarm(tmp_path, "optimised,-s,-x") as monitor:
+            await until(lambda: len(tap.clients) == 2, PATIENCE_S, "the monitor and the recorder")
             for toggles in settings:
                 await switch(monitor, toggles)
                 # Links that are never idle switch without a reconnect.
@@ -215,7 +189,7 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
     )
 
     async def scenario() -> None:
-        async with swarm_in_this_loop(tmp_path, "optimised,m=raft") as monitor:
+        async with monitored_swarm(tmp_path, "optimised,m=raft") as monitor:
             for changed, effect in changes:
                 await switch(monitor, replace(raft, **changed))
                 tap.messages.clear()

@@ -10,7 +10,7 @@ from core.analysis.tour import STEPS, Tour
 from core.model.toggles import parse_toggles
 from tests.support.processes.swarm import running_swarm
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
 
 
 def test_each_step_shows_in_the_counts_and_the_swarm_outlives_its_leader(tmp_path):

@@ -1,15 +1,19 @@
-"""A real swarm for tests: own session folder, real processes on loopback, bounded in time, nothing left behind."""
+"""A swarm for tests: own session folder, bounded in time, nothing left behind.
+
+Its processes are real and talk on loopback, unless the test is marked `virtual`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import signal
-import time
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
+
+import psutil
 
 from core.client.client import SwarmClient
 from core.launch.start import start_swarm
@@ -25,12 +29,6 @@ from tests.support.waiting import until
 
 BACK = ["d", "d", "d", *(key for key in reversed(FIELD_OF_KEY) if key != "d")]
 """Every toggle key again, the DTW kernel first: it must not stay at plain Python, where a cycle takes seconds."""
-
-PATIENT = {"election_timeout_ms": 4_000}
-"""Settings under which node 0 leads first and every node votes, even if the nodes start seconds apart.
-
-By default, a late leader is replaced. A node that alone gives up on it casts no vote until the leader next changes.
-"""
 
 
 def process_ids(session: Session) -> dict[str, int]:
@@ -69,10 +67,17 @@ class RunningSwarm:
         for name in names:
             self.kill(name)
 
+    async def first_cycle(self) -> None:
+        def has_traded_or_failed() -> bool:
+            return self.last_cycle > 0 or self.client.run_state is RunState.FAILED
+
+        await until(has_traded_or_failed, 120, self._with_events("the first cycle"))
+        assert self.last_cycle > 0, self.events()
+
     async def cycles(self, count: int, timeout_s: float = 60) -> None:
         """Wait for `count` more cycles."""
         goal = self.last_cycle + count
-        await until(lambda: self.last_cycle >= goal, timeout_s, f"cycle {goal} (events: {self.events()[-6:]})")
+        await until(lambda: self.last_cycle >= goal, timeout_s, self._with_events(f"cycle {goal}"))
 
     @property
     def last_cycle(self) -> int:
@@ -84,10 +89,13 @@ class RunningSwarm:
 
     async def told(self, words: str) -> None:
         """Wait for an event with these words: who does not lead pushes only two or three times a second."""
-        await until(lambda: any(words in event for event in self.events()), 60, f"{words!r} ({self.events()[-6:]})")
+        await until(lambda: any(words in event for event in self.events()), 60, self._with_events(repr(words)))
+
+    def _with_events(self, what: str) -> Callable[[], str]:
+        return lambda: f"{what} (last events: {self.events()[-6:]})"
 
     async def rest(self) -> None:
-        """Halt trading, and wait until every order has ended and the log was quiet for a second: it has all reports."""
+        """Halt trading, and wait until every order has ended and the log has all reports."""
         halted = await self.client.change_trading(TradingState.HALTED, "the test has seen enough")
         assert halted.swarm == "committed: trading is halted", halted
 
@@ -97,17 +105,18 @@ class RunningSwarm:
             return snapshot.trading == TradingState.HALTED and 0 < snapshot.orders_sent_total == ended
 
         await until(all_ended, 60, "every order ends")
-        last, quiet_since = -1, time.monotonic()
-        while time.monotonic() - quiet_since < 1.0:
-            newest = max(status.replica.commit_index for status in self.snapshot().nodes if status.replica)
-            if newest != last:
-                last, quiet_since = newest, time.monotonic()
-            await asyncio.sleep(0.05)
+        await until(self._is_log_settled, 60, "the log has the halt and the end of every order")
+
+    def _is_log_settled(self) -> bool:
+        """Return whether every reachable node has applied a halt, and has no open decision."""
+        # A snapshot shows the gateway's trading state, which changes before the log's.
+        reports = [self.client._news._nodes[status.node] for status in self.snapshot().nodes if status.reachable]
+        return bool(reports) and all(
+            report.trading == TradingState.HALTED and report.results.orders_open == 0 for report in reports
+        )
 
     def pids(self) -> list[int]:
-        state = self.session.read_swarm()
-        assert state is not None
-        return [state.supervisor_pid, *(process.pid for process in state.processes if process.pid)]
+        return _all_pids(self.session)
 
 
 @asynccontextmanager
@@ -118,47 +127,60 @@ async def running_swarm(folder: Path, *, cold: bool = False, **flags: object) ->
     """
     if not cold and not all_compiled():
         await compile_in_subprocess(lambda line: None)
-    # In a thread: a live market may be asked of an exchange that this loop runs.
-    session = await asyncio.to_thread(create_session, load_settings(**flags), folder / "session")
-    async with running_session(session) as swarm:
+    async with running_session(await new_session(folder, **flags)) as swarm:
         yield swarm
+
+
+async def new_session(folder: Path, **flags: object) -> Session:
+    # In a thread: a live market may be asked of an exchange that this loop runs.
+    return await asyncio.to_thread(create_session, load_settings(**flags), folder / "session")
 
 
 @asynccontextmanager
 async def running_session(session: Session) -> AsyncIterator[RunningSwarm]:
     """Start or resume the swarm of a session, as `running_swarm` does."""
+    async with attached_to_new_processes(session) as client:
+        swarm = RunningSwarm(session, client)
+        await swarm.first_cycle()
+        yield swarm
+
+
+@asynccontextmanager
+async def attached_to_new_processes(session: Session) -> AsyncIterator[SwarmClient]:
+    """Start the processes of a session and attach a client. At the end, stop them and check that none is left."""
     started = start_swarm(session.settings(), owned=True, session=session)
     client = SwarmClient(session, owns_swarm=True, keep_cycles=20_000)
-    swarm = RunningSwarm(session, client)
     try:
         await client.connect()
-        await until(lambda: swarm.last_cycle > 0 or client.run_state is RunState.FAILED, 120, "the first cycle")
-        assert swarm.last_cycle > 0, swarm.events()
-        yield swarm
+        yield client
     finally:
-        pids = swarm.pids() if session.read_swarm() is not None else []
+        pids = _all_pids(session)
         await client.close()
         await stop_session(session)
         await asyncio.to_thread(started.supervisor.wait)
         assert running(pids) == []
 
 
+def _all_pids(session: Session) -> list[int]:
+    state = session.read_swarm()
+    if state is None:
+        return []
+    return [state.supervisor_pid, *(process.pid for process in state.processes if process.pid)]
+
+
 def running(pids: Iterable[int]) -> list[int]:
     """Those of the processes that have not ended. A killed one may still run: it ends when its write to disk does."""
-    return [pid for pid in pids if process_state(pid) not in (None, "Z") or _thread_count(pid) > 1]
+    return [pid for pid in pids if _is_running(pid)]
 
 
-def _thread_count(pid: int) -> int:
+def _is_running(pid: int) -> bool:
     """A process shows as a zombie once its main thread has ended, but keeps its files and locks until all have."""
     try:
-        return len(list(Path(f"/proc/{pid}/task").iterdir()))
-    except OSError:
-        return 0
+        process = psutil.Process(pid)
+        return process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1
+    except psutil.NoSuchProcess:
+        return False
 
 
-def process_state(pid: int) -> str | None:
-    """The kernel's letter for the state of a process, such as T for stopped; None if there is no such process."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rsplit(")", 1)[1].split()[0]
-    except OSError:
-        return None
+def is_paused(pid: int) -> bool:
+    return psutil.Process(pid).status() == psutil.STATUS_STOPPED

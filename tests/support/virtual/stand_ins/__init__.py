@@ -1,0 +1,52 @@
+"""Makes the standard library use a virtual machine, for the length of a `with` block."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import sys
+import warnings
+from collections.abc import Iterator
+from contextvars import ContextVar
+
+import pytest
+
+from core.launch.processes import preload
+from core.runtime.kernel_compiling import all_compiled, compile_in_subprocess
+from tests.support.virtual.machine import VirtualMachine
+from tests.support.virtual.stand_ins import caches, clocks, files, programs, randomness, sockets, system, threads
+
+RUNNING_MACHINE: ContextVar[VirtualMachine | None] = ContextVar("running machine", default=None)
+
+
+@contextlib.contextmanager
+def virtual_machine(seed: int) -> Iterator[VirtualMachine]:
+    """Run the block on a new virtual machine. An exception that leaves the block gets a note with the seed."""
+    if not all_compiled():
+        asyncio.run(compile_in_subprocess(lambda line: None))
+    preload()
+    machine = VirtualMachine(seed)
+    token = RUNNING_MACHINE.set(machine)
+    patch = pytest.MonkeyPatch()
+    try:
+        for part in (sockets, clocks, randomness, threads, files, system, programs, caches):
+            part.install(machine, patch)
+        yield machine
+    except BaseException as error:
+        error.add_note(f"This test ran in virtual time with the seed {seed}; repeat it with --seed {seed}.")
+        raise
+    finally:
+        RUNNING_MACHINE.reset(token)
+        with _ignoring_unfinished_work():
+            machine.close()
+            patch.undo()
+            gc.collect()
+
+
+@contextlib.contextmanager
+def _ignoring_unfinished_work() -> Iterator[None]:
+    """Hide Python's complaints about the coroutines and files that killed processes left behind."""
+    with pytest.MonkeyPatch.context() as patch, warnings.catch_warnings(action="ignore"):
+        patch.setattr(sys, "unraisablehook", lambda unraisable: None)
+        yield

@@ -1,0 +1,31 @@
+"""Lets virtual processes share the results of two pure functions, which they would otherwise all compute."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from pathlib import Path
+
+import pytest
+
+from core.market import load
+from core.market.choices import Choices, Wanted
+from core.market.events import MarketData
+from net import identity
+from tests.support.virtual.machine import VirtualMachine
+
+_bundled_markets: dict[str, MarketData] = {}
+
+
+def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
+    real_load = load._load
+
+    def load_once(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
+        if source not in load.SHIPPED_MARKETS:
+            return real_load(source, wanted, choices)
+        key = repr((source, wanted, choices))
+        if key not in _bundled_markets:
+            _bundled_markets[key] = real_load(source, wanted, choices)
+        return _bundled_markets[key]
+
+    patch.setattr(load, "_load", load_once)
+    patch.setattr(identity, "is_surely_signed", lru_cache(maxsize=16_384)(identity.is_surely_signed))

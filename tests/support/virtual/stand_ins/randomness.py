@@ -1,0 +1,48 @@
+"""Derives keys, nonces, ports and election timeouts from the machine's seed."""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+from typing import Any
+
+import pytest
+
+from tests.support.virtual.machine import VirtualMachine
+
+_INTERMEDIARIES = (__name__, "random", "secrets")
+
+
+def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
+    real_urandom = os.urandom
+    real_seed = random.Random.seed
+    # Each module draws from its own generator, so a library that draws only at its first use disturbs no other.
+    generators: dict[str, random.Random] = {}
+
+    def urandom(count: int) -> bytes:
+        if not machine.scheduler.has_caller():
+            return real_urandom(count)
+        module = _calling_module()
+        if module not in generators:
+            generators[module] = random.Random(f"{machine.seed} {module}")
+        return generators[module].randbytes(count)
+
+    def seed(generator: random.Random, a: Any = None, version: int = 2) -> None:
+        real_seed(generator, urandom(16) if a is None else a, version)
+
+    patch.setattr(os, "urandom", urandom)
+    patch.setattr(random, "_urandom", urandom)
+    patch.setattr(random.Random, "seed", seed)
+    state = random.getstate()
+    machine.test.at_exit(lambda: random.setstate(state))
+    random.seed(machine.seed)
+    # Ports appear in signed rosters, so they must not depend on the pytest-xdist worker.
+    patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(20_000, 21_000))
+
+
+def _calling_module() -> str:
+    frame = sys._getframe()
+    while frame.f_back is not None and frame.f_globals.get("__name__") in _INTERMEDIARIES:
+        frame = frame.f_back
+    return frame.f_globals.get("__name__", "")
