@@ -24,10 +24,11 @@ class ConsensusSettings:
     message_entries: int = 256
     relay_votes: bool = True
     """Byzantine: votes go to the view's leader, which distributes the resulting certificate; they are broadcast only if
-    that takes too long. False: every vote is broadcast at once, which saves one message delay and more than doubles the
-    messages."""
+    that takes too long. The leader commits four message delays after its proposal, and the others after five. Swarms
+    always run this way. False: every vote is broadcast at once, so all nodes commit after three delays, but the number
+    of messages grows with the square of the number of nodes."""
     fast_path: bool = False
-    """Byzantine: decide two message delays after the proposal (`net.consensus.simplex.fast_path`), with 4 or 5 voters
+    """Byzantine: decide in one round of votes instead of two (`net.consensus.simplex.fast_path`), with 4 or 5 voters
     only. All nodes must agree on it: it is part of what every signature of the log covers."""
     bft_window: int = 16
     """Byzantine: maximum number of blocks in flight; 1 is the sequential baseline."""

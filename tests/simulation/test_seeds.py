@@ -10,7 +10,7 @@ import pytest
 from net.messages import Mode
 from net.simulation.cluster import Cluster
 from net.simulation.invariants import InvariantBroken
-from net.simulation.scenario import Kind, run_scenario
+from net.simulation.scenario import Kind, Scenario, run_scenario
 from tests.support.simulation.mutations import PLANTED
 
 KINDS: dict[str, tuple[Kind, int, int]] = {
@@ -93,6 +93,16 @@ def test_random_clusters_are_safe_and_recover(name: str) -> None:
 def test_many_random_clusters(name: str) -> None:
     kind, _, count = KINDS[name]
     run_seeds(kind, 1000, count)
+
+
+def test_twins_run_with_and_without_the_relay_of_votes() -> None:
+    relays = [
+        {Scenario(seed, kind).cluster.settings.relay_votes for seed in range(count)}
+        for kind, count, _ in KINDS.values()
+        if kind.twins
+    ]
+    assert all(True in each for each in relays)
+    assert any(False in each for each in relays)
 
 
 def first_seed_that_finds(bug: str, limit: int, patch: pytest.MonkeyPatch) -> int | None:
