@@ -229,8 +229,8 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started; “+” "
          "means that those of a node that restarted before this monitor opened would be missing. "
          "Concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "
-         "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link, × "
-         "unreachable."),
+         "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link or not "
+         "voting, × unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
          "that became unreachable, or a new leader."),
     ),

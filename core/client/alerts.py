@@ -415,4 +415,9 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         else:
             text = f"{subject} unreachable: {left} of {total} keep trading ({needed} needed to agree)"
             found.append(Alert(Severity.WARNING, text, f"{Topic.AWAY}: {away}"))
+    abstainers = [each.node for each in snapshot.nodes if each.abstains]
+    # Without a leader or a quorum every node gives up its view, and the alerts above name the cause.
+    if abstainers and not any(each.severity is Severity.ERROR for each in found):
+        text = f"not voting: {_names(abstainers)} gave up the Byzantine view, and will vote in the next one"
+        found.append(Alert(Severity.WARNING, text, f"not voting: {abstainers}"))
     return found

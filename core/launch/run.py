@@ -79,7 +79,8 @@ class CycleGoal:
     def look(self, snapshot: SwarmSnapshot) -> int:
         """Return how many cycles the swarm must trade in all, adding one for each cycle whose record was lost."""
         now, had = self._clock(), len(snapshot.cycles)
-        rests = any(node.node == snapshot.leader and node.activity == done(self.cycles) for node in snapshot.nodes)
+        finished = done(self.cycles)
+        rests = any(node.node == snapshot.leader and node.activity.startswith(finished) for node in snapshot.nodes)
         if had != self._had or not rests:
             self._had = had
             self._rests_since = self._all_here_since = now

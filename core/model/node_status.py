@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from enum import StrEnum
+from typing import Final
 
 from core.model.toggles import OwnSwitch
 from net.consensus.effects import ReplicaStatus
@@ -99,6 +100,16 @@ class Duty(StrEnum):
     SWITCHING = "switching"
     DONE = "done"
     """The leader has traded all the requested cycles."""
+
+
+NOT_VOTING: Final = "not voting"
+"""The end of `NodeStatus.activity` while the node abstains. It is sent as text, because monitors of earlier releases
+show any activity but reject a new field. Recordings store it, so it must not change."""
+
+
+def abstaining(activity: str) -> str:
+    """Return the `activity` of a node that gave up the current Byzantine view."""
+    return f"{activity}, {NOT_VOTING}"
 
 
 def done(cycles: int) -> str:
@@ -204,6 +215,11 @@ class NodeStatus:
     def duty(self) -> Duty | None:
         """What the node is doing as leader, parsed from `activity`; None while it follows, waits or is paused."""
         return next((duty for duty in Duty if self.activity.startswith(duty)), None)
+
+    @property
+    def abstains(self) -> bool:
+        """Whether the node is reachable, and casts no Byzantine votes because it gave up the current view."""
+        return self.reachable and self.activity.endswith(NOT_VOTING)
 
     @property
     def lag_entries(self) -> int | None:

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
-from core.model.node_status import NodeStatus, PeerLink
+from core.model.node_status import NodeStatus, PeerLink, abstaining
 from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
@@ -220,13 +220,16 @@ class NodeReporter:
             if link.peer in self.replica.nodes or is_gateway(link.peer)
         )
         denied_cycles = "" if self.resignation is None else self.resignation.denied_cycles
+        activity = self.leader.activity
+        if self.replica.abstains:
+            activity = abstaining(activity)
         return NodeStatus(
             node=self.node,
             pid=os.getpid(),
             reachable=True,
             step=self.trader.step,
             lap=self.trader.lap,
-            activity=self.leader.activity,
+            activity=activity,
             replica=self.replica.status(),
             links=links,
             durability=self.settings.durability,

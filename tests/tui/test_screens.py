@@ -19,6 +19,7 @@ from core.analysis.designs import toggle_design
 from core.analysis.experiment_log import ExperimentState, from_dict, to_dict
 from core.analysis.interleaved import InterleavedExperiment
 from core.analysis.what_if import Projection
+from core.model.node_status import abstaining
 from core.model.records import InControl
 from core.model.toggles import BASELINE, Consensus, Toggles, pressed
 from tests.support.tui.fixtures import FakeClient, FakeSession
@@ -98,6 +99,24 @@ def test_a_member_that_was_never_heard_has_its_row(size):
 
     for name, text in asyncio.run(session()).items():
         is_as_stored(name, size, text)
+
+
+@pytest.mark.slow
+def test_a_node_that_does_not_vote_is_marked():
+    async def session():
+        app, client = monitor()
+        healthy = client.snapshot()
+        abstainer = replace(healthy.nodes[3], activity=abstaining("following"))
+        client.snapshot = lambda: replace(healthy, nodes=(*healthy.nodes[:3], abstainer))
+        async with app.run_test(size=(120, 40)) as pilot:
+            first = await settle(app, pilot)
+            await pilot.press(KEY_OF_SCREEN["swarm"])
+            return first, await settle(app, pilot)
+
+    overview, swarm = asyncio.run(session())
+    assert "not voting: node 3 gave up the Byzantine view" in overview
+    assert re.search(r"! 3 .*not voting", overview)
+    assert re.search(r"! 3 .*\n.*following, not voting", swarm)
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual.geometry import Size
 
 from core.client.alerts import accused, quorum, voters
-from core.model.node_status import Duty, NodeStatus, PeerLink
+from core.model.node_status import NOT_VOTING, Duty, NodeStatus, PeerLink
 from core.model.records import SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from net.messages import Mode
@@ -58,7 +58,7 @@ class ConsensusPanel(TablePanel):
             (Part("  node       behind   ping" if width < 40 else "  node        log entry  behind     ping", "muted"),)
         )
         if spare < 0:  # too many to show: those that need attention first, then the leader
-            nodes.sort(key=lambda node: (node.reachable, node.node != snapshot.leader, node.node))
+            nodes.sort(key=lambda node: (node.reachable, not node.abstains, node.node != snapshot.leader, node.node))
         shown = self.table.show(nodes, len(out), height - len(out) - (spare < 0))
         out += [_node_row(node, snapshot, width) for node in shown]
         if spare < 0:
@@ -134,6 +134,8 @@ def _state(node: NodeStatus, snapshot: SwarmSnapshot) -> tuple[str, str, str]:
         return "!", "equivocated", "error"
     if link is not None and not link.connected:
         return "!", "no link", "warning"
+    if node.abstains:
+        return "!", NOT_VOTING, "warning"
     if node.node == snapshot.leader:
         return "●", node.activity or "leading", "accent"
     return "○", node.activity or "following", "plain"

@@ -142,6 +142,9 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
     snapshot = view.snapshot
     leads = node.node == snapshot.leader and node.reachable
     mark, style = ("×", "error") if not node.reachable else ("●", "accent") if leads else ("○", "plain")
+    if node.abstains:
+        mark = "!"
+        style = "warning"
     if node.node in accused(snapshot):
         mark, style = "!", "error"
     head: list[Part] = [Part(f"{mark} ", style), Part(f"{node.node} ", "strong" if leads else "plain")]

@@ -33,6 +33,7 @@ from core.model.node_status import Duty, NodeStatus, why_no_signals
 from core.model.orders.ends import Cause, cause_of, may_follow_rule_change
 from core.model.phase import RunState
 from core.model.records import OrderRow, OrderState, Severity, SwarmSnapshot
+from core.model.toggles import Consensus
 from core.recorder.notify.instruments import InstrumentWatch
 from core.runtime.plain_text import plain
 from net.identity import RosterEntry
@@ -272,6 +273,7 @@ def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str,
         if node.node in voting
         and node.reachable
         and node.node not in unheard
+        and not (node.abstains and snapshot.toggles.consensus is Consensus.BFT)
         and (node.lag_entries or 0) <= LAG_ENTRIES_MAX
     ]
     if len(working) != quorum(len(voting), snapshot.toggles.consensus):

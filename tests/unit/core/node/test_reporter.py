@@ -37,3 +37,14 @@ def test_a_refused_exit_is_reported_beside_denied_cycles():
     parts = {field.name: MagicMock() for field in fields(NodeReporter)}
     parts["trader"].refused_exits.alert, parts["resignation"].denied_cycles = "exits", "cycles"
     assert NodeReporter(**parts | {"state": make_state()})._status().denied_cycles == "exits; cycles"
+
+
+def test_a_node_reports_that_it_does_not_vote_for_as_long_as_it_abstains():
+    parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["trader"].refused_exits.alert = parts["resignation"].denied_cycles = ""
+    parts["leader"].activity = "following"
+    reporter = NodeReporter(**parts | {"state": make_state()})
+    for abstains, activity in ((True, "following, not voting"), (False, "following")):
+        parts["replica"].abstains = abstains
+        assert reporter._status().activity == activity
+        assert reporter._status().abstains is abstains

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.node_status import LogEnd, MarketStatus, RuleNotice, StrategyStatus
+from core.model.node_status import LogEnd, MarketStatus, RuleNotice, StrategyStatus, abstaining
 from core.model.records import GatewayRow, OrderState, VenueState
 from core.model.toggles import Consensus
 from core.recorder.notify.watch import (
@@ -58,6 +58,14 @@ def test_a_voter_that_stays_behind_is_no_spare():
     behind = with_nodes(1, leader_log=LogEnd(replica.commit_index + 5_000, 0))
     (text,) = watched(behind, 9)
     assert text.startswith("the swarm can lose no further voter: only nodes 0, 2, 3 keep up")
+
+
+def test_a_node_that_does_not_vote_is_an_alert_and_no_spare():
+    snapshot = with_nodes(1, activity=abstaining("following"))
+    assert watched(snapshot, 2) == []
+    abstains, no_spare = watched(snapshot, 9)
+    assert abstains.startswith("not voting: node 1 gave up the Byzantine view")
+    assert no_spare.startswith("the swarm can lose no further voter: only nodes 0, 2, 3")
 
 
 def test_a_lost_standby_gateway_is_an_alert():
