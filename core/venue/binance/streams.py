@@ -39,6 +39,11 @@ _KLINE_MS: Final = 2_000
 """Update interval of klines longer than one second."""
 _PREPARE_MS: Final = 300
 """How long before its close a kline is built. The tape already knows the recorded trades until then."""
+_SUSPENDED_MS: Final = 600_000
+"""A longer pause between two beats means that the machine was suspended."""
+_BACKLOG_MS: Final = 10_000
+"""After a suspend, klines that closed longer ago than this are not published: those of a day would block the exchange
+for many seconds. Clients request them, as they must after any interruption of a real exchange's stream."""
 EAST: Final = "+08:00"
 
 Levels = tuple[dict[int, int], dict[int, int]]
@@ -303,6 +308,8 @@ class MarketStreams:
         """Publish each kline that has closed, then the open kline if the stream's update interval is due."""
         at, interval, offset_ms = stream.instrument, stream.detail, _offset_ms(stream)
         opening, known_ms = self._last[stream], now_ms - market.late_ms.get(at, 0)
+        if self._beaten_ms and now_ms - self._beaten_ms > _SUSPENDED_MS:
+            opening = max(opening, opening_ms(interval, known_ms - _BACKLOG_MS, offset_ms))
         end, revision, kline = self._prepared.get(stream, (0, -1, None))
         is_prepared = revision == market.tape.revisions[at] and opening < end
         if is_prepared and end <= known_ms:

@@ -167,6 +167,18 @@ def test_a_kline_includes_what_happened_just_before_its_close(change) -> None:
     assert [event["k"] for event in listener.heard] == [expected]
 
 
+def test_after_a_suspend_only_the_latest_klines_are_published_and_the_history_has_the_rest() -> None:
+    market = Market()
+    listener = Listener()
+    market.streams.opened(listener, "/ws/btcusdt@kline_1s", "")
+    market.wait(900)
+    market.now_ms += 3_600_000
+    market.wait(100)
+    assert [event["k"]["t"] for event in listener.heard] == list(range(market.now_ms - 10_000, market.now_ms, 1_000))
+    history = market.ask("GET", "klines", f"symbol=BTCUSDT&interval=1s&startTime={NOW}&limit=3")
+    assert [row[0] for row in history] == [NOW, NOW + 1_000, NOW + 2_000]
+
+
 def test_klines_by_time_and_by_number() -> None:
     market = Market()
     newest = market.ask("GET", "klines", "symbol=BTCUSDT&interval=1s&limit=3")
