@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from core.report.verify import verify
+from tests.support.market.in_turn import flat_market
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
@@ -36,12 +37,13 @@ def test_each_bar_is_traded_once_although_a_leader_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bar: str, bar_s: int, mode: str
 ) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+    data = flat_market(tmp_path)
     strategy = tmp_path / "flip.py"
     strategy.write_text(STRATEGY, encoding="utf-8")
 
     async def trade() -> VirtualSwarm:
-        async with running_exchange(tmp_path / "exchange", "--bar", bar) as (_, address):
-            market = {"market": "binance:AAPL,KO", "market_address": f"http://{address}", "step": bar}
+        async with running_exchange(tmp_path / "exchange", "--bar", bar, "--data", str(data)) as (_, address):
+            market = {"market": "binance:S00,S01", "market_address": f"http://{address}", "step": bar}
             async with virtual_swarm(tmp_path, strategy=str(strategy), toggles=f"b,p,m={mode}", **market) as swarm:
                 await all_filled(swarm)
                 leader = f"node-{swarm.snapshot().leader}"

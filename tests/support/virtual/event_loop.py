@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 import math
 import socket
 from collections.abc import Callable
@@ -18,6 +19,17 @@ TURN_S = 0.0001
 """The shortest time between two turns of a loop. Without it, a task that polls would stop the clock."""
 
 
+class _Task(asyncio.Task):
+    """A task whose hash, and so its position in a set, does not depend on its address in memory."""
+
+    def __init__(self, serial_number: int, work: Any, **options: Any) -> None:
+        self._serial_number = serial_number
+        super().__init__(work, **options)
+
+    def __hash__(self) -> int:
+        return self._serial_number
+
+
 class ProcessLoop(asyncio.BaseEventLoop):
     """The event loop of the virtual thread that creates it. It acts as its own selector."""
 
@@ -30,6 +42,8 @@ class ProcessLoop(asyncio.BaseEventLoop):
         self._selector = self
         self._readable: dict[int, asyncio.Handle] = {}
         self._signals: list[int] = []
+        serial_numbers = itertools.count()
+        self.set_task_factory(lambda loop, work, **options: _Task(next(serial_numbers), work, loop=loop, **options))
 
     def time(self) -> float:
         return self._scheduler.now_s

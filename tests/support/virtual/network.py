@@ -172,6 +172,12 @@ class StreamEnd(asyncio.Transport):
         if data and not self._is_closing:
             self._send(bytes(data))
 
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        self._send(b"")
+
     def close(self) -> None:
         if not self._is_closing:
             self._is_closing = True

@@ -18,14 +18,19 @@ _bundled_markets: dict[str, MarketData] = {}
 
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     real_load = load._load
+    markets_by_content: dict[bytes, dict[str, MarketData]] = {}
 
     def load_once(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
-        if source not in load.SHIPPED_MARKETS:
-            return real_load(source, wanted, choices)
+        if source in load.SHIPPED_MARKETS:
+            markets = _bundled_markets
+        elif Path(source).is_file():
+            markets = markets_by_content.setdefault(Path(source).read_bytes(), {})
+        else:
+            markets = {}
         key = repr((source, wanted, choices))
-        if key not in _bundled_markets:
-            _bundled_markets[key] = real_load(source, wanted, choices)
-        return _bundled_markets[key]
+        if key not in markets:
+            markets[key] = real_load(source, wanted, choices)
+        return markets[key]
 
     patch.setattr(load, "_load", load_once)
     patch.setattr(identity, "is_surely_signed", lru_cache(maxsize=16_384)(identity.is_surely_signed))

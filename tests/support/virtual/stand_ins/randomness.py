@@ -1,4 +1,4 @@
-"""Derives keys, nonces, ports and election timeouts from the machine's seed."""
+"""Derives keys, nonces, ports and election timeouts from the machine's seed, and fixes the order of sets."""
 
 from __future__ import annotations
 
@@ -9,9 +9,14 @@ from typing import Any
 
 import pytest
 
+from core.protocols.websocket import WebSocketConnection
+from core.venue.binance.rest import HttpConnection
+from net.transport.link import Link
 from tests.support.virtual.machine import VirtualMachine
 
 _INTERMEDIARIES = (__name__, "random", "secrets")
+_KEPT_IN_SETS = (Link, WebSocketConnection, HttpConnection)
+"""The product iterates over sets of these classes, whose usual hash is an address in memory."""
 
 
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
@@ -39,6 +44,14 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     random.seed(machine.seed)
     # Ports appear in signed rosters, so they must not depend on the pytest-xdist worker.
     patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(20_000, 21_000))
+    serial_numbers: dict[int, tuple[int, object]] = {}
+
+    def serial_number(instance: object) -> int:
+        # The instance is kept, so that no other one gets its address.
+        return serial_numbers.setdefault(id(instance), (len(serial_numbers), instance))[0]
+
+    for kind in _KEPT_IN_SETS:
+        patch.setattr(kind, "__hash__", serial_number)
 
 
 def _calling_module() -> str:
