@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import tempfile
 import threading
 import traceback
 from collections.abc import Callable, MutableMapping
@@ -24,6 +25,7 @@ class Globals:
     stdin: TextIO
     stdout: TextIO
     stderr: TextIO
+    temporary_folder: str | None = None
     quiet_period: dict[str, Any] = field(default_factory=lambda: vars(QuietPeriod()))
     health: dict[str, Any] = field(default_factory=lambda: vars(Health()))
 
@@ -35,6 +37,7 @@ class Globals:
             stdin=sys.stdin,
             stdout=sys.stdout,
             stderr=sys.stderr,
+            temporary_folder=tempfile.gettempdir(),
             quiet_period=vars(QUIET),
             health=vars(HEALTH),
         )
@@ -45,6 +48,7 @@ class Globals:
         sys.stdin = self.stdin
         sys.stdout = self.stdout
         sys.stderr = self.stderr
+        tempfile.tempdir = self.temporary_folder
         QUIET.__dict__ = self.quiet_period
         HEALTH.__dict__ = self.health
 

@@ -30,6 +30,7 @@ from tests.support.virtual.processes import Globals
 from tui.cli.commands import main as run_command
 
 _REAL_TIME = SimpleNamespace(sleep=time.sleep)
+_REAL_PROCESS_S_MAX = 60.0
 
 
 @dataclass(frozen=True)
@@ -193,6 +194,12 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
             if machine.scheduler.has_caller() and _program_of(args) is not None:
                 return _BlockingChild(machine, args, options)
             return super().__new__(cls)
+
+        def poll(self) -> int | None:
+            """Give a real process time to end. Otherwise a parent that polls would reach its deadline at once."""
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.wait(_REAL_PROCESS_S_MAX)
+            return self.returncode
 
     async def create_subprocess_exec(*command: Any, **options: Any) -> _AsyncChild:
         return _AsyncChild(machine, command, options)

@@ -6,6 +6,7 @@ import asyncio
 import socket
 from typing import Any
 
+import aiohttp
 import pytest
 import uvloop
 
@@ -32,5 +33,7 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
 
     patch.setattr(socket, "socket", Socket)
     patch.setattr(socket, "getaddrinfo", getaddrinfo)
+    # If c-ares is installed, aiohttp would resolve names with its real sockets and threads.
+    patch.setattr(aiohttp.connector, "DefaultResolver", aiohttp.ThreadedResolver)
     patch.setattr(asyncio.events, "new_event_loop", lambda: ProcessLoop(machine.network))
     patch.setattr(uvloop, "run", asyncio.run)

@@ -1,0 +1,84 @@
+"""The virtual machine behaves like the system that it replaces, wherever a swarm's test relies on that."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+import sqlite3
+import threading
+import time
+from contextlib import closing
+
+import pytest
+
+from net.storage.files import try_lock_file
+from tests.support.virtual.processes import Globals
+from tests.support.virtual.scheduler import DeadlockError
+from tests.support.virtual.stand_ins import virtual_machine
+from tests.support.waiting import block_until
+
+pytestmark = pytest.mark.slow
+
+DAY_S = 86_400
+
+
+def test_a_killed_process_does_not_clean_up_but_loses_its_lock_port_and_transaction(tmp_path):
+    steps = []
+
+    def main():
+        with try_lock_file(tmp_path / "lock") as file, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            file.write("buffered")
+            udp.bind(("127.0.0.1", 20_000))
+            database = sqlite3.connect(tmp_path / "db", isolation_level=None)
+            database.executescript("CREATE TABLE t (n); INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (2)")
+            try:
+                steps.append("started")
+                time.sleep(10)
+            finally:
+                steps.append("cleaned up")
+
+    with virtual_machine(0) as machine, socket.socket(type=socket.SOCK_DGRAM) as udp:
+        process = machine.start("victim", main, Globals.current())
+        block_until(lambda: steps)
+        assert try_lock_file(tmp_path / "lock") is None
+        with pytest.raises(OSError, match="in use"):
+            udp.bind(("127.0.0.1", 20_000))
+
+        os.kill(process.pid, signal.SIGKILL)
+        time.sleep(DAY_S)
+        assert process.returncode == -signal.SIGKILL
+        assert steps == ["started"]
+        udp.bind(("127.0.0.1", 20_000))
+        with try_lock_file(tmp_path / "lock"), closing(sqlite3.connect(tmp_path / "db")) as database:
+            assert (tmp_path / "lock").read_bytes() == b""
+            database.execute("INSERT INTO t VALUES (3)")
+            assert database.execute("SELECT n FROM t").fetchall() == [(1,), (3,)]
+
+
+def test_a_paused_process_runs_only_after_it_is_continued():
+    with virtual_machine(0) as machine:
+        process = machine.start("sleeper", lambda: asyncio.run(asyncio.sleep(10)), Globals.current())
+        time.sleep(5)
+        os.kill(process.pid, signal.SIGSTOP)
+        assert not process.ended.wait(DAY_S)
+        os.kill(process.pid, signal.SIGCONT)
+        assert process.ended.wait(0.01)
+        assert process.returncode == 0
+
+
+def test_the_clock_stands_still_while_a_thread_computes():
+    async def compute():
+        async with asyncio.timeout(0.001):
+            return await asyncio.to_thread(sum, range(1_000_000))
+
+    with virtual_machine(0):
+        assert asyncio.run(compute()) == 499_999_500_000
+
+
+def test_a_failure_names_its_seed_and_the_real_machine_is_back_afterwards():
+    real = (time.monotonic, socket.socket, os.environ, os.urandom)
+    with pytest.raises(DeadlockError, match="--seed 7"), virtual_machine(7):
+        threading.Event().wait()
+    assert (time.monotonic, socket.socket, os.environ, os.urandom) == real
