@@ -1,10 +1,15 @@
-"""One trading cycle on the leader, from the market step to its orders. Each stage is timed as a span."""
+"""One trading cycle on the leader, from the market step to its orders. Each stage is timed as a span.
+
+A cycle analyses the market, proposes an order or HOLD for each instrument, commits the proposals with the peers'
+opinions, and sends the accepted orders to the gateway. Start reading at `CycleRunner.run`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
 from functools import cached_property
 
 import numpy as np
@@ -16,8 +21,10 @@ from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Agreement, Decided, Traffic
 from core.node.execution import Fence, OrderFlow
 from core.node.faults import beyond_limits
+from core.node.lockstep.settlement import Settlement
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.parts.trading import TradingParts
 from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
@@ -43,8 +50,455 @@ ANSWER_INTERVAL_S = 0.01
 """After computing for this long, a cycle yields to the event loop between two stages."""
 
 
-class Cycle:
+@dataclass(slots=True)
+class _Start:
+    """The facts at the start of a cycle that go into its record."""
+
+    step: int
+    toggles: Toggles
+    unix_ns: int
+    epoch: int
+    term: int
+    traffic: Traffic
+    numpy_kernels: int
+
+
+@dataclass(slots=True)
+class _Draft:
+    """A `DecisionBatch` that still lacks the peers' opinions and the check of the limits."""
+
+    step: int
+    proposals: NDArray[np.void]
+    bars: NDArray[np.void] | None
+    deadline_ms: int
+    is_overlimit: bool
+    """Whether an injected fault makes this node exceed the limits, and claim that it keeps them."""
+
+
+class CycleRunner:
     """Runs the leader's trading cycles, one at a time."""
+
+    def __init__(
+        self,
+        *,
+        node: int,
+        parts: TradingParts,
+        trader: Trader,
+        opinions: Opinions,
+        tracer: CycleTracer,
+        overlimit: Callable[[], bool],
+        record_activity: Callable[[tuple[int, int, int]], None],
+    ) -> None:
+        """`overlimit()` returns whether to propose beyond the limits, as an injected fault (`core.node.faults`).
+
+        `record_activity` receives the intervals in which this node's own code runs during coordination.
+        """
+        self._node = node
+        self._settings = parts.settings
+        self._state = parts.state
+        self._orders = parts.orders
+        self._agreement = parts.agreement
+        self._prices = parts.prices
+        self._single_round = parts.single_round
+        self._trader = trader
+        self._opinions = opinions
+        self._tracer = tracer
+        self._overlimit = overlimit
+        self._record_activity = record_activity
+        self._may_take_one_round = parts.single_round is not None and not _may_outlast_deadline(parts.settings)
+        """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
+        quorum must first confirm each step's bars."""
+        self._after_index = 0
+        """Index of a just-committed entry that peers must apply before they judge, or 0."""
+        self._cuts: dict[int, int] = {}
+        """The rules that reduced the current step's orders, as a bit mask per instrument. They go into the log."""
+        self._last_end_ns = 0
+        """When the previous cycle ended, or 0 after a pause or a failure."""
+        self._last_yield_s = 0.0
+        self._processor = ProcessorClock()
+
+    async def run(self, step: int, toggles: Toggles) -> CycleRecord:
+        """Run one cycle at market step `step` and return its record.
+
+        Raises LeadershipLostError, RefusedError or GatewayAwayError, and on a live market also OtherBarsError or
+        StepMissedError. Any work left unfinished can be completed from the log.
+        """
+        start = self._begin(step, toggles)
+        await self._analyse_market(step, toggles)
+        await self._trader.consult(self._tracer)
+        proposals = await self._propose(step)
+        decided = await self._commit_proposals(step, proposals, toggles)
+        accepted = [decision for _, applied in decided for decision in applied.accepted]
+        await self._execute(accepted, toggles)
+        return self._finish(start, decided)
+
+    async def run_in_lockstep(self, step: int, toggles: Toggles, settlement: Settlement) -> CycleRecord:
+        """Run one cycle like `run`, but so that its trades depend neither on timing nor on changes of leader.
+
+        The strategy sees the fills of all earlier steps, and all orders of this step are sent together.
+        """
+        start = self._begin(step, toggles)
+        await self._analyse_market(step, toggles)  # needs no fills, so it runs before the wait
+        await self._wait_for_fills(step, settlement)
+        await self._trader.consult(self._tracer)
+        if self._trader.weighs_by_memory:
+            self._trader.query_memory(self._tracer)  # again, with the trades that closed during the wait
+        proposals = await self._propose(step)
+        decided = await self._commit_proposals(step, proposals, toggles)
+        await self._execute(self._open_orders_of(step), toggles)
+        return self._finish(start, decided)
+
+    def forget_last(self) -> None:
+        """Mark a pause between two cycles, so that its time is attributed to neither."""
+        self._last_end_ns = 0
+
+    def learn(self) -> None:
+        """Learn from closed trades between two live steps, so that the next orders do not wait for it."""
+        self._trader.learn()
+
+    def begins_lap(self, step: int) -> bool:
+        return self._trader.begins_lap(step)
+
+    # From the market to proposals
+
+    def _begin(self, step: int, toggles: Toggles) -> _Start:
+        """Start the cycle's clocks and counters."""
+        if not self._last_end_ns:
+            self._processor.lap()
+        self._tracer.begin(self._last_end_ns or None)
+        self._last_end_ns = 0  # if this cycle fails, its time is not attributed to the next one
+        unix_ns = time.time_ns()
+        self._last_yield_s = time.perf_counter()
+        if self._single_round is not None:
+            self._single_round.take_vetoed()  # discard the count left by a failed cycle
+        epoch, term = self._agreement.place()
+        return _Start(
+            step=step,
+            toggles=toggles,
+            unix_ns=unix_ns,
+            epoch=epoch,
+            term=term,
+            traffic=self._agreement.traffic(),
+            numpy_kernels=len(postponed()),
+        )
+
+    async def _analyse_market(self, step: int, toggles: Toggles) -> None:
+        trader = self._trader
+        tracer = self._tracer
+        trader.ingest(step, tracer)
+        await trader.match_patterns(toggles.dtw_kernel, tracer)
+        trader.read_news(tracer)
+        await self._yield_if_due()
+        trader.query_memory(tracer)
+        await self._yield_if_due()
+
+    async def _wait_for_fills(self, step: int, settlement: Settlement) -> None:
+        """Wait until the previous step's fills are in the log, and make the peers wait for them before they judge."""
+        if self._state.open_decisions:
+            with self._tracer.span("order_execution") as execution, self._tracer.span("order_confirmation") as wait:
+                # The calls were counted in the cycle that sent the orders.
+                execution.count = 0
+                wait.count = 0
+                await settlement.settle(step)
+        if self._state.rules >= RULES_OF_STRATEGY_STATE:  # nodes of earlier releases would ignore such a request
+            self._opinions.after_index = self._state.applied_index
+
+    async def _propose(self, step: int) -> NDArray[np.void]:
+        """Return a proposal for each instrument that the log has not yet decided at `step`, PROPOSAL_DTYPE[k]."""
+        trader = self._trader
+        tracer = self._tracer
+        trader.vote(tracer)
+        trader.assess_risk(tracer)
+        proposals = self._prices.held(trader.propose(tracer))
+        self._cuts = {}
+        if self._state.rules >= RULES_OF_LOGGED_CUTS:
+            self._cuts = self._prices.traded_cuts(step, trader.logged_cuts())
+        await self._yield_if_due()
+        is_undecided = self._state.decided_step[proposals["instrument"]] < step
+        return proposals.compress(is_undecided)
+
+    async def _yield_if_due(self) -> None:
+        """Yield to the event loop every `ANSWER_INTERVAL_S`, so that long stages delay no heartbeat."""
+        if time.perf_counter() - self._last_yield_s < ANSWER_INTERVAL_S:
+            return
+        for _ in range(2):  # the first iteration of the event loop reads messages, and the second handles them
+            await asyncio.sleep(0)
+        self._last_yield_s = time.perf_counter()
+
+    # From proposals to batches
+
+    async def _commit_proposals(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
+        """Run and time the coordination stage. On a live market, raise StepMissedError if it takes too long."""
+        with self._tracer.coordination():
+            if self._prices.is_live:
+                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
+                self._may_take_one_round = is_wanted and await self._prices.is_confirmed(step)
+            deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self._record_activity)
+            grace_s = self._deadlines.lifetime_ms / 1e3
+            return await self._prices.in_time(step, grace_s, deciding)
+
+    async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
+        """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
+        if not toggles.batching:
+            rows = (proposals[row : row + 1] for row in range(proposals.size))
+            return await self._decide_in_turn(step, rows, toggles, reports=True)
+        is_critical = self._flag_critical(proposals, toggles)
+        ordinary = await self._split_into_batches(proposals.compress(~is_critical))
+        # Lanes run concurrently, and the batches within a lane run in sequence.
+        lanes = [[batch] for batch in ordinary]
+        if is_critical.any():
+            # These share a lane: whether a batch needs a Byzantine vote depends on the exposure added before it.
+            critical = await self._split_into_batches(proposals.compress(is_critical))
+            lanes.append(critical)
+        rounds = [self._decide_in_turn(step, lane, toggles, reports=index == 0) for index, lane in enumerate(lanes)]
+        if len(rounds) == 1:
+            return await rounds[0]
+        timed = [with_steps_timed(each, self._record_activity) for each in rounds]
+        # If one round fails, wait for the others, so that they do not overlap the next cycle.
+        outcomes = await asyncio.gather(*timed, return_exceptions=True)
+        decided = []
+        for outcome in outcomes:
+            if isinstance(outcome, BaseException):
+                raise outcome
+            decided += outcome
+        return decided
+
+    def _flag_critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
+        """Return a flag per proposal: whether it must go into a separate batch that gets a Byzantine vote.
+
+        Only the consensus mode `auto` flags proposals. If any is critical, all orders that may add exposure are flagged
+        too. Otherwise their ordinary batch could be just under the soft limit, and a price move could make it critical
+        before it is applied. All its orders would then be denied for lack of a Byzantine certificate.
+        """
+        if toggles.consensus is not Consensus.AUTO:
+            return np.zeros(proposals.size, np.bool_)
+        critical = self._state.critical_rows(proposals, self._prices.question(proposals))
+        if critical.any():
+            critical |= (proposals["side"] != 0) & ~reduces_only(proposals, self._state.portfolio)
+        return critical
+
+    async def _split_into_batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:
+        settings = self._settings
+        if settings.batch_policy == BatchPolicy.ADAPTIVE:  # all proposals are already here, so this policy never waits
+            return [proposals[at : at + settings.batch_max] for at in range(0, proposals.size, settings.batch_max)]
+        batcher: Batcher[int] = Batcher(settings.batch_policy, settings.batch_max, settings.batch_wait_ms / 1e3)
+        now = time.monotonic()
+        ready = [batch for row in range(proposals.size) for batch in batcher.add(row, now)]
+        ready += batcher.pipe_idle(now)
+        while (deadline := batcher.next_deadline()) is not None:
+            # The timer policy waits for more proposals, which never come. The adaptive policy saves this wait.
+            await asyncio.sleep(max(0.0, deadline - time.monotonic()))
+            ready += batcher.poll(time.monotonic())
+        return [proposals[list(batch.items)] for batch in ready]
+
+    # From batches to log entries
+
+    async def _decide_in_turn(
+        self, step: int, batches: Iterable[NDArray[np.void]], toggles: Toggles, *, reports: bool
+    ) -> list[Decided]:
+        """Decide the batches in sequence. If `reports`, commit the gateway's reports with the first batch."""
+        decided = []
+        for index, rows in enumerate(batches):
+            decided += await self._decide(step, rows, toggles, reports=reports and index == 0)
+        return decided
+
+    async def _decide(
+        self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
+    ) -> list[Decided]:
+        """Gather opinions on these proposals and commit them as one batch. If `reports`, add the gateway's reports."""
+        is_overlimit = self._overlimit()
+        if is_overlimit:
+            proposals = self._prices.held(beyond_limits(proposals, self._state.limits))
+        draft = _Draft(
+            step=step,
+            proposals=proposals,
+            bars=self._prices.question(proposals),
+            deadline_ms=self._new_deadline(),
+            is_overlimit=is_overlimit,
+        )
+        decided = await self._decide_in_one_round(draft, toggles, reports=reports)
+        if decided is None:
+            decided = await self._decide_in_two_rounds(draft, toggles, reports=reports)
+        return decided
+
+    async def _decide_in_one_round(self, draft: _Draft, toggles: Toggles, *, reports: bool) -> list[Decided] | None:
+        """Commit the batch while the peers judge it. Return None, with nothing sent, if it needs two rounds."""
+        single_round = self._single_round
+        if single_round is None or not self._may_take_one_round:
+            return None
+        if not single_round.applies(toggles, draft.deadline_ms):
+            return None
+        batch = self._build_batch(draft, opinions=())
+        payload = encode_decisions(batch, toggles.serialization)
+        if toggles.consensus is not Consensus.RAFT and self._state.payload_is_critical(payload):
+            return None
+        prepare = None
+        # On a recording the gateway is still busy with the last cycle, so preparing would only add work.
+        if self._prices.is_live and draft.proposals["side"].any():
+            prepare = self._orders.prepare
+        payloads = self._extra_payloads(toggles, reports=reports)
+        payloads.append(payload)
+        return await single_round.decide(batch, payloads, prepare)
+
+    async def _decide_in_two_rounds(self, draft: _Draft, toggles: Toggles, *, reports: bool) -> list[Decided]:
+        """Gather the peers' opinions first, and then commit the batch with them."""
+        single_round = self._single_round
+        if single_round is not None:
+            self._after_index = single_round.pause()
+        opinions = await self._gather_opinions(draft, is_first=reports)
+        if self._must_renew_deadline(draft.deadline_ms):
+            draft.deadline_ms = self._new_deadline()
+            opinions = await self._gather_opinions(draft, is_first=reports)
+        batch = self._build_batch(draft, opinions)
+        payloads = self._extra_payloads(toggles, reports=reports)
+        payloads.append(encode_decisions(batch, toggles.serialization))
+        prepare = self._orders.prepare if toggles.optimistic_execution else None
+        with self._tracer.span("quic_consensus"):
+            decided = await self._agreement.agree(payloads, prepare)
+        if single_round is not None and single_round.is_on(toggles):
+            single_round.decided_in_two_rounds(batch)
+        return decided
+
+    def _gather_opinions(self, draft: _Draft, *, is_first: bool) -> Awaitable[tuple[SignedOpinions, ...]]:
+        return self._prices.ask(
+            opinions=self._opinions,
+            step=draft.step,
+            proposals=draft.proposals,
+            bars=draft.bars,
+            deadline_ms=draft.deadline_ms,
+            after_index=self._after_index,
+            is_first=is_first,
+        )
+
+    def _build_batch(self, draft: _Draft, opinions: tuple[SignedOpinions, ...]) -> DecisionBatch:
+        """Check the proposals against the limits, and return the batch for the log."""
+        judged_index, limit_vetoes = self._state.judge_limits(draft.proposals, draft.bars)
+        if draft.is_overlimit:
+            limit_vetoes = b""
+        instruments = draft.proposals["instrument"].tolist()
+        cuts = [self._cuts.get(instrument, 0) for instrument in instruments]
+        generation = self._state.generations.current.number if draft.deadline_ms else 0
+        return DecisionBatch(
+            step=draft.step,
+            proposer=self._node,
+            proposals=draft.proposals,
+            opinions=opinions,
+            judged_index=judged_index,
+            limit_vetoes=limit_vetoes,
+            bars=draft.bars,
+            cuts=tuple(cuts) if any(cuts) else (),
+            generation=generation,
+            deadline_ms=draft.deadline_ms,
+            missed=self._prices.missed_extremes(draft.step, draft.proposals),
+        )
+
+    def _extra_payloads(self, toggles: Toggles, *, reports: bool) -> list[bytes]:
+        """Return extra payloads for the next commit: opinions not yet logged and, if `reports`, execution reports."""
+        payloads = []
+        if self._single_round is not None:
+            payloads += self._single_round.take_unlogged()
+        if reports:
+            batch = self._take_reports()
+            if batch is not None:
+                payloads.append(encode_reports(batch, toggles.serialization))
+        return payloads
+
+    def _take_reports(self) -> ReportBatch | None:
+        return self._orders.take_reports(self._state.last_report)
+
+    @cached_property
+    def _deadlines(self) -> Deadlines:
+        return deadlines_of(self._settings, len(self._state.spec.instruments))
+
+    def _new_deadline(self) -> int:
+        """Return the deadline for decisions proposed now, or 0 if the log has not appointed a gateway yet."""
+        if not self._state.generations.current.number:
+            return 0
+        return self._deadlines.at(self._prices.now_ms())
+
+    def _must_renew_deadline(self, deadline_ms: int) -> bool:
+        """Return whether to renew a deadline. Recorded prices do not age, so a slow quorum must not expire orders."""
+        if not deadline_ms or self._prices.is_live:
+            return False
+        return self._deadlines.is_half_over(deadline_ms, self._prices.now_ms())
+
+    # From log entries to orders and the cycle's record
+
+    def _open_orders_of(self, step: int) -> list[OpenDecision]:
+        """Return all open orders of a step, including those that a previous leader decided, sorted by instrument."""
+        decisions = self._state.open_decisions.values()
+        orders = [each for each in decisions if each.step == step and is_proven(each.committed)]
+        return sorted(orders, key=lambda each: each.instrument)
+
+    async def _execute(self, decisions: list[OpenDecision], toggles: Toggles) -> None:
+        if not decisions:
+            return
+        with self._tracer.span("order_execution"):
+            epoch, term = self._agreement.place()
+            await self._orders.execute(
+                decisions, toggles, in_flight=self._settings.orders_in_flight, fence=Fence(epoch, term)
+            )
+
+    def _finish(self, start: _Start, decided: list[Decided]) -> CycleRecord:
+        """Stop the cycle's clocks and return its record."""
+        cpu_ms: float | None
+        run_queue_ms: float | None
+        cpu_ms, run_queue_ms = self._processor.lap()
+        if self._state.rules < RULES_OF_PROCESSOR_TIME:
+            # Monitors of earlier releases reject unknown fields, and may be watching a session with an old log version.
+            cpu_ms = None
+            run_queue_ms = None
+        self._last_end_ns, times = self._tracer.finish()
+        before = start.traffic
+        after = self._agreement.traffic()
+        committed = sum([len(applied.vetoes) for _, applied in decided])
+        accepted = sum([len(applied.accepted) for _, applied in decided])
+        denied = sum([applied.denied for _, applied in decided if applied.vetoes])
+        vetoed = 0 if self._single_round is None else self._single_round.take_vetoed()
+        filled, unfilled = self._orders.take_closed()
+        return CycleRecord(
+            cycle=self._state.cycles_done,
+            step=start.step,
+            lap=self._trader.lap,
+            leader=self._node,
+            epoch=start.epoch,
+            term=start.term,
+            started_ns=start.unix_ns,
+            wall_ms=times.wall_ms,
+            untimed_ms=times.untimed_ms,
+            toggles=start.toggles,
+            count=times.count,
+            inclusive_ms=times.inclusive_ms,
+            exclusive_ms=times.exclusive_ms,
+            background_ms=times.background_ms,
+            rounds=after.rounds - before.rounds,
+            messages=after.messages - before.messages,
+            datagrams=after.datagrams - before.datagrams,
+            bytes_on_wire=after.bytes_on_wire - before.bytes_on_wire,
+            decisions_committed=committed,
+            decisions_denied=denied + vetoed,
+            orders_sent=accepted - vetoed,
+            orders_filled=filled,
+            orders_rejected=unfilled,
+            numpy_kernels=start.numpy_kernels,
+            own_spans=times.own_spans,
+            cpu_ms=cpu_ms,
+            run_queue_ms=run_queue_ms,
+        )
+
+
+def _may_outlast_deadline(settings: Settings) -> bool:
+    """Return whether a user's strategy could outlast the orders' deadline, which a single round cannot renew.
+
+    On a recording, peers run the strategy only on request.
+    """
+    if not settings.strategy:
+        return False
+    return 2 * settings.strategy_time_max_ms > 1e3 * settings.order_lifetime_s
+
+
+class Cycle(CycleRunner):
+    """A `CycleRunner` with the released constructor. A node does not use this class."""
 
     def __init__(
         self,
@@ -60,298 +514,18 @@ class Cycle:
         prices: Prices | None = None,
         single_round: SingleRound | None = None,
     ) -> None:
-        """`overlimit()` returns whether to propose beyond the limits, as an injected fault (`core.node.faults`).
-        `prices` defaults to the trader's recording."""
-        self._prices = prices or RecordedPrices(state, trader, has_strategy=bool(settings.strategy))
-        self._single_round = single_round
-        # On a recording, peers run a user's strategy only on request. A slow strategy could outlast the orders'
-        # deadline, which a single round cannot renew.
-        self._may_take_one_round = single_round is not None and (
-            not settings.strategy or 2 * settings.strategy_time_max_ms <= 1e3 * settings.order_lifetime_s
+        """`prices` defaults to the trader's recording."""
+        if prices is None:
+            prices = RecordedPrices(state, trader, has_strategy=bool(settings.strategy))
+        parts = TradingParts(
+            settings=settings, state=state, orders=orders, agreement=agreement, prices=prices, single_round=single_round
         )
-        """Whether a batch may be committed while the peers are still judging it (`SingleRound`). On a live market a
-        quorum must first confirm each step's bars."""
-        self._after_index = 0
-        """Index of a just-committed entry that peers must apply before they judge, or 0."""
-        self._node = node
-        self._settings = settings
-        self._state = state
-        self._trader = trader
-        self._opinions = opinions
-        self._orders = orders
-        self._agreement = agreement
-        self._tracer = tracer
-        self._overlimit = overlimit
-        self._cuts: dict[int, int] = {}
-        """The rules that reduced the current step's orders, as a bit mask per instrument. They go into the log."""
-        self._last_end_ns = 0
-        self._processor = ProcessorClock()
-        self._answered_s = 0.0
-        self._numpy_kernels = 0
-        self.record_activity: Callable[[tuple[int, int, int]], None] = lambda interval: None
-        """Receives the intervals in which this node's own code runs during coordination."""
-        self.settle: Callable[[int], Awaitable[None]] | None = None
-        """If set, books the orders of earlier steps; it is awaited before the strategy is called."""
-
-    def forget_last(self) -> None:
-        """Mark a pause between two cycles, so that its time is attributed to neither."""
-        self._last_end_ns = 0
-
-    def learn(self) -> None:
-        """Learn from closed trades between two live steps, so that the next orders do not wait for it."""
-        self._trader.learn()
-
-    def begins_lap(self, step: int) -> bool:
-        return self._trader.begins_lap(step)
-
-    async def run(self, step: int, toggles: Toggles) -> CycleRecord:
-        """Run one cycle at market step `step` and return its record.
-
-        Raises LeadershipLostError, RefusedError or GatewayAwayError, and on a live market also OtherBarsError or
-        StepMissedError. Any work left unfinished can be completed from the log.
-        """
-        tracer, trader, prices = self._tracer, self._trader, self._prices
-        if not self._last_end_ns:
-            self._processor.lap()
-        tracer.begin(self._last_end_ns or None)
-        self._last_end_ns = 0  # if this cycle fails, its time is not attributed to the next one
-        started_ns = time.time_ns()
-        self._answered_s = time.perf_counter()
-        self._numpy_kernels = len(postponed())
-        before = self._agreement.traffic()
-        epoch, term = self._agreement.place()
-        if self._single_round is not None:
-            self._single_round.take_vetoed()  # discard the count left by a failed cycle
-        trader.ingest(step, tracer)
-        await trader.match_patterns(toggles.dtw_kernel, tracer)
-        trader.read_news(tracer)
-        await self._answer_others()
-        trader.query_memory(tracer)
-        await self._answer_others()
-        if self.settle is not None:
-            await self._wait_for_books(self.settle, step)
-        await trader.consult(tracer)
-        if self.settle is not None and trader.weighs_by_memory:
-            trader.query_memory(tracer)  # again, with the trades that closed during the wait
-        trader.vote(tracer)
-        trader.assess_risk(tracer)
-        proposals = prices.held(trader.propose(tracer))
-        self._cuts = prices.traded_cuts(step, trader.logged_cuts()) if self._state.rules >= RULES_OF_LOGGED_CUTS else {}
-        await self._answer_others()
-        proposals = proposals.compress(self._state.decided_step[proposals["instrument"]] < step)
-        with tracer.coordination():
-            if prices.is_live:
-                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
-                self._may_take_one_round = is_wanted and await prices.is_confirmed(step)
-            deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self.record_activity)
-            decided = await prices.in_time(step, self._deadlines.lifetime_ms / 1e3, deciding)
-        accepted = [decision for _, applied in decided for decision in applied.accepted]
-        if orders := accepted if self.settle is None else self._orders_of(step):
-            with tracer.span("order_execution"):
-                await self._execute(orders, toggles)
-        return self._finish(step, toggles, started_ns, before, (epoch, term), decided, accepted)
-
-    async def _wait_for_books(self, settle: Callable[[int], Awaitable[None]], step: int) -> None:
-        """Wait until the previous step's fills are in the log.
-
-        The cycle's earlier stages need no fills, so they run before this wait.
-        """
-        if self._state.open_decisions:
-            with self._tracer.span("order_execution") as execution, self._tracer.span("order_confirmation") as wait:
-                execution.count = wait.count = 0  # the calls were counted in the cycle that sent the orders
-                await settle(step)
-        if self._state.rules >= RULES_OF_STRATEGY_STATE:  # nodes of earlier releases would ignore such a request
-            self._opinions.after_index = self._state.applied_index
-
-    def _orders_of(self, step: int) -> list[OpenDecision]:
-        """Return all open orders of a step, including those that a previous leader decided, sorted by instrument."""
-        found = (each for each in self._state.open_decisions.values() if each.step == step)
-        return sorted((each for each in found if is_proven(each.committed)), key=lambda each: each.instrument)
-
-    def _take_reports(self) -> ReportBatch | None:
-        return self._orders.take_reports(self._state.last_report)
-
-    async def _answer_others(self) -> None:
-        """Yield to the event loop every `ANSWER_INTERVAL_S`, so that long stages delay no heartbeat."""
-        if time.perf_counter() - self._answered_s < ANSWER_INTERVAL_S:
-            return
-        for _ in range(2):  # the first iteration of the event loop reads messages, and the second handles them
-            await asyncio.sleep(0)
-        self._answered_s = time.perf_counter()
-
-    async def _execute(self, accepted: list[OpenDecision], toggles: Toggles) -> None:
-        epoch, term = self._agreement.place()
-        await self._orders.execute(accepted, toggles, self._settings.orders_in_flight, Fence(epoch, term))
-
-    async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
-        """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
-        if not toggles.batching:
-            rows = (proposals[row : row + 1] for row in range(proposals.size))
-            return await self._decide_in_turn(step, rows, toggles, reports=True)
-        critical = self._critical(proposals, toggles)
-        lines = [[batch] for batch in await self._batches(proposals.compress(~critical))]
-        if critical.any():
-            # Critical batches run in sequence: whether a batch needs a Byzantine vote depends on the exposure added
-            # before it.
-            lines.append(await self._batches(proposals.compress(critical)))
-        rounds = [self._decide_in_turn(step, line, toggles, reports=k == 0) for k, line in enumerate(lines)]
-        if len(rounds) == 1:
-            return await rounds[0]
-        # If one round fails, wait for the others, so that they do not overlap the next cycle.
-        timed = [with_steps_timed(each, self.record_activity) for each in rounds]
-        ended = await asyncio.gather(*timed, return_exceptions=True)
-        return [item for part in ended for item in _result(part)]
-
-    async def _decide_in_turn(
-        self, step: int, batches: Iterable[NDArray[np.void]], toggles: Toggles, *, reports: bool
-    ) -> list[Decided]:
-        """Decide the batches in sequence. If `reports`, commit the gateway's reports with the first batch."""
-        decided = []
-        for k, rows in enumerate(batches):
-            decided += await self._decide(step, rows, toggles, reports=reports and k == 0)
-        return decided
-
-    def _critical(self, proposals: NDArray[np.void], toggles: Toggles) -> NDArray[np.bool_]:
-        """Return a flag per proposal: whether it must go into a separate batch that gets a Byzantine vote.
-
-        Only the consensus mode `auto` flags proposals. If any is critical, all orders that may add exposure are flagged
-        too. Otherwise their ordinary batch could be just under the soft limit, and a price move could make it critical
-        before it is applied. All its orders would then be denied for lack of a Byzantine certificate.
-        """
-        if toggles.consensus is not Consensus.AUTO:
-            return np.zeros(proposals.size, np.bool_)
-        critical = self._state.critical_rows(proposals, self._prices.question(proposals))
-        if critical.any():
-            critical |= (proposals["side"] != 0) & ~reduces_only(proposals, self._state.portfolio)
-        return critical
-
-    async def _batches(self, proposals: NDArray[np.void]) -> list[NDArray[np.void]]:
-        settings = self._settings
-        if settings.batch_policy == BatchPolicy.ADAPTIVE:  # all proposals are already here, so this policy never waits
-            return [proposals[at : at + settings.batch_max] for at in range(0, proposals.size, settings.batch_max)]
-        batcher: Batcher[int] = Batcher(settings.batch_policy, settings.batch_max, settings.batch_wait_ms / 1e3)
-        now = time.monotonic()
-        ready = [batch for row in range(proposals.size) for batch in batcher.add(row, now)]
-        ready += batcher.pipe_idle(now)
-        while (deadline := batcher.next_deadline()) is not None:
-            # The timer policy waits for more proposals, which never come. The adaptive policy saves this wait.
-            await asyncio.sleep(max(0.0, deadline - time.monotonic()))
-            ready += batcher.poll(time.monotonic())
-        return [proposals[list(batch.items)] for batch in ready]
-
-    async def _decide(
-        self, step: int, proposals: NDArray[np.void], toggles: Toggles, *, reports: bool
-    ) -> list[Decided]:
-        """Gather opinions on these proposals and commit them as one batch. If `reports`, add the gateway's reports."""
-        prices, overlimit = self._prices, self._overlimit()
-        if overlimit:
-            proposals = prices.held(beyond_limits(proposals, self._state.limits))
-        bars = prices.question(proposals)
-        deadline_ms, single = self._new_deadline(), self._single_round
-        if single is not None and self._may_take_one_round and single.applies(toggles, deadline_ms):
-            batch = self._batch(step, proposals, bars, (), deadline_ms, overlimit)
-            payload = encode_decisions(batch, toggles.serialization)
-            if toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload):
-                # On a recording the gateway is still busy with the last cycle, so preparing would only add work.
-                prepare = self._orders.prepare if prices.is_live and proposals["side"].any() else None
-                return await single.decide(batch, [*self._news(toggles, reports), payload], prepare)
-        self._after_index = 0 if single is None else single.pause()
-        opinions = await prices.ask(self._opinions, step, proposals, bars, deadline_ms, self._after_index, reports)
-        if deadline_ms and not prices.is_live and self._deadlines.is_half_over(deadline_ms, prices.now_ms()):
-            # Recorded prices do not age, so a wait for the quorum must not make the orders expire.
-            deadline_ms = self._new_deadline()
-            opinions = await prices.ask(self._opinions, step, proposals, bars, deadline_ms, self._after_index, reports)
-        batch = self._batch(step, proposals, bars, opinions, deadline_ms, overlimit)
-        payloads = [*self._news(toggles, reports), encode_decisions(batch, toggles.serialization)]
-        prepare = self._orders.prepare if toggles.optimistic_execution else None
-        with self._tracer.span("quic_consensus"):
-            decided = await self._agreement.agree(payloads, prepare)
-        if single is not None and single.is_on(toggles):
-            single.decided_in_two_rounds(batch)
-        return decided
-
-    def _batch(
-        self,
-        step: int,
-        proposals: NDArray[np.void],
-        bars: NDArray[np.void] | None,
-        opinions: tuple[SignedOpinions, ...],
-        deadline_ms: int,
-        overlimit: bool,
-    ) -> DecisionBatch:
-        index, vetoes = self._state.judge_limits(proposals, bars)
-        masks = tuple([self._cuts.get(instrument, 0) for instrument in proposals["instrument"].tolist()])
-        judged = index, b"" if overlimit else vetoes
-        sending = self._state.generations.current.number if deadline_ms else 0, deadline_ms
-        missed = self._prices.missed_extremes(step, proposals)
-        cuts = masks if any(masks) else ()
-        return DecisionBatch(step, self._node, proposals, opinions, *judged, bars, cuts, *sending, missed)
-
-    def _news(self, toggles: Toggles, reports: bool) -> list[bytes]:
-        """Return extra payloads for the next commit: opinions not yet logged and, if `reports`, execution reports."""
-        payloads = [] if self._single_round is None else self._single_round.take_unlogged()
-        if reports and (reported := self._take_reports()) is not None:
-            payloads.append(encode_reports(reported, toggles.serialization))
-        return payloads
-
-    @cached_property
-    def _deadlines(self) -> Deadlines:
-        return deadlines_of(self._settings, len(self._state.spec.instruments))
-
-    def _new_deadline(self) -> int:
-        """Return the deadline for decisions proposed now, or 0 if the log has not appointed a gateway yet."""
-        return self._deadlines.at(self._prices.now_ms()) if self._state.generations.current.number else 0
-
-    def _finish(
-        self,
-        step: int,
-        toggles: Toggles,
-        started_ns: int,
-        before: Traffic,
-        place: tuple[int, int],
-        decided: list[Decided],
-        accepted: list[OpenDecision],
-    ) -> CycleRecord:
-        used = self._processor.lap()
-        # Monitors of earlier releases reject unknown fields, and may be watching a session with an old log version.
-        cpu_ms, run_queue_ms = used if self._state.rules >= RULES_OF_PROCESSOR_TIME else (None, None)
-        self._last_end_ns, times = self._tracer.finish()
-        after = self._agreement.traffic()
-        committed = sum(len(applied.vetoes) for _, applied in decided)
-        filled, unfilled = self._orders.take_closed()
-        vetoed = 0 if self._single_round is None else self._single_round.take_vetoed()
-        return CycleRecord(
-            cycle=self._state.cycles_done,
-            step=step,
-            lap=self._trader.lap,
-            leader=self._node,
-            epoch=place[0],
-            term=place[1],
-            started_ns=started_ns,
-            wall_ms=times.wall_ms,
-            untimed_ms=times.untimed_ms,
-            toggles=toggles,
-            count=times.count,
-            inclusive_ms=times.inclusive_ms,
-            exclusive_ms=times.exclusive_ms,
-            background_ms=times.background_ms,
-            rounds=after.rounds - before.rounds,
-            messages=after.messages - before.messages,
-            datagrams=after.datagrams - before.datagrams,
-            bytes_on_wire=after.bytes_on_wire - before.bytes_on_wire,
-            decisions_committed=committed,
-            decisions_denied=sum([applied.denied for _, applied in decided if applied.vetoes]) + vetoed,
-            orders_sent=len(accepted) - vetoed,
-            orders_filled=filled,
-            orders_rejected=unfilled,
-            numpy_kernels=self._numpy_kernels,
-            own_spans=times.own_spans,
-            cpu_ms=cpu_ms,
-            run_queue_ms=run_queue_ms,
+        super().__init__(
+            node=node,
+            parts=parts,
+            trader=trader,
+            opinions=opinions,
+            tracer=tracer,
+            overlimit=overlimit,
+            record_activity=lambda interval: None,
         )
-
-
-def _result(ended: list[Decided] | BaseException) -> list[Decided]:
-    if isinstance(ended, BaseException):
-        raise ended
-    return ended

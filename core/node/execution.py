@@ -103,7 +103,7 @@ class OrderFlow:
         self._on_refused = on_refused
         self._waiting: dict[str, _Waiting] = {}
         self.given: set[str] = set()
-        """Ids of the orders that this leader has handled. `execute` adds ids, and `Leader` removes closed orders."""
+        """Ids of the orders that this leader has handled. `execute` adds ids, and `LeaderLoop` drops closed orders."""
         self._filled = 0
         self._unfilled = 0
         self._unjournalled: asyncio.Future[None] | None = None

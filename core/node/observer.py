@@ -19,7 +19,7 @@ from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gateways.updates import GatewayUpdates
 from core.node.gossip import NodeGossip
-from core.node.leader import Leader
+from core.node.leader import LeaderLoop
 from core.node.lockstep.log_progress import LogProgress
 from core.node.operators import limits_text, parameters_text
 from core.node.opinions import Opinions
@@ -47,7 +47,7 @@ class _Trading(LogFollower):
     gossip: NodeGossip
     chart: ChartHistory
     prices: Prices
-    leader: Leader
+    leader: LeaderLoop
     denials: Counter[int]
     denied: DeniedDecisions
 
@@ -88,7 +88,7 @@ class _LogApplier:
     checkpoints: NodeCheckpoint
     followers: list[LogFollower]
     pending: PendingCommits
-    leader: Leader
+    leader: LeaderLoop
     event: Callable[[Severity, str], None]
 
     def committed(self, entry: Committed, denied: bool, recovered: bool) -> None:
@@ -163,7 +163,7 @@ class ConsensusObserver:
         opinions: Opinions,
         orders: OrderFlow,
         pending: PendingCommits,
-        leader: Leader,
+        leader: LeaderLoop,
         accusations: Accusations,
         certify: Callable[[Committed], Committed],
         event: Callable[[Severity, str], None],

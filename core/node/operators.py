@@ -26,7 +26,7 @@ from core.node.chart import ChartHistory
 from core.node.decisions import DeniedDecisions, decision_of
 from core.node.faults import FaultyWire
 from core.node.gossip import NodeGossip
-from core.node.leader import Leader, NotLeadingError
+from core.node.leader import LeaderLoop, NotLeadingError
 from core.runtime.process_care import resident_bytes
 from core.runtime.settings import Settings
 from core.state.entries import encode_limits_change, encode_parameters_change, encode_trading_change
@@ -199,7 +199,7 @@ class OperatorCommands:
     claims: ControlClaims
     replica: Replica
     agreement: Agreement
-    leader: Leader
+    leader: LeaderLoop
     endpoint: Endpoint
     gossip: NodeGossip
     faults: FaultyWire

@@ -22,7 +22,7 @@ from core.node.accusations import Accusations
 from core.node.faults import FaultyWire, Wire
 from core.node.gateways.rules_relay import current_notices
 from core.node.gossip import NodeGossip
-from core.node.leader import Leader
+from core.node.leader import LeaderLoop
 from core.node.leadership.resignation import ResignationPolicy
 from core.node.members.backfill import HistoryBackfill
 from core.node.operators import ControlClaims
@@ -162,7 +162,7 @@ class NodeReporter:
     endpoint: Endpoint
     faults: FaultyWire
     replica: Replica
-    leader: Leader
+    leader: LeaderLoop
     gossip: NodeGossip
     accusations: Accusations
     claims: ControlClaims

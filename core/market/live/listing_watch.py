@@ -45,6 +45,7 @@ class ListingWatch:
         *,
         reads_at_start: bool = True,
         clock_s: Callable[[], float] = time.monotonic,
+        on_problem: Callable[[str], None] = lambda text: None,
     ) -> None:
         self._symbols = symbols
         self._reader = reader
@@ -61,7 +62,7 @@ class ListingWatch:
         """Why each symbol is not traded (`Listing.obstacle` or `DELISTED`); empty if it is traded or unknown."""
         self.is_current = False
         """Whether the latest request for the listings succeeded."""
-        self.on_problem: Callable[[str], None] = lambda text: None
+        self._on_problem = on_problem
         """Called with a message for the first failure in a series."""
         self._has_failed = False
         self._outdated: set[int] = set()
@@ -133,7 +134,7 @@ class ListingWatch:
             self._due_s = self._earliest_s = self._clock_s() + max(self._retry_s, error.wait_s)
             self._retry_s = min(2 * self._retry_s, self._routine_s)
             if not self._has_failed:
-                self.on_problem(f"cannot read the symbols' status, retrying: {error}")
+                self._on_problem(f"cannot read the symbols' status, retrying: {error}")
             self._has_failed = True
             raise
         self.is_current, self._has_failed = True, False
@@ -151,11 +152,17 @@ class ListingWatch:
             await QUIET.sleep(CHECK_S)
 
 
-def watch_listings(market: LiveMarket, source: MarketSource, pause: Pause | None = None) -> ListingWatch:
+def watch_listings(
+    market: LiveMarket,
+    source: MarketSource,
+    pause: Pause | None = None,
+    *,
+    on_problem: Callable[[str], None] = lambda text: None,
+) -> ListingWatch:
     """Return the `ListingWatch` for a session's market. `source` is the process's existing market source."""
     symbols = market.traded.symbols
     if market.exchange == "binance":
-        return ListingWatch(symbols, partial(read_listings, source))
+        return ListingWatch(symbols, partial(read_listings, source), on_problem=on_problem)
 
     async def reload(groups: list[list[str]]) -> dict[str, Listing]:
         fresh = source_of(market.exchange, step=market.step, pause=pause)
@@ -164,7 +171,9 @@ def watch_listings(market: LiveMarket, source: MarketSource, pause: Pause | None
         finally:
             await fresh.close()
 
-    return ListingWatch(symbols, partial(_in_thread, reload), CCXT_INTERVALS_S, reads_at_start=False)
+    return ListingWatch(
+        symbols, partial(_in_thread, reload), CCXT_INTERVALS_S, reads_at_start=False, on_problem=on_problem
+    )
 
 
 async def read_listings(source: MarketSource, groups: list[list[str]]) -> dict[str, Listing]:

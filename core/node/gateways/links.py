@@ -16,7 +16,7 @@ from core.node.execution import OrderFlow
 from core.node.followers import LogFollower
 from core.node.gateways.appointer import Appointer
 from core.node.gateways.rules_relay import RulesRelay
-from core.node.leader import Leader
+from core.node.leader import LeaderLoop
 from core.runtime.endpoints import peer_name
 from core.runtime.process_care import essential
 from core.state.entries import Applied, encode_appointment
@@ -39,7 +39,7 @@ class GatewayLinks(LogFollower):
         wire: Wire,
         orders: OrderFlow,
         agreement: Agreement,
-        leader: Leader,
+        leader: LeaderLoop,
         *,
         sign: Callable[[bytes], bytes],
         on_trading: Callable[[bytes], object],

@@ -4,26 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
 from core.model.node_status import Duty
 from core.model.records import Severity
-from core.node.leader import Leader
 from core.runtime.session.attendance import UNATTENDED_INTERVAL_S, UNATTENDED_PACE, Attendance
 
 CHECK_INTERVAL_S: Final = 0.25
 CAPTION: Final = f"slowed to {UNATTENDED_PACE} without a monitor"
+ACTIVITY: Final = f"{Duty.LEADING}, {CAPTION}"
 
 
-class SlowingLeader(Leader):
-    """A leader that pauses between the cycles of an unattended demonstration.
+class Slowdown:
+    """Decides when the leader pauses between the cycles of an unattended demonstration."""
 
-    It is a subclass because `Leader` is released, and so takes no further parameters.
-    """
-
-    def __init__(self, attendance: Attendance, **leader_arguments: Any) -> None:
-        super().__init__(**leader_arguments)
+    def __init__(self, attendance: Attendance | None, event: Callable[[Severity, str], None]) -> None:
+        """Without `attendance`, the leader is never slowed."""
         self._attendance = attendance
+        self._event = event
         self._was_unattended = False
         self._next_check_s = -math.inf
         self._paused_until_s: float | None = None
@@ -35,35 +34,29 @@ class SlowingLeader(Leader):
         return (CAPTION,) if self._is_unattended() else ()
 
     def _is_unattended(self) -> bool:
+        if self._attendance is None:
+            return False
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._next_check_s:
             self._next_check_s = now_s + CHECK_INTERVAL_S
             self._was_unattended = self._attendance.is_unattended()
         return self._was_unattended
 
-    def _goes_straight_on(self) -> bool:
-        return self._paused_until_s is None and super()._goes_straight_on()
+    @property
+    def is_active(self) -> bool:
+        """Whether a pause follows the current cycle."""
+        return self._paused_until_s is not None
 
-    async def _between_cycles(self) -> None:
-        await super()._between_cycles()
-        while self._must_pause():
-            self.activity = f"{Duty.LEADING}, {CAPTION}"
-            self._cycle.forget_last()
-            await asyncio.sleep(CHECK_INTERVAL_S)
-            await super()._between_cycles()  # Toggle changes and halts do not wait for the end of the pause.
-        self._plan_next_pause()
-
-    def _must_pause(self) -> bool:
+    def must_pause(self) -> bool:
         if self._paused_until_s is None:
             return False
         return asyncio.get_running_loop().time() < self._paused_until_s and self._is_unattended()
 
-    def _plan_next_pause(self) -> None:
+    def plan_next_pause(self) -> None:
         """Decide before a cycle whether a pause follows it, because that cycle must then confirm its own orders."""
-        was_slowed = self._paused_until_s is not None
+        was_slowed = self.is_active
         if self._is_unattended():
             self._paused_until_s = asyncio.get_running_loop().time() + UNATTENDED_INTERVAL_S
-            self.activity = f"{Duty.LEADING}, {CAPTION}"
             if not was_slowed:
                 self._event(Severity.INFO, f"the demonstration is {CAPTION}")
         elif was_slowed:

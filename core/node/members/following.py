@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from pathlib import Path
 
 from core.model.records import Severity
 from core.node.members.first_start import DiskRegister, lost_disk
@@ -19,6 +18,26 @@ from net.transport.roster.chain import RosterChain, RosterChange, decode_change
 from net.transport.roster.follower import RosterFollower
 
 
+def claim_log(
+    log: DurableLog, *, session: Session, identity: Identity, first_roster: Roster, disks: DiskRegister
+) -> bool:
+    """Write this disk's id into `log` if it is empty, and return whether the node has lost an earlier log.
+
+    Raises SessionError if the node must join the swarm again. See `claim_incarnation`.
+    """
+    name = f"node-{identity.id}"
+    marker = session.started_file(name)
+    if session.is_spread():
+        is_empty = not log.read_all()
+        if is_empty and marker.exists() and session.is_joined:
+            raise lost_disk(name)
+        disks.identify(is_new=is_empty and not marker.exists())
+    first = first_roster.get(identity.id)
+    is_founder = first is not None and first.public_key == identity.public_key
+    incarnation = b"" if is_founder else first_incarnation(identity.public_key)
+    return claim_incarnation(log, marker, incarnation)
+
+
 class NodeMembers:
     """Follows changes of the roster for one node, and checks that the node is entitled to vote."""
 
@@ -29,40 +48,30 @@ class NodeMembers:
         identity: Identity,
         endpoint: Endpoint,
         event: Callable[[Severity, str], None],
+        replica: Replica,
+        disks: DiskRegister,
+        on_roster: Callable[[Roster], None],
     ) -> None:
-        self._session, self._chain, self._identity = session, chain, identity
-        self._endpoint, self._event = endpoint, event
+        """`on_roster` is called with each new roster."""
+        self._session = session
+        self._chain = chain
+        self._identity = identity
+        self._endpoint = endpoint
+        self._event = event
         self._name = f"node-{identity.id}"
         self._is_spread = session.is_spread()
         self._follower = RosterFollower(chain, endpoint, self._changed)
-        self._replica: Replica | None = None
-        self._on_roster: Callable[[Roster], None] = lambda roster: None
-        self.disks = DiskRegister(session.folder(self._name), endpoint)
+        self._replica = replica
+        self._on_roster = on_roster
+        self.disks = disks
         chain.on_unstored = lambda error: event(Severity.ERROR, f"cannot store a change of the members: {error}")
         endpoint.roster_may_lag = self._is_spread or chain.revision > 0
-
-    def claim_log(self, log: DurableLog, marker: Path) -> bool:
-        """Write this disk's id into `log` if it is empty, and return whether the node has lost an earlier log.
-
-        Raises SessionError if the node must join the swarm again. See `claim_incarnation`.
-        """
-        if self._is_spread:
-            is_empty = not log.read_all()
-            if is_empty and marker.exists() and self._session.is_joined:
-                raise lost_disk(self._name)
-            self.disks.identify(is_new=is_empty and not marker.exists())
-        first, key = self._chain.first.get(self._identity.id), self._identity.public_key
-        return claim_incarnation(log, marker, b"" if first and first.public_key == key else first_incarnation(key))
-
-    def attach(self, replica: Replica, on_roster: Callable[[Roster], None]) -> None:
-        """Attach the recovered replica. `on_roster` is called with each new roster."""
-        self._replica, self._on_roster = replica, on_roster
         self._trust_operators()
         self.follow_log()
 
     def follow_log(self) -> None:
         """Countersign the newest committed roster change. Call it before acting on a new epoch or snapshot."""
-        if self._replica is not None and (keys := self._replica.membership.roster) is not None:
+        if (keys := self._replica.membership.roster) is not None:
             self._endpoint.roster_may_lag = True
             with contextlib.suppress(ValueError):  # An operator signed an invalid change, which yields no roster.
                 self._follower.decided(decode_change(keys.change), self._identity)
@@ -92,7 +101,6 @@ class NodeMembers:
         self._on_roster(self._chain.roster)
 
     def _trust_operators(self) -> None:
-        assert self._replica is not None
         vouchers = self._replica.log.vouchers
         vouchers.clear()
         vouchers.update((entry.id, entry.public_key) for entry in self._chain.roster.of_role("operator"))

@@ -23,7 +23,8 @@ from core.gateway.placement import Placement
 from core.gateway.reconcile import Reconciler
 from core.gateway.storage import rows
 from core.node.execution import OrderFlow
-from core.node.leader import Leader
+from core.node.leader import LeaderLoop
+from core.node.leadership.reports import ReportCommitter
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.simulation.exchange import Exchange
@@ -94,7 +95,10 @@ EARLY_BASELINE: Edit = (Reconciler._take_baseline, "(before or under_way", "(und
 
 MUTATIONS = {
     "a halted leader commits no reports": Mutation(
-        ((Leader._poll_reports, "if self.venue is not", "if True or self.venue is not"),), BOOKS_DIFFER, 1, kind=SHARED
+        ((ReportCommitter.poll, "if self._venue() is not", "if True or self._venue() is not"),),
+        BOOKS_DIFFER,
+        1,
+        kind=SHARED,
     ),
     "a successor adopts the balances without correcting the log": Mutation(
         ((Reconciler._follow_account, "if self.books is None", "if True"),), BOOKS_DIFFER, 0, kind=SHARED
@@ -139,7 +143,7 @@ MUTATIONS = {
         (
             ANY_GENERATION,
             (OrderFlow.execute, " if each.generation == self._generation]", "]"),
-            (Leader._reconcile, " if name not in in_doubt]", "]"),
+            (LeaderLoop._decisions_to_resend, " if name not in in_doubt]", "]"),
             (Handover.books, "if left > 0:", "if False:"),
             (Placement.inherit, "if known is None:", "if known is None:\n            continue"),
         ),
@@ -264,7 +268,7 @@ MUTATIONS = {
         (EARLY_BASELINE,), MISCOUNTED, 64, Faults._lose_journal
     ),
     "a new leader overlooks a decision that commits after its election": Mutation(
-        ((Leader._has_late_decisions, "return is_late", "return False"),), STUCK, 20, _overtake_leader
+        ((LeaderLoop._has_late_decisions, "return is_late", "return False"),), STUCK, 20, _overtake_leader
     ),
     "a successor reports booked fills again": Mutation(
         ((ActiveGateway._take_over, "each.counted for", "{} for"),), MISCOUNTED, 105

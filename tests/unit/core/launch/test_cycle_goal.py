@@ -154,7 +154,7 @@ def test_no_cycle_is_traded_while_the_gateway_can_take_no_orders(monkeypatch: py
     monkeypatch.setattr("core.node.leader.is_proven", lambda committed: True)
     swarm, tried_at = Swarm(3, {}), []
 
-    async def execute(*_: object) -> None:
+    async def execute(*_: object, **options: object) -> None:
         tried_at.append(swarm.state.cycles_done)
         if len(tried_at) < 4:
             raise GatewayTroubleError("disk is full")
@@ -194,7 +194,7 @@ def test_a_lap_begins_once_the_fills_of_the_last_one_are_booked(monkeypatch, tim
             orders.popitem()
 
     monkeypatch.setattr(swarm, "run", run)
-    monkeypatch.setattr(swarm.leader, "_commit_reports", commit_one_report)
+    monkeypatch.setattr(swarm.leader._reports, "commit_all", commit_one_report)
     asyncio.run(swarm.rest())
     assert found == open_at
 

@@ -284,7 +284,7 @@ class OneNode:
     async def change(self, change: ToggleChange) -> ToggleAnswer:
         asked = asyncio.ensure_future(self.leader.change_toggles(change))
         await asyncio.sleep(0)
-        assert await self.leader._apply_changes()
+        assert await self.leader._toggle_changes.apply()
         return await asked
 
 
@@ -299,7 +299,7 @@ def test_a_leader_commits_switches_and_tells() -> None:
         late = await node.change(signed(BATCHING, 4, node.log.epoch))
         assert late.text == "refused: superseded by a toggle change with a newer timestamp; press the key again"
         assert not late.stale
-        assert not await node.leader._apply_changes(), "nothing is left to do"
+        assert not await node.leader._toggle_changes.apply(), "nothing is left to do"
 
     asyncio.run(work())
 
@@ -312,7 +312,7 @@ def test_a_leader_that_takes_over_between_toggle_and_switch_carries_the_order_ou
         behind = Log()
         restore_snapshot(behind.state, take_snapshot(log.state))
         node = OneNode(behind)
-        assert await node.leader._apply_changes()
+        assert await node.leader._toggle_changes.apply()
         assert node.asked == [change.switch]
         assert behind.state.toggles == RAFT
         # Who asked the node before, and got no answer, asks this one.
@@ -427,7 +427,7 @@ def test_two_monitors_that_press_at_once_end_in_the_later_key() -> None:
         late = other.sign(AUTO, epoch)
         asked = [asyncio.ensure_future(node.leader.change_toggles(each)) for each in (early, late)]
         await asyncio.sleep(0)
-        await node.leader._apply_changes()
+        await node.leader._toggle_changes.apply()
         first, second = [await each for each in asked]
         assert first.text == "now consensus Raft"
         assert second.stale, "its order was for the epoch before the first one's switch"

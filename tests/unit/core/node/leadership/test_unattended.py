@@ -8,7 +8,10 @@ import numpy as np
 import pytest
 
 from core.model.records import VenueState
-from core.node.leadership.unattended import CAPTION, SlowingLeader
+from core.node.leader import LeaderLoop
+from core.node.leadership.unattended import CAPTION, Slowdown
+from core.node.parts.trading import TradingParts
+from core.node.prices import Prices
 from core.runtime.session import Session
 from core.runtime.session.attendance import Attendance
 from core.runtime.settings import Settings
@@ -27,20 +30,29 @@ class Demonstration:
         self.events = []
         self.starts_s = []
         self.went_straight_on = []
-        self.leader = SlowingLeader(
-            self.attendance,
+        parts = TradingParts(
             settings=Settings(),
             state=self.state,
-            cycle=Mock(),
             orders=Mock(take_reports=lambda since: None),
             agreement=Mock(),
+            prices=Prices(self.state),
+            single_round=None,
+        )
+        self.leader = LeaderLoop(
+            parts=parts,
+            cycle=Mock(),
             checkpoint=Mock(),
-            event=lambda _, text: self.events.append(text),
+            event=self._event,
             on_cycle=Mock(),
+            is_lockstep=False,
+            slowdown=Slowdown(self.attendance, self._event),
         )
         self.leader.venue = VenueState.CONNECTED
         self.leader._reconcile = AsyncMock()
         self.leader._trade = self._trade
+
+    def _event(self, severity, text):
+        self.events.append(text)
 
     async def _trade(self, step):
         self.starts_s.append(asyncio.get_running_loop().time())

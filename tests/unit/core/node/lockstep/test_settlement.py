@@ -81,6 +81,6 @@ def test_the_leader_asks_for_the_reports_of_orders_that_no_step_waits_for(order:
     if order == "in doubt":
         state.generations.in_doubt.update({name: each.instrument for name, each in state.open_decisions.items()})
     if order != "awaited":
-        asyncio.run(cycle.settle(5))
+        asyncio.run(leader._settlement.settle(5))
     asyncio.run(leader._after_cycle())
     assert orders.request_reports.call_count == requests

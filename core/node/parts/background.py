@@ -1,0 +1,89 @@
+"""A node's background tasks, and the routine work that belongs to no single component."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from core.market.live.quiet_period import QUIET
+from core.model.messages import Control, application
+from core.model.records import Severity
+from core.node.checkpoint import NodeCheckpoint
+from core.node.observer import ConsensusObserver
+from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
+from core.strategy.trader import Trader
+from net.messages import Channel
+from net.transport.endpoint import Endpoint
+
+LEARN_INTERVAL_S = 1.0
+"""How often a node checks its links and requests missing proofs. Despite the name, it does not pace learning."""
+LESSONS_INTERVAL_S = 0.25
+"""How often closed trades are stored. A whole second's trades block the event loop for 10 ms."""
+ALONE_INTERVALS = 30
+"""A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
+because those peers may have been replaced."""
+
+
+class BackgroundTasks:
+    """Runs tasks until the node closes. A task's failure is written to the event log."""
+
+    def __init__(self, event: Callable[[Severity, str], None]) -> None:
+        self._event = event
+        self._tasks: set[asyncio.Task[object]] = set()
+
+    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._on_done)
+
+    async def close(self) -> None:
+        for task in list(self._tasks):
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _on_done(self, task: asyncio.Task[object]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():
+            return
+        error = task.exception()
+        if error is not None:
+            self._event(Severity.ERROR, f"{type(error).__name__}: {error}")
+
+
+async def switch_kernels(kernels: KernelSwitch, event: Callable[[Severity, str], None]) -> None:
+    """Replace the numpy fallbacks with the compiled kernels as they become available."""
+    await kernels.run()
+    event(Severity.INFO, "all kernels are compiled: the numpy fallback is no longer used")
+
+
+async def compile_kernels(event: Callable[[Severity, str], None]) -> None:
+    if all_compiled():
+        return
+    try:
+        await compile_in_subprocess(lambda line: event(Severity.INFO, f"compiling kernels: {line}"))
+    except CompilerError as error:
+        event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
+
+
+async def learn_forever(trader: Trader) -> None:
+    while True:
+        await QUIET.sleep(LESSONS_INTERVAL_S)
+        trader.learn()
+
+
+async def check_peers_forever(observer: ConsensusObserver, endpoint: Endpoint, checkpoint: NodeCheckpoint) -> None:
+    """Every second, request missing proofs and check whether this node is isolated."""
+    intervals_alone = 0
+    while True:
+        await QUIET.sleep(LEARN_INTERVAL_S)
+        peers = observer.peers()
+        connected = sum(map(endpoint.connected, peers))
+        if 2 * connected >= len(peers):
+            intervals_alone = 0
+        else:
+            intervals_alone += 1
+        if intervals_alone == ALONE_INTERVALS:
+            observer.dial_everybody()
+        if checkpoint.entries_unproven:
+            endpoint.broadcast(peers, application(Channel.CONTROL, Control.PROOFS_WANTED))

@@ -1,0 +1,187 @@
+"""Released classes, with constructors that take everything that a node has to give them.
+
+A released constructor gains no parameters, so each class here adds a constructor and nothing else. The behaviour is in
+the base classes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.events import MarketData
+from core.model.records import Severity
+from core.node.execution import OrderFlow
+from core.node.faults import FaultyWire
+from core.node.http_pages import ControlPages, load_or_create_token
+from core.node.leadership.resignation import ResignationPolicy
+from core.node.live_prices import LivePrices
+from core.node.members.following import NodeMembers
+from core.node.observer import ConsensusObserver
+from core.node.opinions import Opinions
+from core.node.optimistic.single_round import SingleRound
+from core.node.parts.market import ExchangeAccess
+from core.node.prices import Prices
+from core.node.telemetry import NodeReporter, NodeTelemetry
+from core.runtime.endpoints import transport_settings
+from core.runtime.session import GATEWAY_ID, Session
+from core.runtime.settings import Settings
+from core.state.deadlines import deadlines_of
+from core.state.machine import SwarmState
+from core.strategy.trader import Trader
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
+from core.tracing.order_latency import OrderLatency
+from core.tracing.tracer import CycleTracer
+from net.identity import Identity, Roster
+from net.messages import Committed, Message
+from net.transport.endpoint import Endpoint
+from net.transport.http import Answerer, PlainHttpServer
+from net.transport.settings import PeerEvent
+from net.transport.traced_endpoint import TracedEndpoint
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndpointCallbacks:
+    """The functions that a node's endpoint calls. `Endpoint` describes each of them."""
+
+    on_message: Callable[[int, Message], None]
+    on_peer: Callable[[PeerEvent], None]
+    early_message: Callable[[int], Message | None]
+    http_answer: Answerer
+    record_activity: Callable[[tuple[int, int, int]], None]
+
+
+class NodeEndpoint(TracedEndpoint):
+    """An endpoint that also serves HTTP/3, sends 0-RTT data and reports to the flight recorder."""
+
+    def __init__(
+        self,
+        *,
+        identity: Identity,
+        roster: Roster,
+        listen: tuple[str, int],
+        settings: Settings,
+        tracer: CycleTracer,
+        tickets: Path,
+        callbacks: EndpointCallbacks,
+    ) -> None:
+        super().__init__(
+            identity=identity,
+            roster=roster,
+            listen=listen,
+            settings=transport_settings(settings),
+            on_message=callbacks.on_message,
+            on_peer=callbacks.on_peer,
+            instrument=tracer,
+            tickets=tickets,
+        )
+        self.early_message = callbacks.early_message
+        self.http_answer = callbacks.http_answer
+        self.record_activity = callbacks.record_activity
+        self.trace(FLIGHT_RECORDER)
+
+
+class NodeTrader(Trader):
+    """A trader that runs the session's strategies, and uses the exchange's clock on a live market."""
+
+    def __init__(
+        self,
+        *,
+        session: Session,
+        settings: Settings,
+        data: MarketData,
+        exchange: ExchangeAccess | None,
+        state: SwarmState,
+        folder: Path,
+        event: Callable[[Severity, str], None],
+    ) -> None:
+        super().__init__(
+            settings=settings, data=data, state=state, folder=folder, event=event, strategies=session.strategies()
+        )
+        if exchange is not None:
+            self.clock_ns = exchange.source.clock.now_ns
+
+
+class NodeOpinions(Opinions):
+    """Opinions of the log's voters. In lockstep a peer can judge a step again, with the same result."""
+
+    def __init__(
+        self,
+        *,
+        identity: Identity,
+        settings: Settings,
+        state: SwarmState,
+        wire: FaultyWire,
+        judge: Callable[[int, NDArray[np.void], int], NDArray[np.void] | None],
+        clock_ns: Callable[[], int],
+        is_lockstep: bool,
+    ) -> None:
+        super().__init__(
+            node=identity.id,
+            peers=state.membership.voters,
+            quorum=state.opinion_quorum,
+            wire=wire,
+            sign=identity.sign,
+            judge=judge,
+            clock_ns=clock_ns,
+            deadlines=deadlines_of(settings, len(state.spec.instruments)),
+        )
+        self.judges_again = is_lockstep
+
+
+class NodeOrders(OrderFlow):
+    """An order flow that logs refusals, and measures the time from bar to order on a live market."""
+
+    def __init__(
+        self,
+        *,
+        endpoint: Endpoint,
+        tracer: CycleTracer,
+        certify: Callable[[Committed], Committed],
+        single_round: SingleRound,
+        prices: Prices,
+        telemetry: NodeTelemetry,
+    ) -> None:
+        super().__init__(
+            wire=endpoint,
+            gateway_id=GATEWAY_ID,
+            tracer=tracer,
+            certify=certify,
+            on_refused=lambda reason: telemetry.event(Severity.ERROR, f"the gateway refused orders: {reason}"),
+            single_round=single_round,
+        )
+        if isinstance(prices, LivePrices):
+            self.latency = OrderLatency(prices.source.clock, telemetry.add_cycle)
+
+
+class NodeObserver(ConsensusObserver):
+    """An observer that also keeps the roster and the resignation policy up to date with the log."""
+
+    def __init__(self, *, members: NodeMembers, resignation: ResignationPolicy, **observer_arguments: Any) -> None:
+        super().__init__(**observer_arguments)
+        self.on_members = members.follow_log
+        self.followers.append(resignation)
+
+
+class NodePages(ControlPages):
+    """The HTTP pages, with their plain HTTP server and the orders' latency."""
+
+    def __init__(
+        self,
+        *,
+        session: Session,
+        endpoint: Endpoint,
+        reporter: NodeReporter,
+        telemetry: NodeTelemetry,
+        latency: OrderLatency | None,
+    ) -> None:
+        token = load_or_create_token(session.http_token_file)
+        super().__init__(token=token, endpoint=endpoint, report=reporter.report, events=telemetry.events)
+        self.server = PlainHttpServer(self.answer)
+        self.latency = latency
+        self.unanswered = lambda: self.server.unanswered

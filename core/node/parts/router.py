@@ -1,0 +1,125 @@
+"""Passes each message and link event that a node receives to the component that handles it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from core.model.messages import Control
+from core.model.records import Severity
+from core.node.agreement import Agreement
+from core.node.checkpoint import NodeCheckpoint
+from core.node.faults import FaultyWire
+from core.node.gateways.links import GatewayLinks
+from core.node.gossip import NodeGossip
+from core.node.judge import Judge
+from core.node.members.backfill import HistoryBackfill
+from core.node.members.following import NodeMembers
+from core.node.observer import ConsensusObserver
+from core.node.operators import ControlClaims, OperatorCommands
+from core.node.parts.background import BackgroundTasks
+from core.node.telemetry import NodeTelemetry
+from core.runtime.endpoints import peer_name, refusal
+from core.runtime.hosts.service import MemberService
+from core.runtime.session import GATEWAY_ID, OPERATOR_ID, is_gateway
+from core.tracing.causes.chosen_cycles import ChosenCycles
+from net.messages import Application, Channel, GossipDelta, GossipDigest, Message
+from net.transport.endpoint import Endpoint
+from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
+
+
+@dataclass(slots=True, kw_only=True)
+class MessageRouter:
+    """Routes by the sender's role, which its id shows: nodes have the lowest ids, then gateways, then operators."""
+
+    endpoint: Endpoint
+    faults: FaultyWire
+    telemetry: NodeTelemetry
+    agreement: Agreement
+    observer: ConsensusObserver
+    judge: Judge
+    gossip: NodeGossip
+    members: NodeMembers
+    backfill: HistoryBackfill
+    checkpoint: NodeCheckpoint
+    gateways: GatewayLinks
+    operators: OperatorCommands
+    claims: ControlClaims
+    service: MemberService
+    chosen: ChosenCycles
+    background: BackgroundTasks
+    _admits_votes: bool = field(default=False, init=False)
+
+    def admit_votes(self) -> None:
+        """Start passing on consensus messages and opinions, which are dropped until this node has joined consensus."""
+        self._admits_votes = True
+
+    def on_message(self, sender: int, message: Message) -> None:
+        if sender < GATEWAY_ID:
+            if self.faults.hears:
+                self._from_node(sender, message)
+        elif not isinstance(message, Application):
+            return
+        elif is_gateway(sender) and message.channel is Channel.ORDER:
+            self.gateways.deliver(sender, message)
+        elif sender >= OPERATOR_ID:
+            self._from_operator(sender, message)
+
+    def _from_node(self, sender: int, message: Message) -> None:
+        if isinstance(message, GossipDigest | GossipDelta):
+            self.gossip.deliver(sender, message)
+        elif not isinstance(message, Application):
+            if self._admits_votes:
+                self.agreement.shell.deliver(sender, message)
+        elif message.channel is Channel.OPINION:
+            if self._admits_votes:  # an opinion counts as a vote
+                self.judge.deliver(sender, message)
+        elif message.channel is Channel.CONTROL:
+            self._control_from_node(sender, message)
+
+    def _control_from_node(self, sender: int, message: Application) -> None:
+        if message.kind in (Control.DISK, Control.KNOWN_DISK):
+            self.members.disks.deliver(sender, message)
+        elif message.kind in (Control.HISTORY_WANTED, Control.HISTORY):
+            self.backfill.deliver(sender, message)
+        else:
+            response = self.checkpoint.answer(message)
+            if response is not None:
+                self.endpoint.send(sender, response)
+
+    def _from_operator(self, sender: int, message: Application) -> None:
+        if message.channel is Channel.TELEMETRY:
+            self.telemetry.deliver(sender, message)
+        elif message.channel is not Channel.CONTROL:
+            return
+        elif message.kind == Control.EVIDENCE:
+            self.endpoint.send(sender, self.chosen.response(message))
+        elif not self.service.take(sender, message):
+            self.background.spawn(self.operators.answer(sender, message))
+
+    def on_peer(self, event: PeerEvent) -> None:
+        if is_refusal(event):
+            self.telemetry.event(Severity.WARNING, refusal(event, self.endpoint.roster))
+        elif event.peer is None:
+            return
+        elif event.kind is PeerEventKind.CONNECTED:
+            self._on_connected(event.peer)
+        elif event.kind is PeerEventKind.DISCONNECTED:
+            self._on_disconnected(event.peer, event.reason)
+
+    def _on_connected(self, peer: int) -> None:
+        if is_gateway(peer):
+            self.gateways.connected(peer)
+            self.observer.tell_members()
+            self.observer.tell_operators_words()
+        elif peer < GATEWAY_ID:
+            self.members.disks.announce(peer)
+
+    def _on_disconnected(self, peer: int, reason: str) -> None:
+        if is_gateway(peer):
+            self.gateways.lost(peer)
+        if peer >= OPERATOR_ID:
+            self.telemetry.unsubscribe(peer)
+            self.claims.gone(peer)
+            self.service.disconnected(peer)
+        else:
+            self.telemetry.event(Severity.WARNING, f"lost {peer_name(peer)}: {reason}")

@@ -1,0 +1,33 @@
+"""What the leader's loop and its cycles have in common."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from core.node.agreement import Agreement
+from core.node.execution import OrderFlow
+from core.node.optimistic.single_round import SingleRound
+from core.node.prices import Prices
+from core.runtime.settings import Settings
+from core.state.machine import SwarmState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TradingParts:
+    """The components that `LeaderLoop` and `CycleRunner` share."""
+
+    settings: Settings
+    state: SwarmState
+    orders: OrderFlow
+    agreement: Agreement
+    prices: Prices
+    single_round: SingleRound | None
+    """Commits a batch while the peers are still judging it. If None, every batch takes two rounds."""
+
+
+def needs_lockstep(settings: Settings, prices: Prices) -> bool:
+    """Return whether each step must wait for the fills of the previous step.
+
+    That is so for a user's strategy on a recording, whose trades must not depend on timing.
+    """
+    return bool(settings.strategy) and not prices.is_live
