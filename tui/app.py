@@ -1,4 +1,7 @@
-"""The monitor app: takes one snapshot per tick, draws it, and sends keys to the swarm. It owns no trading state."""
+"""The monitor app: takes one snapshot per tick, draws it, and sends keys to the swarm. It owns no trading state.
+
+Start reading at `MonitorApp.tick`. The keys that change the swarm are handled by the mixins in `tui.actions`.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,7 @@ from tui.screens import SCREENS, STYLESHEETS, MonitorScreen, ProfileScreen, mode
 from tui.session import Playback, Seekable
 from tui.suspend import stop_until_foreground
 from tui.textual_mends import INVALID, mend_textual, use_default_task_factory
-from tui.themes import CALM, THEMES, own_themes, remember, remembered
+from tui.themes import install_themes, remember
 from tui.view import View, ViewBuilder
 from tui.web.privacy import PageFilter
 from tui.widgets.chrome import Banner, Mode, StatusLine, trading_word
@@ -117,28 +120,25 @@ class MonitorApp(
         if keymap:
             self.set_keymap(dict(keymap))
             self.own_keys = shown_keys(keymap)
-        own, self._theme_problems = own_themes(theme_file.with_name("themes")) if theme_file else ([], [])
-        for theme in (*THEMES, *own):
-            self.register_theme(theme)
         self._theme_file = theme_file
-        name = remembered(theme_file, self.console.color_system)
-        self.theme = name if name in self.available_themes else CALM.name
+        self._theme_problems = install_themes(self, theme_file)
         if table_directory is not None:
             self._table_directory = table_directory
         # A program's table covers ten times as many cycles as a swarm's.
-        self._pacer = FramePacer(tick_s * (1 if self.is_swarm else 2), self.tick) if tick_s > 0.0 else None
+        frame_s = tick_s if self.is_swarm else 2 * tick_s
+        self._pacer = FramePacer(frame_s, self.tick) if tick_s > 0.0 else None
         self._held_key = HeldKey()
         self._was_starved = False
         self._config_file = config_file
         self._keys_file = keys_file
         self._session_file = session_file
-        self._tour = tour
+        self._wants_introduction = tour
         self._drawn_ns = 0
         self._speed_before_pause: float | None = None
         self._builder = ViewBuilder()
         self._history = ViewHistory()
         self._page_filter = PageFilter()
-        self.guide = Guide(self, export_directory, self._not_back)
+        self.guide = Guide(self, export_directory, self._warn_toggles_not_restored)
 
     def on_load(self) -> None:
         use_default_task_factory()
@@ -198,10 +198,10 @@ class MonitorApp(
             if event.character == INVALID:
                 return
             is_stale = self._pacer is not None and self._held_key.is_stale(event, self._was_starved)
-            if self.screen_stack and isinstance(screen := self.screen, PanelScreen):
+            if self.screen_stack and isinstance(self.screen, PanelScreen):
                 if is_stale:
                     return
-                if event.key == "escape" and self.guide.is_running and not screen.uses_escape:
+                if event.key == "escape" and self.guide.is_running and not self.screen.uses_escape:
                     self.guide.stop()
         await super().on_event(event)
 
@@ -210,6 +210,8 @@ class MonitorApp(
         """The main screen if it is the current one, otherwise None."""
         front = self.front
         return front if isinstance(front, MonitorScreen) else None
+
+    # -- one frame
 
     def redraw(self) -> None:
         """Request a frame, to be drawn after pending input. With `tick_s` 0, draw it immediately."""
@@ -228,6 +230,22 @@ class MonitorApp(
         self._pause_while_frozen()
         now_ns = self._clock_ns()
         screen = self.front
+        live = self._build_view(screen, now_ns, at_once=at_once)
+        if screen is not None and screen.is_mounted:
+            self._draw(screen, live, now_ns, at_once=at_once)
+            self._warn_over_dialogs(screen, live)
+        if screen is not None and screen is self.screen:
+            self._start_wanted_tours(screen, live)
+        self._live = live
+        self._notice_control(live.snapshot.in_control)
+        self._notice_experiment_elsewhere(live.is_experiment_elsewhere)
+        is_starved = self._pacer is not None and self._pacer.is_starved
+        self._notice_starvation(is_starved)
+        if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
+            self._poll(now_ns)
+        self._history.add(live)
+
+    def _build_view(self, screen: PanelScreen | None, now_ns: int, *, at_once: bool) -> View:
         snapshot = self._client.snapshot()
         if self.is_web:
             snapshot = self._page_filter(snapshot)
@@ -245,35 +263,38 @@ class MonitorApp(
         if self.guide.is_running:
             self._builder.note_own_change()
             live = replace(live, tour=self.guide.line)
-        elif self.guide.is_wanted and live.cycles_per_s and screen is self.screen:
+        return live
+
+    def _draw(self, screen: PanelScreen, live: View, now_ns: int, *, at_once: bool) -> None:
+        is_covered = screen is not self.screen
+        is_due = at_once or abs(now_ns - self._drawn_ns) >= COVERED_INTERVAL_NS
+        if is_covered and not is_due:
+            return
+        self._drawn_ns = now_ns
+        shown = live if self._frozen is None else replace(self._frozen, tour=live.tour)
+        screen.draw(live, shown, self._mode(screen, now_ns, live), at_once=at_once)
+
+    def _start_wanted_tours(self, screen: PanelScreen, live: View) -> None:
+        """Start the guided tour or the introduction, if wanted, once there are figures to explain."""
+        if self.guide.is_wanted and not self.guide.is_running and live.cycles_per_s:
             self.guide.is_wanted = False
             self.call_later(self.action_guide)
-        if screen is not None and screen.is_mounted:
-            explain = self._tour and live.table.cycles > 0
-            is_covered = screen is not self.screen
-            if not is_covered or at_once or abs(now_ns - self._drawn_ns) >= COVERED_INTERVAL_NS:
-                self._drawn_ns = now_ns
-                mode = self._mode(screen, now_ns, live)
-                screen.draw(live, replace(self._frozen, tour=live.tour) if self._frozen else live, mode, at_once)
-            self._warn_over_dialogs(screen, live)
-            if explain and not is_covered:
-                self._tour = False  # only now, because the introduction explains the figures on screen
-                self.call_after_refresh(self.action_tour)
-        self._live = live
-        self._notice_control(snapshot.in_control)
-        self._notice_experiment_elsewhere(live.is_experiment_elsewhere)
-        is_starved = self._pacer is not None and self._pacer.is_starved
-        self._notice_starvation(is_starved)
-        if live.started and not (is_starved and at_once):  # each response requests a frame, which would poll again
-            self._poll(now_ns)
-        self._history.add(live)
+        if self._wants_introduction and screen.is_mounted and live.table.cycles > 0:
+            self._wants_introduction = False
+            self.call_after_refresh(self.action_tour)
 
     def _pause_while_frozen(self) -> None:
         """Hold a replay at the frozen view, and play on from there when the view is released."""
-        client, frozen, speed = self._client, self._frozen, self._speed_before_pause
-        if (frozen is None) != (speed is None) and isinstance(client, Playback):
-            client.seek(client.now_ns if frozen is None else frozen.now_ns)
-            client.speed, self._speed_before_pause = (0.0, client.speed) if speed is None else (speed, None)
+        client = self._client
+        if self._frozen is not None:
+            if self._speed_before_pause is None and isinstance(client, Playback):
+                client.seek(self._frozen.now_ns)
+                self._speed_before_pause = client.speed
+                client.speed = 0.0
+        elif self._speed_before_pause is not None and isinstance(client, Playback):
+            client.seek(client.now_ns)
+            client.speed = self._speed_before_pause
+            self._speed_before_pause = None
 
     def _notice_starvation(self, is_starved: bool) -> None:
         if is_starved != self._was_starved:
@@ -283,9 +304,10 @@ class MonitorApp(
             if is_starved and not self.note:
                 self._say("this monitor gets little CPU time and redraws less often")
 
-    def _notice_experiment_elsewhere(self, runs: bool) -> None:
-        ended, self._was_experiment_elsewhere = self._was_experiment_elsewhere and not runs, runs
-        if ended:
+    def _notice_experiment_elsewhere(self, is_running: bool) -> None:
+        has_ended = self._was_experiment_elsewhere and not is_running
+        self._was_experiment_elsewhere = is_running
+        if has_ended:
             try:
                 self._experiments.take(self._read_experiments())
             except OSError as error:
@@ -307,19 +329,19 @@ class MonitorApp(
                 banner.draw(live)
 
     def _mode(self, screen: PanelScreen, now_ns: int, live: View) -> Mode:
-        started = live.started
+        profile_s = 2 * PROFILE_S if self._pairing else PROFILE_S
         return Mode(
             screen=screen.MODE,
             frozen_at_ns=self._frozen.now_ns if self._frozen is not None else None,
             now_ns=now_ns,
-            profiling_s=PROFILE_S * (1 + self._pairing) if self._profiling else None,
+            profiling_s=profile_s if self._profiling else None,
             note=self.note,
-            next_tab=screen.next_tab() if started and not screen.has_cursor else "",
+            next_tab=screen.next_tab() if live.started and not screen.has_cursor else "",
             choosing=screen.has_cursor,
             read_only=self._client.read_only,
             replaying=self._client.seekable,
             experimenting=self._experiments.running is not None,
-            started=started,
+            started=live.started,
             trading=trading_word(live) if self._frozen is not None else "",
             may_export=self._may_export,
             owns_swarm=self._client.owns_swarm,
@@ -343,36 +365,39 @@ class MonitorApp(
             return "an experiment or a profile is running"
         return self._toggles_unknown()
 
-    def _is_touring(self) -> bool:
+    def _refuse_during_tour(self) -> bool:
         """Return whether a tour is running, and if so, show a note that the key is ignored."""
         if self.guide.is_running:
             self._say("ignored: the tour is running; escape stops it")
         return self.guide.is_running
 
     def action_press(self, key: str) -> None:
-        if not self._is_touring():
+        if not self._refuse_during_tour():
             self._builder.note_own_change()
             super().action_press(key)
 
     def action_experiment(self, key: str = "") -> None:
-        if not self._is_touring():
+        if not self._refuse_during_tour():
             super().action_experiment(key)
 
     def action_accept_experiment(self) -> None:
-        if not self._is_touring():
+        if not self._refuse_during_tour():
             super().action_accept_experiment()
 
     def action_fault(self) -> None:
-        if not self._is_touring():
+        if not self._refuse_during_tour():
             super().action_fault()
 
     def action_export(self) -> None:
-        if not self._is_touring():
+        if not self._refuse_during_tour():
             super().action_export()
 
     @property
     def unsettled(self) -> list[Worker[None]]:
-        return [*super().unsettled, *([self.guide.work] if self.guide.work and self.guide.is_running else [])]
+        workers = list(super().unsettled)
+        if self.guide.work and self.guide.is_running:
+            workers.append(self.guide.work)
+        return workers
 
     # -- the view
 
@@ -391,20 +416,26 @@ class MonitorApp(
     def action_show(self, mode: str) -> None:
         """Switch to screen `mode`. If CPU time is short, draw it from the last view instead of computing a new one."""
         super().action_show(mode)
-        if self._was_starved and (screen := self.front) is not None and screen.is_mounted:
-            screen.draw(self._live, self.shown(), self._mode(screen, self._live.now_ns, self._live), at_once=True)
+        screen = self.front
+        if self._was_starved and screen is not None and screen.is_mounted:
+            status = self._mode(screen, self._live.now_ns, self._live)
+            screen.draw(self._live, self.shown(), status, at_once=True)
         else:
             self.redraw()
 
     def action_next_screen(self) -> None:
         modes = modes_of(self.is_swarm)
-        self.action_show(modes[(modes.index(self.current_mode) + 1) % len(modes)])
+        next_index = (modes.index(self.current_mode) + 1) % len(modes)
+        self.action_show(modes[next_index])
 
     def action_freeze(self) -> None:
-        if self._frozen is None and not self._live.started:
+        if self._frozen is not None:
+            self._frozen = None
+        elif self._live.started:
+            self._frozen = self._live
+        else:
             self._say("nothing to freeze: no cycle has run yet")
             return
-        self._frozen = None if self._frozen is not None else self._live
         self.redraw()
 
     def action_scrub(self, steps: int) -> None:
@@ -429,7 +460,8 @@ class MonitorApp(
         """Move a replay to `at_ns`, and discard the figures derived from the previous position."""
         if isinstance(self._client, Seekable):
             self._client.seek(at_ns)
-            self._builder, self._frozen = ViewBuilder(), None
+            self._builder = ViewBuilder()
+            self._frozen = None
             self.redraw()
 
     def action_scrub_to_start(self) -> None:
@@ -457,15 +489,21 @@ class MonitorApp(
         else:
             self._say("no pane is hidden here: l goes to the next panel")
 
+    # -- dialogs and pages
+
     def action_settings(self, name: str = "") -> None:
         """Open the settings screen, with the cursor on the setting `name` if given."""
         if self._client.read_only:
             self._say("cannot edit settings: read-only monitor")
         elif not isinstance(self.screen, SettingsScreen):
-            keys = remembered_keys(self._keys_file)
-            running = self._client.snapshot().settings
             screen = SettingsScreen(
-                self._config_file, running, name, keys, self._bind_own, self._session_file, on_page=self.is_web
+                path=self._config_file,
+                running=self._client.snapshot().settings,
+                first=name,
+                keys=remembered_keys(self._keys_file),
+                bind=self._bind_own,
+                session_file=self._session_file,
+                on_page=self.is_web,
             )
             self.push_screen(screen, self._settings_written)
 
@@ -483,7 +521,7 @@ class MonitorApp(
     def on_details_wanted(self, message: DetailsWanted) -> None:
         if message.kind == "instrument":
             self.show_instrument(message.key)
-        elif not open_details(self, message.kind, message.key, message.item):
+        elif not open_details(self, kind=message.kind, key=message.key, item=message.item):
             self._say("this row has no details")
 
     def action_denied(self) -> None:
@@ -514,7 +552,7 @@ class MonitorApp(
             self.exit(False)
         elif not isinstance(self.screen, QuitDialog):
             dialog = QuitDialog(self._client.owns_swarm, self._client.may_stop, self._live.snapshot)
-            self.push_screen(dialog, self._answered)
+            self.push_screen(dialog, self._leave_if_confirmed)
 
     def action_suspend_process(self) -> None:
         """Suspend the monitor and return to the shell, until the user runs `fg`. This is refused during an experiment,
@@ -541,7 +579,7 @@ class MonitorApp(
     async def action_quit(self) -> None:
         self.action_leave()
 
-    def _answered(self, answer: Answer | None) -> None:
+    def _leave_if_confirmed(self, answer: Answer | None) -> None:
         if answer in ("keep", "stop"):
             self.exit(answer == "stop")
 

@@ -14,13 +14,13 @@ from textual.color import Color
 from textual.filter import LineFilter
 from textual.worker import Worker
 
-from core.client.quote_reading import QuoteReader
 from core.client.source import CycleSource
 from core.model.spans import ROOT
 from core.runtime.plain_text import without_controls
 from core.runtime.session import SessionError
+from tui.actions.polls import BookPoll, ChartPoll
 from tui.experiments import Experiments
-from tui.messages import ChartTaken, LadderTaken, NotBack, Noted, TraceTaken
+from tui.messages import NotBack, Noted, TraceTaken
 from tui.panel_screen import PanelScreen
 from tui.session import SwarmClient
 from tui.view import ProfileShown, View
@@ -67,19 +67,13 @@ class MonitorBase(App[bool]):
         self._pairing = False
         self._profile: ProfileShown | None = None
         self._trace = TraceTaken(None)
-        self._book = LadderTaken("", None)
-        self._quotes_of, self._quotes = "", QuoteReader()
-        self._book_asked_ns = 0
-        self._chart = ChartTaken("", None)
-        self._chart_asked_ns = 0
-        self._asking_chart = False
-        self._steps_a_column = 1
-        self._asking_book = False
+        self._book = BookPoll()
+        self._chart = ChartPoll()
         self._heat_of = ROOT
         self._experiments: Experiments
         self._experiment_work: Worker[None] | None = None
         self._export_work: Worker[None] | None = None
-        self._untold: list[str] = []
+        self._pending_warnings: list[str] = []
         """Warnings about unrestored toggles that have not been shown yet."""
         self._answered_ns: int | None = None
         """When the response to the last toggle key arrived."""
@@ -136,15 +130,15 @@ class MonitorBase(App[bool]):
         """Whether this monitor may write files. A read-only page of `tradetui serve` must not write on the server."""
         return not (self.is_web and self._client.read_only)
 
-    def _not_back(self, sentence: str) -> None:
+    def _warn_toggles_not_restored(self, sentence: str) -> None:
         """Warn the user that the swarm's toggles could not be restored. If the UI has already closed, `settle` returns
         the warning to be printed instead."""
-        self._untold.append(sentence)
+        self._pending_warnings.append(sentence)
         self.post_message(NotBack(sentence))
 
     def on_not_back(self, message: NotBack) -> None:
-        if message.sentence in self._untold:
-            self._untold.remove(message.sentence)
+        if message.sentence in self._pending_warnings:
+            self._pending_warnings.remove(message.sentence)
         self.notify(message.sentence, title="toggles not restored", severity="error", timeout=60, markup=False)
 
     def _toggles_unknown(self) -> str:

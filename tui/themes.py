@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from textual.app import App
 from textual.color import Color, ColorParseError
 from textual.theme import BUILTIN_THEMES, Theme
 
@@ -123,3 +124,17 @@ def remember(file: Path, name: str) -> None:
     with contextlib.suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(f"{name}\n", encoding="utf-8")
+
+
+def install_themes(app: App[bool], theme_file: Path | None) -> list[str]:
+    """Register all themes and select the remembered one. Return the problems with the user's own themes."""
+    themes = list(THEMES)
+    problems: list[str] = []
+    if theme_file is not None:
+        own, problems = own_themes(theme_file.with_name("themes"))
+        themes += own
+    for theme in themes:
+        app.register_theme(theme)
+    name = remembered(theme_file, app.console.color_system)
+    app.theme = name if name in app.available_themes else CALM.name
+    return problems

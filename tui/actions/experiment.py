@@ -76,7 +76,7 @@ class ExperimentActions(MonitorBase):
     async def _experiment(self, started: Started) -> None:
         reason = ""
         try:
-            await run_experiment(self._client, started.experiment, self._not_back)
+            await run_experiment(self._client, started.experiment, self._warn_toggles_not_restored)
         except Exception as error:  # report any error and keep the monitor running
             reason = said_of(error)
             started.experiment.give_up(reason)
@@ -150,10 +150,11 @@ class ExperimentActions(MonitorBase):
         ends = [asyncio.ensure_future(_end(each)) for each in works]
         # Unlike `wait_for`, `asyncio.wait` cancels nothing on timeout; a cancelled worker would still run to its end.
         _, pending = await asyncio.wait(ends, timeout=SETTLE_S) if ends else ((), ())
-        untold, self._untold = self._untold, []
+        warnings = self._pending_warnings
+        self._pending_warnings = []
         if pending:
-            untold.append(f"the previous toggles were not restored within {SETTLE_S:g} s: check them")
-        return untold
+            warnings.append(f"the previous toggles were not restored within {SETTLE_S:g} s: check them")
+        return warnings
 
 
 def _suggested(change: Change | None) -> tuple[str, ...]:

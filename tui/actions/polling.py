@@ -6,9 +6,10 @@ from dataclasses import replace
 
 from textual import work
 
-from core.client.quote_reading import QuoteReader
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
+from tui.actions.polls import BOOK_INTERVAL_NS as BOOK_INTERVAL_NS
+from tui.actions.polls import STEPS_A_COLUMN_MAX as STEPS_A_COLUMN_MAX
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
 from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
@@ -18,9 +19,7 @@ from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
 """Unused: traces arrive with the snapshots. Kept for programs written for release 0.2."""
-BOOK_INTERVAL_NS = 1_000_000_000
 BOOK_LEVELS = 25
-STEPS_A_COLUMN_MAX = 16
 _SIDES = ("earlier", "later")
 
 
@@ -36,12 +35,12 @@ class Asking(MonitorBase):
             trace=self._trace.trace,
             trace_note=self._trace.reason,
             instrument=self._book.instrument,
-            ladder=self._book.ladder,
-            ladder_note=self._book.reason,
-            quotes=self._book.quotes,
-            chart=self._chart.chart,
-            chart_note=self._chart.reason,
-            steps_a_column=self._steps_a_column,
+            ladder=self._book.latest.ladder,
+            ladder_note=self._book.latest.reason,
+            quotes=self._book.latest.quotes,
+            chart=self._chart.latest.chart,
+            chart_note=self._chart.latest.reason,
+            steps_a_column=self._chart.steps_per_column,
         )
 
     def _poll(self, now_ns: int) -> None:
@@ -59,10 +58,9 @@ class Asking(MonitorBase):
         """Request the selected instrument's order book every `BOOK_INTERVAL_NS`, unless the view is frozen."""
         names = [row.instrument for row in self._live.snapshot.positions]
         if self._book.instrument not in names and names:
-            self._book = LadderTaken(names[0], None)
-        due = abs(now_ns - self._book_asked_ns) >= BOOK_INTERVAL_NS or not (self._book.ladder or self._book.reason)
-        if self._frozen is None and self._book.instrument and due and not self._asking_book:
-            self._book_asked_ns, self._asking_book = now_ns, True
+            self._book.select(names[0])
+        if self._frozen is None and self._book.is_due(now_ns):
+            self._book.note_request(now_ns)
             self._take_book(self._book.instrument)
 
     @work(group="book", exit_on_error=False)
@@ -73,21 +71,17 @@ class Asking(MonitorBase):
             self.post_message(LadderTaken(instrument, None, f"no book: {error}"))
 
     def on_ladder_taken(self, message: LadderTaken) -> None:
-        self._asking_book = False
-        if message.instrument == self._book.instrument:
-            if self._quotes_of != message.instrument:
-                self._quotes_of, self._quotes = message.instrument, QuoteReader()
-            if message.ladder is not None:
-                message.quotes = self._quotes.read(message.ladder)
-            self._book = message
-            if not self._asking_chart:  # else both are drawn when the prices arrive
-                self.redraw()
+        is_kept = self._book.receive(message)
+        if is_kept and not self._chart.is_in_flight:  # otherwise both are drawn when the prices arrive
+            self.redraw()
 
     def _ask_for_chart(self, now_ns: int) -> None:
         """Request the selected instrument's price chart if it is due. The live view polls periodically; a frozen view
         requests the chart once, ending at that view's market step."""
-        wanted, shown = self._book.instrument, self._frozen
-        steps, until = self.size.width * self._steps_a_column, None
+        wanted = self._book.instrument
+        shown = self._frozen
+        steps = self.size.width * self._chart.steps_per_column
+        until = None
         if shown is not None:
             if not shown.snapshot.cycles:  # the monitor had just attached, so this view's market step is unknown
                 return
@@ -95,9 +89,9 @@ class Asking(MonitorBase):
             steps += max(0, self._live.snapshot.cycles[-1].step - until)
             due = shown.chart is None and not shown.chart_note
         else:
-            due = self._chart.instrument != wanted or abs(now_ns - self._chart_asked_ns) >= BOOK_INTERVAL_NS
-        if wanted and due and not self._asking_chart:
-            self._chart_asked_ns, self._asking_chart = now_ns, True
+            due = self._chart.is_outdated(wanted, now_ns)
+        if wanted and due and not self._chart.is_in_flight:
+            self._chart.note_request(now_ns)
             self._take_chart(wanted, min(STEPS_MAX, steps), until)
 
     @work(group="chart", exit_on_error=False)
@@ -110,15 +104,12 @@ class Asking(MonitorBase):
             self.post_message(ChartTaken(instrument, None, f"no prices: {error}", until))
 
     def on_chart_taken(self, message: ChartTaken) -> None:
-        self._asking_chart = False
+        self._chart.receive(message)
         if message.until is not None:
             shown = self._frozen
-            if shown is not None and shown.snapshot.cycles[-1].step == message.until:
-                chart, note = message.chart, message.reason
-                self._frozen = replace(shown, instrument=message.instrument, chart=chart, chart_note=note)
-                self.redraw()
-            return
-        self._chart = message
+            if shown is None or shown.snapshot.cycles[-1].step != message.until:
+                return
+            self._frozen = replace(shown, instrument=message.instrument, chart=message.chart, chart_note=message.reason)
         self.redraw()
 
     def action_zoom_chart(self, steps: int) -> None:
@@ -127,24 +118,24 @@ class Asking(MonitorBase):
             self.front.selection.move_window(2.0**steps)
             self._say("")
         elif isinstance(self.front, OrdersScreen):
-            wanted = int(self._steps_a_column * 2.0**steps)
-            self._steps_a_column = min(STEPS_A_COLUMN_MAX, max(1, wanted))
-            self._chart_asked_ns = 0
+            self._chart.zoom(2.0**steps)
             self.front.show_chart()
-            self._ask_anew()
+            self._discard_frozen_chart()
             self.redraw()
+        elif self.is_swarm:
+            self._say("- and + zoom the chart on “orders” and the timeline on “cycle”")
         else:
-            self._say("- and + zoom " + "the chart on “orders” and " * self.is_swarm + "the timeline on “cycle”")
+            self._say("- and + zoom the timeline on “cycle”")
 
-    def _ask_anew(self) -> None:
-        """Request the prices of a frozen view again."""
+    def _discard_frozen_chart(self) -> None:
+        """Discard the chart of a frozen view, so that the next poll requests it again."""
         if self._frozen is not None:
-            self._frozen = replace(self._frozen, steps_a_column=self._steps_a_column, chart=None, chart_note="")
+            self._frozen = replace(self._frozen, steps_a_column=self._chart.steps_per_column, chart=None, chart_note="")
 
     def show_instrument(self, instrument: str) -> None:
         """Show the chart and order book of `instrument` on the orders screen."""
-        self._book = LadderTaken(instrument, None)
-        self._ask_anew()
+        self._book.select(instrument)
+        self._discard_frozen_chart()
         self.action_show(OrdersScreen.MODE)
         if isinstance(self.front, OrdersScreen):
             self.front.show_chart()
@@ -153,8 +144,8 @@ class Asking(MonitorBase):
         """Switch the chart and order book to the instrument under the cursor."""
         row = message.item
         if isinstance(row, OrderRow | PositionRow) and row.instrument != self._book.instrument:
-            self._book = LadderTaken(row.instrument, None)
-            self._ask_anew()
+            self._book.select(row.instrument)
+            self._discard_frozen_chart()
 
     def action_choose(self, steps: int) -> None:
         """Move the selection by `steps`: the instrument, span or cycle, depending on the screen."""
@@ -164,9 +155,9 @@ class Asking(MonitorBase):
             names = [row.instrument for row in self._live.snapshot.positions]
             if names:
                 at = names.index(self._book.instrument) if self._book.instrument in names else 0
-                self._book = LadderTaken(names[(at + steps) % len(names)], None)
+                self._book.select(names[(at + steps) % len(names)])
                 self.front.show_chart()
-                self._ask_anew()
+                self._discard_frozen_chart()
         elif isinstance(self.front, ProfileScreen):
             tree, idle = self._live.table.tree, self._live.table.idle
             chosen = self._heat_of if self._heat_of in tree else tree.root

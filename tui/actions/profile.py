@@ -91,7 +91,8 @@ class ProfileActions(MonitorBase):
                 pair = None
                 folder = await self._client.export_profile(self._export_directory, svg, PROFILE_S)
             else:
-                directory, tell = self._export_directory, self._not_back
+                directory = self._export_directory
+                tell = self._warn_toggles_not_restored
                 folder, pair = await self.swarm.export_pair(directory, svg, PROFILE_S, *settings, tell)
             swarm = self._live.snapshot
             shown = await asyncio.to_thread(

@@ -96,7 +96,7 @@ def test_profit_and_positions_come_first_and_tab_reaches_the_rest(size):
 def test_the_screen_waits_for_the_polled_prices_but_not_for_ever():
     async def body(app, client, pilot):
         async def after_ticks() -> str:
-            app._asking_chart = app._asking_book = True  # no response arrives
+            app._chart.is_in_flight = app._book.is_in_flight = True  # no response arrives
             for _ in range(10):
                 app.tick(at_once=False)
             await pilot.pause()
