@@ -157,15 +157,6 @@ def excess_shares(traced: Iterable[TracedCycle]) -> list[tuple[CycleCause, float
     return _shares(totals)
 
 
-def time_shares(traced: Iterable[TracedCycle]) -> list[tuple[CycleCause, float]]:
-    """Return each cause's share of the whole time of these cycles, largest first."""
-    totals: dict[CycleCause, float] = defaultdict(float)
-    for each in traced:
-        for cause, ms in each.parts_ms.items():
-            totals[cause] += ms
-    return _shares(totals)
-
-
 class Tail(NamedTuple):
     """The causes of the slowest cycles."""
 

@@ -1,4 +1,7 @@
-"""Code that runs inside the profiled program: standard library only, and valid Python 3.9."""
+"""Code that runs inside the profiled program: standard library only, and valid Python 3.9.
+
+The swarm's own processes also run `agent.watch`, `agent.waits` and `agent.stacks`, to explain their slow cycles.
+"""
 
 import importlib
 import importlib.util

@@ -193,6 +193,8 @@ def is_critical(
 
     An order is critical if it exceeds `critical_notional`, or if it adds exposure and the gross exposure, including all
     earlier rows, then exceeds the soft limit. A malformed row is critical too; a well-formed HOLD never is.
+
+    The swarm does not call this wrapper. To change which orders are critical, start at `assess`.
     """
     return assess(proposals, portfolio, marks, limits)[1]
 

@@ -38,18 +38,28 @@ def pattern_signal(forecast: PatternForecast | Forecast) -> NDArray[np.float64]:
 
 
 def momentum_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Return a trend signal from the 20-step return and the MACD line, both in units of volatility."""
+    """Return a trend signal from the 20-step return and the MACD line, both in units of volatility.
+
+    The built-in strategy does not call this wrapper. Its formula is in `kernels.step.market.vote_on_prices`.
+    """
     return _price_signal(inputs, Reason.MOMENTUM)
 
 
 def mean_reversion_signal(inputs: AgentInputs) -> NDArray[np.float64]:
     """Return a signal that bets on a reversal.
-    It reacts to an extreme RSI, and to a close more than one standard deviation from its 20-step mean."""
+
+    It reacts to an extreme RSI, and to a close more than one standard deviation from its 20-step mean.
+
+    The built-in strategy does not call this wrapper. Its formula is in `kernels.step.market.vote_on_prices`.
+    """
     return _price_signal(inputs, Reason.MEAN_REVERSION)
 
 
 def breakout_signal(inputs: AgentInputs) -> NDArray[np.float64]:
-    """Return a long signal near or above the high of the previous 20 steps, and a short one near or below the low."""
+    """Return a long signal near or above the high of the previous 20 steps, and a short one near or below the low.
+
+    The built-in strategy does not call this wrapper. Its formula is in `kernels.step.market.vote_on_prices`.
+    """
     return _price_signal(inputs, Reason.BREAKOUT)
 
 
@@ -58,6 +68,8 @@ def volatility_signal(inputs: AgentInputs) -> NDArray[np.float64]:
 
     The signal is 0 if the price has not moved for 20 steps. Periods of low volatility have had higher risk-adjusted
     returns (Moreira & Muir 2017, Volatility-managed portfolios).
+
+    The built-in strategy does not call this wrapper. Its formula is in `kernels.step.market.vote_on_prices`.
     """
     return _price_signal(inputs, Reason.VOLATILITY)
 

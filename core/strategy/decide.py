@@ -140,7 +140,10 @@ def propose(
     order_lots: Sequence[int] = (1,),
     limit_prices: NDArray[np.float64] | None = None,
 ) -> NDArray[Any]:
-    """Return the proposals of `plan_of_agents`: PROPOSAL_DTYPE[n], one row per instrument, in order."""
+    """Return the proposals of `plan_of_agents`: PROPOSAL_DTYPE[n], one row per instrument, in order.
+
+    The swarm does not call this wrapper. To change its orders, edit `plan_of_agents`.
+    """
     terms = (step, marks, combined, sizing, portfolio, limits, last_of_lap, config, order_lots, limit_prices)
     return plan_of_agents(*terms).proposals
 

@@ -9,7 +9,7 @@ first line runs. While nobody listens, all code is restored and the probe retrie
 `overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/probe/entry.py` loads
 `attached` instead. Without a named cycle, `candidates` and `loops` find what could be one, and `chosen` times it.
 `carriers` follows work to other threads and processes. `lifetime` ends the probe's threads and fork handlers.
-`watch` and `waits` gather the evidence for slow cycles, here and in the swarm's processes.
+`watch`, `waits` and `stacks` gather the evidence for slow cycles, here and in the swarm's processes.
 
 Every module imported here would hide a module of the same name in the program's folder, so the package avoids `typing`
 and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.
