@@ -18,10 +18,10 @@ from core.client.source import CycleSource
 from core.model.spans import ROOT
 from core.runtime.plain_text import without_controls
 from core.runtime.session import SessionError
-from tui.actions.polls import BookPoll, ChartPoll
 from tui.experiments import Experiments
 from tui.messages import NotBack, Noted, TraceTaken
 from tui.panel_screen import PanelScreen
+from tui.polls import BookPoll, ChartPoll
 from tui.session import SwarmClient
 from tui.view import ProfileShown, View
 

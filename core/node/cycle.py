@@ -21,10 +21,10 @@ from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Agreement, Decided, Traffic
 from core.node.execution import Fence, OrderFlow
 from core.node.faults import beyond_limits
+from core.node.leadership.trading_parts import TradingParts
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
-from core.node.parts.trading import TradingParts
 from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of

@@ -30,11 +30,11 @@ from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEO
 from core.node.leadership.toggle_changes import NotLeadingError as NotLeadingError
 from core.node.leadership.toggle_changes import ToggleAnswer as ToggleAnswer
 from core.node.leadership.toggle_changes import ToggleChanges
+from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.live_prices import StepMissedError
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import OtherBarsError
 from core.node.optimistic.single_round import SingleRound
-from core.node.parts.trading import TradingParts, needs_lockstep
 from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings

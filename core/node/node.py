@@ -35,6 +35,7 @@ from core.node.gossip import NodeGossip
 from core.node.judge import Judge
 from core.node.leader import LeaderLoop
 from core.node.leadership.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
+from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.leadership.unattended import Slowdown
 from core.node.live_prices import LivePrices
 from core.node.members.backfill import HistoryBackfill
@@ -62,7 +63,6 @@ from core.node.parts.components import (
 )
 from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.router import MessageRouter
-from core.node.parts.trading import TradingParts, needs_lockstep
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
 from core.node.telemetry import NodeReporter, NodeTelemetry

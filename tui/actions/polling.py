@@ -8,10 +8,10 @@ from textual import work
 
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
-from tui.actions.polls import BOOK_INTERVAL_NS as BOOK_INTERVAL_NS
-from tui.actions.polls import STEPS_A_COLUMN_MAX as STEPS_A_COLUMN_MAX
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
+from tui.polls import BOOK_INTERVAL_NS as BOOK_INTERVAL_NS
+from tui.polls import STEPS_A_COLUMN_MAX as STEPS_A_COLUMN_MAX
 from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
 from tui.view import View
 from tui.widgets.cycle.selection import CycleSelection

@@ -6,17 +6,16 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 from core.model.messages import OrderKind
-from core.model.records import Severity
+from core.model.records import Severity, VenueState
 from core.model.rules import RULES_OF_GENERATIONS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.execution import OrderFlow
 from core.node.followers import LogFollower
 from core.node.gateways.appointer import Appointer
 from core.node.gateways.rules_relay import RulesRelay
-from core.node.leader import LeaderLoop
 from core.runtime.endpoints import peer_name
 from core.runtime.process_care import essential
 from core.state.entries import Applied, encode_appointment
@@ -30,6 +29,12 @@ from net.messages import Application, Committed
 CHECK_INTERVAL_S: Final = 0.1
 
 
+class VenueListener(Protocol):
+    """The part of the leader that follows the state of the venue."""
+
+    def venue_changed(self, state: VenueState) -> None: ...
+
+
 class GatewayLinks(LogFollower):
     """Performs the I/O for `Appointer`: exchanges messages with the gateways and commits appointments."""
 
@@ -39,7 +44,7 @@ class GatewayLinks(LogFollower):
         wire: Wire,
         orders: OrderFlow,
         agreement: Agreement,
-        leader: LeaderLoop,
+        leader: VenueListener,
         *,
         sign: Callable[[bytes], bytes],
         on_trading: Callable[[bytes], object],

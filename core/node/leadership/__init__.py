@@ -1,1 +1,1 @@
-"""The policies of a leader: when it resigns, and when it slows a demonstration down."""
+"""The parts of a leader besides its loop: toggle changes, reports, resignation and the slowing of a demonstration."""

@@ -10,7 +10,7 @@ from core.market.live.quiet_period import QUIET
 from core.model.records import Severity, VenueState
 from core.node.agreement import LeadershipLostError, RefusedError
 from core.node.execution import GatewayAwayError
-from core.node.parts.trading import TradingParts
+from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import (
     ReportBatch,
     encode_reports,

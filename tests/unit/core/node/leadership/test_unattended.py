@@ -9,8 +9,8 @@ import pytest
 
 from core.model.records import VenueState
 from core.node.leader import LeaderLoop
+from core.node.leadership.trading_parts import TradingParts
 from core.node.leadership.unattended import CAPTION, Slowdown
-from core.node.parts.trading import TradingParts
 from core.node.prices import Prices
 from core.runtime.session import Session
 from core.runtime.session.attendance import Attendance
