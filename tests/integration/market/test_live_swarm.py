@@ -19,6 +19,7 @@ from core.state.entries import DecisionBatch, decode
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from tests.support.processes.swarm import running_swarm
 from tests.support.venue.exchange_session import running_exchange
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 SYMBOLS = "AAPL,GE,KO"
@@ -46,6 +47,7 @@ def bars_by_node(session: Session, folder: Path) -> list[dict[tuple[int, int], s
 
 @pytest.mark.swarm
 @pytest.mark.virtual
+@ALSO_REAL
 def test_a_live_market_is_traded_on_prices_that_the_nodes_agree_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

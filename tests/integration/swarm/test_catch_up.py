@@ -17,6 +17,7 @@ from core.model.toggles import Consensus
 from core.report.verify import verify
 from core.runtime.session import Session
 from tests.support.processes.swarm import RunningSwarm, running, running_swarm
+from tests.support.virtual.plugin import real_case
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
@@ -72,7 +73,7 @@ async def away(swarm: RunningSwarm, node: int, lose_disk: bool) -> None:
     await until(is_back, 60, f"node {node} goes on from a snapshot ({swarm.events()[-8:]})")
 
 
-@pytest.mark.parametrize("mode", ["raft", "bft"])
+@pytest.mark.parametrize("mode", ["raft", "bft", real_case("bft")])
 def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_path: Path, mode: str) -> None:
     async def run() -> None:
         # It is started again when it is wanted, not by itself.

@@ -14,6 +14,7 @@ from core.state.entries import DecisionBatch, decode
 from net.messages import EntryKind
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
@@ -26,6 +27,7 @@ def texts(swarm: RunningSwarm) -> list[str]:
     return [alert.text for alert in alerts(snapshot, snapshot.taken_ns)]
 
 
+@ALSO_REAL
 def test_every_honest_node_keeps_proof_of_an_equivocation_and_the_monitor_names_the_culprit(tmp_path: Path) -> None:
     culprit, honest = 2, [0, 1, 3]
 

@@ -11,6 +11,7 @@ import pytest
 from core.model.records import Fault
 from core.runtime.session import SessionError
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
@@ -26,6 +27,7 @@ def reachable(swarm: RunningSwarm, node: int) -> bool:
     return next(each.reachable for each in swarm.snapshot().nodes if each.node == node)
 
 
+@ALSO_REAL
 def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
     async def sitting() -> None:
         async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:

@@ -21,6 +21,7 @@ from core.venue.journal import read_events
 from core.venue.process import journal_path
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(400)]
@@ -89,6 +90,7 @@ def test_no_order_leaves_after_fifty_presses(tmp_path: Path, toggles: str) -> No
     check_books(asyncio.run(work()), settled=False)
 
 
+@ALSO_REAL
 def test_by_hand_and_by_the_loss_of_the_venue_and_over_a_restart_of_the_gateway(tmp_path: Path) -> None:
     async def work() -> Session:
         flags = {"kill_after_link_loss_s": 0.3, "restart_delay_ms": 1_500}

@@ -20,6 +20,7 @@ from core.runtime.session import Session, create_session, stop_session
 from core.runtime.settings import load_settings
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import is_paused, process_ids, running
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(240)]
@@ -79,6 +80,7 @@ def records(session: Session) -> bool:
     return state is not None and any(p.name == "recorder" and p.state == "running" for p in state.processes)
 
 
+@ALSO_REAL
 def test_a_stop_waits_for_the_venues_word_on_what_is_on_the_wire(tmp_path: Path) -> None:
     session = create_session(load_settings(**FAR_AWAY), tmp_path / "session")
 
@@ -106,6 +108,7 @@ def test_a_stop_waits_for_the_venues_word_on_what_is_on_the_wire(tmp_path: Path)
     assert recorded == ended, "the recording has the end of every order"
 
 
+@ALSO_REAL
 def test_a_killed_session_has_orders_in_doubt_until_it_is_started_again(tmp_path: Path) -> None:
     session = create_session(load_settings(**FAR_AWAY), tmp_path / "session")
 

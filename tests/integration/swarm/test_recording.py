@@ -21,7 +21,7 @@ from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
+pytestmark = pytest.mark.swarm
 
 
 def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from core.runtime.settings import load_settings
 from core.venue.process import ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
@@ -29,6 +30,7 @@ async def resolve(swarm: RunningSwarm, *arguments: str) -> subprocess.CompletedP
     return await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=60)
 
 
+@ALSO_REAL
 def test_a_lost_order_blocks_its_instrument_until_an_operator_resolves_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

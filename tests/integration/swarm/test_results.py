@@ -13,6 +13,7 @@ from core.report.evidence import read_evidence
 from core.report.profit import equity_curve
 from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
+from tests.support.virtual.plugin import real_case
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
@@ -28,7 +29,7 @@ class Hold(Strategy):
 """
 
 
-@pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+@pytest.mark.parametrize("toggles", ["baseline", "optimised", real_case("optimised")])
 def test_everybody_shows_the_same_equity_drawdown_and_counts(tmp_path: Path, toggles: str) -> None:
     strategy, data = tmp_path / "hold.py", tmp_path / "bump.csv"
     strategy.write_text(HOLD, encoding="utf-8")

@@ -24,6 +24,7 @@ from core.venue.process import journal_path
 from tests.support.market.recordings import Sheet
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(600)]
@@ -155,6 +156,7 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
     assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True, event=event)) == expected
 
 
+@ALSO_REAL
 def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest(tmp_path: Path) -> None:
     settings = written(tmp_path, KINDS, text=VECTORISED)
     unlimited = backtest_orders(settings, 100, has_stops=True)

@@ -14,6 +14,7 @@ from core.report.verify import verify
 from core.runtime.session import Session, SessionError
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(300)]
@@ -31,6 +32,7 @@ class Leaning(Strategy):
 """
 
 
+@ALSO_REAL
 def test_an_operator_turns_the_strategies_of_a_trading_swarm(tmp_path: Path) -> None:
     files = [tmp_path / "long.py", tmp_path / "short.py"]
     for file, share in zip(files, (1.0, -1.0), strict=True):

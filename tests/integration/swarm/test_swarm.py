@@ -18,12 +18,14 @@ from core.runtime.session import Session, running_sessions
 from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
 
 @pytest.mark.virtual
+@ALSO_REAL
 def test_a_monitor_hears_of_orders_and_every_toggle_key_takes_effect(tmp_path: Path) -> None:
     """All eleven keys in a row and back; each following record runs under what was pressed, its decisions whole."""
 
@@ -85,6 +87,7 @@ async def kill_leader(swarm: RunningSwarm) -> None:
 
 
 @pytest.mark.virtual
+@ALSO_REAL
 def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_doubled(tmp_path: Path) -> None:
     """Leaders, the venue, the gateway, on a market whose instruments have ticks and lots of their own.
 

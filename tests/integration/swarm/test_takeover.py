@@ -35,6 +35,7 @@ from tests.support.market.in_turn import EXCHANGE_FLAGS, ROUND_STEPS, STRATEGY, 
 from tests.support.processes.books import check_books
 from tests.support.processes.exchange import exchange_process
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual]
@@ -153,11 +154,13 @@ async def kill_and_check(folder: Path, count: int, **settings: object) -> None:
 
 
 @pytest.mark.timeout(240)
+@ALSO_REAL
 def test_a_standby_takes_over_from_a_gateway_that_is_lost_with_its_disk(tmp_path: Path) -> None:
     asyncio.run(kill_and_check(tmp_path, 1, order_lifetime_s=3))
 
 
 @pytest.mark.prove
+@pytest.mark.real
 @pytest.mark.timeout(240 + 30 * KILLS)
 def test_many_lost_gateways_double_no_order_and_lose_no_fill(tmp_path: Path) -> None:
     asyncio.run(kill_and_check(tmp_path, KILLS))

@@ -1,25 +1,34 @@
-"""The marker `virtual`, which runs a test on a virtual machine, and its options."""
+"""The markers `virtual` and `real`, which choose the machine on which a test runs, and their options."""
 
 from __future__ import annotations
 
 import pytest
 
-VIRTUAL_AND_REAL = pytest.mark.parametrize(
-    (), [pytest.param(id="virtual", marks=pytest.mark.virtual), pytest.param(id="real")]
-)
-"""Runs a test twice: in virtual time, and with real processes."""
+ALSO_REAL = pytest.mark.parametrize((), [pytest.param(id="virtual"), pytest.param(id="real", marks=pytest.mark.real)])
+"""Runs a test that is marked `virtual` a second time, with real processes."""
+
+
+def real_case(value: str):
+    """Return a parameter with which a test that is marked `virtual` uses real processes."""
+    return pytest.param(value, id=f"{value}-real", marks=pytest.mark.real)
 
 
 def pytest_addoption(parser):
     parser.addoption("--seed", type=int, default=0, help="the seed of the tests that run in virtual time")
-    parser.addoption("--real-processes", action="store_true", help="ignore the marker virtual on tests marked swarm")
+    parser.addoption("--real-processes", action="store_true", help="use real processes in every test marked swarm")
+
+
+def _is_virtual(test: pytest.Item) -> bool:
+    markers = {marker.name for marker in test.iter_markers()}
+    if "swarm" in markers and test.config.getoption("--real-processes"):
+        return False
+    return "virtual" in markers and "real" not in markers
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem):
     """Run the test function on a virtual machine. Its fixtures are set up before that, on the real machine."""
-    is_real = pyfuncitem.config.getoption("--real-processes") and pyfuncitem.get_closest_marker("swarm")
-    if is_real or not pyfuncitem.get_closest_marker("virtual"):
+    if not _is_virtual(pyfuncitem):
         return (yield)
     from tests.support.virtual.stand_ins import virtual_machine  # It imports the whole product.
 
