@@ -19,16 +19,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from statistics import median
 from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
 import pytest
 
-from core.analysis.drift import WINDOW_CYCLES
 from core.market.live.live_market import LiveMarket
 from core.market.live.market_file import NAME
+from core.model.records import CycleRecord
 from core.report.node_book import replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
@@ -36,6 +35,7 @@ from core.runtime.session.market import live_market
 from core.state.entries import DecisionBatch, decode
 from core.venue.control_client import control_request
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
+from tests.support.market.drift_alerts import is_true_drift
 from tests.support.processes.exchange import exchange_process
 from tests.support.processes.swarm import running_swarm
 from tests.support.waiting import until
@@ -116,7 +116,7 @@ class Day:
     """The step at which each fault was injected; also `start` and `end`."""
     alerts: list[str]
     counters: dict[str, Any]
-    cycles_ms: list[float]
+    cycles: list[CycleRecord]
     klines: dict[tuple[str, int], list[float]] = field(default_factory=dict)
     """The exchange's bars, by symbol and end in nanoseconds."""
 
@@ -193,9 +193,9 @@ async def trade_through_the_day(folder: Path, patch: pytest.MonkeyPatch) -> Day:
                 texts = [json.loads(line)["text"] for line in alerts.read_text(encoding="utf-8").splitlines() if line]
                 waited_ms = max(cycle.run_queue_ms or 0.0 for cycle in swarm.client.cycles)
                 print(f"the leader waited up to {waited_ms:.0f} ms per cycle for a processor")
-                cycles_ms = [cycle.wall_ms for cycle in swarm.client.cycles]
+                cycles = list(swarm.client.cycles)
                 await swarm.rest()
-        day = Day(swarm.session, market, steps, texts, await control(), cycles_ms)
+        day = Day(swarm.session, market, steps, texts, await control(), cycles)
         await control(f"resume {DELISTED}")  # its history can be requested again
         await fetch_klines(day, address)
         assert set(proxied) == {address}, "only the exchange is reached through the proxy"
@@ -254,15 +254,8 @@ def order_findings(day: Day) -> list[str]:
     return found + [f"{each[0]} was filled at steps {fills(*each)}" for each in stopped if fills(*each)]
 
 
-def is_true_drift(alert: str, cycles_ms: list[float]) -> bool:
-    """A shared machine's speed varies by half, so an alert of drift is correct if the cycles had its two medians."""
-    found = re.search(r"drift: .* ([\d.]+) → ([\d.]+) ms", alert)
-    medians = {f"{median(cycles_ms[at : at + WINDOW_CYCLES]):.2f}" for at in range(len(cycles_ms))}
-    return found is not None and set(found.groups()) <= medians
-
-
 def alert_findings(day: Day) -> list[str]:
-    found, others = [], [text for text in day.alerts if not is_true_drift(text, day.cycles_ms)]
+    found, others = [], [text for text in day.alerts if not is_true_drift(text, day.cycles)]
     for situation in SITUATIONS:
         about = [text for text in others if re.search(situation.subject, text)]
         others = [text for text in others if text not in about]

@@ -21,6 +21,7 @@ from core.model.records import CycleRecord, Severity
 from core.model.spans import INDEX
 from core.model.toggles import OPTIMISED
 from core.runtime.session import SessionError
+from tests.support.market.drift_alerts import is_true_drift
 from tests.support.recorded.noise import recorded_ms
 from tests.support.sessions.running import session_that_runs
 from tests.support.tui.fixtures import FakeSession
@@ -58,6 +59,19 @@ def test_a_lasting_shift_is_a_drift_after_two_windows():
     assert last.shift.low < 1.25 < last.shift.high
     assert last.moved[0][0] == "quic_consensus"
     assert "cycle time +2" in last.text
+
+
+def test_the_text_gives_the_median_of_the_reference_and_then_that_of_the_latest_window():
+    wall = noise(FIRST + 2 * WINDOW_CYCLES)
+    wall[FIRST:] *= 1.25
+    cycles = cycles_of(wall)
+    alert = f"drift: {DriftTracker().update(cycles).text}"
+    assert is_true_drift(alert, cycles)
+    reference = f"{np.median(wall[WARM_UP_CYCLES:FIRST]):.2f}"
+    latest = f"{np.median(wall[-WINDOW_CYCLES:]):.2f}"
+    assert f"{reference} → {latest} ms" in alert
+    assert not is_true_drift(alert.replace(f"{reference} → {latest}", f"{latest} → {reference}"), cycles)
+    assert not is_true_drift(alert, cycles[:-1])
 
 
 def test_getting_faster_is_a_drift_too():
