@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -16,9 +17,12 @@ from core.runtime.endpoints import monitor_transport_settings
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import running_swarm
+from tests.support.tui.pilot import screen_text
 from tests.support.tui.terminal import Terminal
+from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
-from tui.app import TICK_S
+from tui.app import FRAME_S, MonitorApp
+from tui.cli.running import new_app
 
 HERE = {"PYTHONPATH": str(REPOSITORY)}
 SHOWN_WITHIN_S = 2.0
@@ -27,9 +31,42 @@ SHOWN_WITHIN_S = 2.0
 def test_the_limits_add_up_to_less_than_two_seconds() -> None:
     """A link is closed by the first sweep past `dead_after_s`; a node that is linked and mute is stale after more."""
     settings = monitor_transport_settings(PUSH_INTERVAL_S)
-    assert settings.dead_after_s + settings.heartbeat_s / 2 + TICK_S < SHOWN_WITHIN_S
-    assert STALE_AFTER_S + TICK_S < SHOWN_WITHIN_S
+    assert settings.dead_after_s + settings.heartbeat_s / 2 + FRAME_S < SHOWN_WITHIN_S
+    assert STALE_AFTER_S + FRAME_S < SHOWN_WITHIN_S
     assert settings.unanswered_dial_s + settings.redial_max_s < SHOWN_WITHIN_S, "and so it comes back"
+
+
+@pytest.mark.swarm
+@pytest.mark.virtual
+def test_an_unreachable_node_and_its_return_are_shown_within_two_seconds(tmp_path: Path) -> None:
+    """Each node is frozen in turn, so one is the leader, and the freezes fall at different phases of the timers."""
+
+    async def freeze_and_resume(swarm: VirtualSwarm, app: MonitorApp, node: int) -> None:
+        alert = f"node {node} is unreachable"
+        pid = swarm.pid(f"node-{node}")
+        assert alert not in screen_text(app)
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            gone_s = await until(lambda: alert in screen_text(app), 10, lambda: screen_text(app))
+            await swarm.cycles(10)
+            assert alert in screen_text(app)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        back_s = await until(lambda: alert not in screen_text(app), 10, lambda: screen_text(app))
+        print(f"node {node} was shown as unreachable after {gone_s:.2f} s, and as back after {back_s:.2f} s")
+        assert gone_s <= SHOWN_WITHIN_S
+        assert back_s <= SHOWN_WITHIN_S
+
+    async def watch() -> None:
+        async with virtual_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
+            app = new_app(swarm.client, clock_ns=time.time_ns)
+            async with app.run_test(size=(120, 40)):
+                await until(lambda: "cycles/s" in screen_text(app), what="the monitor draws")
+                for node in range(4):
+                    await swarm.cycles(5 + node)
+                    await freeze_and_resume(swarm, app, node)
+
+    asyncio.run(watch())
 
 
 @pytest.mark.swarm
