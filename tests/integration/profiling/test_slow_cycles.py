@@ -1,4 +1,4 @@
-"""Stalls of every cause in real programs. Other tests may add waits for a processor, so those are left aside."""
+"""Stalls of every cause in real programs. `tests.support.causes.outcome` judges each one."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ import pytest
 
 from core.recorder.recording import SessionRecording
 from tests.support.causes.hidden_proc import hiding
-from tests.support.causes.planting import KINDS, STYLES, misjudged, plant_in_program
+from tests.support.causes.outcome import misjudged
+from tests.support.causes.planting import KINDS, STYLES, plant_in_program
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.command import CYCLE, TRADETUI, write_bot
 from tests.support.profiling.probed import environment
@@ -23,7 +24,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reas
 def test_planted_stalls_get_their_cause_and_place(style, tmp_path):
     kinds = [*KINDS, *["task"] * (style == "asyncio")]
     found = plant_in_program(tmp_path, style, [(kind, 0.15) for kind in kinds * 3])
-    assert misjudged(found) == {}
+    assert len(found) == 3 * len(kinds)
+    assert misjudged(found) == []
     slow = json.loads((tmp_path / "result.json").read_text(encoding="utf-8"))["slow_cycles"]
     assert [each["ms"] for each in slow] == sorted((each["ms"] for each in slow), reverse=True)
     assert all(sum(each["parts_ms"].values()) == pytest.approx(each["ms"]) for each in slow)

@@ -39,15 +39,14 @@ async def intruder(seconds):
 
 
 async def step(kind, seconds, streams):
-    began_ns = time.time_ns()
     if kind == "task":
         asyncio.create_task(intruder(seconds))  # noqa: RUF006
     elif kind == "receive":
-        await asyncio.gather(asyncio.wait_for(fetch(seconds, *streams), 60), pause(0.001))
-        stalls.log("network", "fetch", seconds, began_ns)
+        with stalls.logged("network", "fetch", seconds):
+            await asyncio.gather(asyncio.wait_for(fetch(seconds, *streams), 60), pause(0.001))
     elif kind == "sleep":
-        await pause(seconds)
-        stalls.log("lock_or_sleep", "pause", seconds, began_ns)
+        with stalls.logged("lock_or_sleep", "pause", seconds):
+            await pause(seconds)
     work((kind, seconds) if kind not in (None, "task", "receive", "sleep") else None)
     with span("wait"):
         await asyncio.sleep(0.002)

@@ -14,88 +14,49 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections import Counter, defaultdict
+import time
+from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
-from core.model.records import Fault
-from core.model.traced_cycles import CycleCause, TracedCycle
+from core.model.records import Fault, SwarmSnapshot
+from core.model.traced_cycles import CycleCause
 from core.recorder.recording import SessionRecording
+from tests.support.causes.outcome import Outcome
 from tests.support.causes.stalls import Stalls
-from tests.support.processes.swarm import running_swarm
+from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 
 HERE = Path(__file__).parent
 KINDS = tuple(Stalls.KINDS)
-UNSAMPLED = ("compute_in_c", "hog_in_c")
-"""These keep the interpreter lock throughout, so their place is not promised; `main` counts how often it is found."""
-STARTS_MAX = 10
-"""The plans assume that node 0 leads, but another node sometimes wins the first election."""
+PLANTINGS_MAX = 3
+"""How often a stall is planted while the load makes usual cycles vary too much for it to count as slow."""
+CYCLES_BETWEEN = 10
+NODES = range(4)
 STYLES = ("plain", "busy", "threaded", "asyncio")
-PLACES = ("node-0", "node-2", "gateway", "venue", "strategy")
+PLACES = ("leader", "follower", "gateway", "venue", "strategy")
 
 
-class Outcome(NamedTuple):
-    planted: dict
-    traced: TracedCycle | None
-
-    def __str__(self) -> str:
-        if self.traced is None:
-            return "missed"
-        parts = ", ".join(f"{cause} {ms:.0f}" for cause, ms in self.traced.verdict.excess_ms.items() if ms > 1)
-        return f"{self.traced.verdict.process} at {self.traced.verdict.where or '?'} ({parts})"
-
-    @property
-    def found(self) -> str:
-        return "missed" if self.traced is None else self.traced.verdict.cause.value
-
-    @property
-    def is_right(self) -> bool:
-        return self.found == self.planted["cause"] and self.traced.verdict.process == self.planted["process"]
-
-    @property
-    def function(self) -> str:
-        """The function that the explanation names, without its class."""
-        return self.traced.verdict.where.rpartition(":")[0].replace(":", ".").rpartition(".")[2]
-
-    @property
-    def is_right_despite_load(self) -> bool:
-        """Whether the explanation is right, or would be without the wait for a processor that other tests cause."""
-        if self.found != CycleCause.CPU_QUEUE or self.planted["cause"] == CycleCause.CPU_QUEUE:
-            return self.is_right and self.planted["function"] in (None, *UNSAMPLED, self.function)
-        others = [each for each in self.traced.path if each.cause is not CycleCause.CPU_QUEUE]
-        times_ns = Counter()
-        for each in others:
-            times_ns[each.cause, each.process] += each.end_ns - each.start_ns
-        return times_ns.most_common(1)[0][0] == (self.planted["cause"], self.planted["process"])
+def planted_in(folder: Path) -> list[dict]:
+    """Return the stalls that have ended, as `Stalls.logged` wrote them."""
+    lines = (folder / "planted.jsonl").read_text(encoding="utf-8").split("\n")
+    return [json.loads(line) for line in lines[:-1]]
 
 
-def misjudged(found: list[Outcome]) -> dict[tuple[str, str], list[str]]:
-    """Return the explanations of each kind of stall that was not explained rightly in most of its cycles."""
-    by_kind = defaultdict(list)
-    for each in found:
-        by_kind[each.planted["cause"], each.planted["function"]].append(each)
-    return {
-        kind: list(map(str, alike))
-        for kind, alike in by_kind.items()
-        if 2 * sum(each.is_right_despite_load for each in alike) <= len(alike)
-    }
-
-
-def outcomes(folder: Path, traced: tuple[TracedCycle, ...]) -> list[Outcome]:
-    slow = [each for each in traced if each.verdict is not None]
-    rows = map(json.loads, (folder / "planted.jsonl").read_text(encoding="utf-8").splitlines())
-    return [
-        Outcome(row, next((each for each in slow if 0 <= row["at_ns"] - each.started_ns <= each.ms * 1e6), None))
-        for row in rows
-    ]
+def outcome_of(planted: dict, snapshot: SwarmSnapshot) -> Outcome:
+    middle_ns = (planted["start_ns"] + planted["end_ns"]) // 2
+    slow = [each for each in snapshot.traced if each.verdict is not None]
+    traced = next((each for each in slow if 0 <= middle_ns - each.started_ns <= each.ms * 1e6), None)
+    cycles = [each for each in snapshot.cycles if each.started_ns <= middle_ns]
+    return Outcome(planted, traced, [each.wall_ms for each in cycles if each.leader == cycles[-1].leader])
 
 
 def prepare(folder: Path, plan: object) -> None:
     """Copy the planting code into `folder`, where it counts as the user's, and write the plan."""
     for name in ("stalls.py", "bot.py", "swarm_hook.py"):
         shutil.copy(HERE / name, folder)
+    (folder / "planted.jsonl").touch()
     (folder / "plan.json").write_text(json.dumps(plan), encoding="utf-8")
 
 
@@ -107,42 +68,114 @@ def plant_in_program(folder: Path, style: str, stalls: list[tuple[str, float]]) 
     subprocess.run(command, cwd=folder, check=True, timeout=600, env=os.environ | {"TRADETUI_HOME": str(folder)})
     recording = SessionRecording(folder / "session" / "recording.duckdb", read_only=True)
     try:
-        return outcomes(folder, recording.snapshot(2**62, 10, 1, 1).traced)
+        snapshot = recording.snapshot(2**62, 10_000, 1, 1)
+        return [outcome_of(each, snapshot) for each in planted_in(folder)]
     finally:
         recording.close()
 
 
-async def plant_in_swarm(folder: Path, plans: dict, *, cut_off: int | None = None, **flags: object) -> list[Outcome]:
-    """Run a swarm with the stalls that `plans` gives by process. With a node `cut_off`, the quorum needs the rest."""
-    prepare(folder, plans)
+class Stall(NamedTuple):
+    place: str
+    """One of `PLACES`."""
+    kind: str
+    seconds: float
+
+
+class SwarmPlanting:
+    """Requests stalls from whichever processes have the wanted roles at the time."""
+
+    def __init__(self, swarm: RunningSwarm, folder: Path, silent_node: int | None) -> None:
+        self._swarm = swarm
+        self._folder = folder
+        self._silent_node = silent_node
+
+    async def plant(self, stalls: list[Stall]) -> dict:
+        """Begin each stall as soon as the previous one has begun, and return the log's row for the last one.
+
+        An election abandons the running cycle, which leaves nothing to explain, so the stalls are then planted again.
+        """
+        while True:
+            term = self._term()
+            count = len(planted_in(self._folder))
+            processes = [self._process_at(each.place) for each in stalls]
+            for process, stall in zip(processes, stalls, strict=True):
+                await self._begin(process, stall, term)
+            await self._until_logged(count + len(stalls), term)
+            ended_ns = time.time_ns()
+            await self._until_cycles_since(ended_ns)
+            if self._term() == term:
+                (row,) = [each for each in planted_in(self._folder)[count:] if each["process"] == processes[-1]]
+                return row
+            print(f"an election interrupted {stalls}")
+
+    def _term(self) -> tuple[int, int]:
+        """Return the latest cycle's leader and term."""
+        latest = self._swarm.client.cycles[-1]
+        return latest.leader, latest.term
+
+    def _process_at(self, place: str) -> str:
+        leader, _ = self._term()
+        if place == "follower":
+            return f"node-{max(set(NODES) - {leader, self._silent_node})}"
+        if place in ("leader", "strategy"):
+            return f"node-{leader}"
+        return place
+
+    async def _begin(self, process: str, stall: Stall, term: tuple[int, int]) -> None:
+        draft = self._folder / "request"
+        draft.write_text(json.dumps([stall.kind, stall.seconds]), encoding="utf-8")
+        request = draft.rename(self._folder / f"{process}.{stall.place}")
+        await until(lambda: not request.exists() or self._term() != term, 300, f"the start of {stall}")
+        request.unlink(missing_ok=True)
+
+    async def _until_logged(self, count: int, term: tuple[int, int]) -> None:
+        await until(lambda: len(planted_in(self._folder)) >= count or self._term() != term, what="the end of a stall")
+
+    async def _until_cycles_since(self, since_ns: int) -> None:
+        await until(lambda: self._swarm.client.cycles[-CYCLES_BETWEEN].started_ns > since_ns, what="usual cycles")
+
+
+async def plant_in_swarm(
+    folder: Path, plan: list[list[Stall]], *, silences_a_node: bool = False, **flags: object
+) -> list[Outcome]:
+    """Run a swarm, plant each group of overlapping stalls, and return the outcome of each group's last stall.
+
+    With a silent node, the quorum needs all the others.
+    """
+    processes = {stall.place for group in plan for stall in group}
+    if processes - {"gateway", "venue"}:
+        processes |= {f"node-{node}" for node in NODES}
+    prepare(folder, sorted(processes))
     (folder / "sitecustomize.py").write_text(f"import swarm_hook\nswarm_hook.install({str(folder)!r})\n", "utf-8")
     path = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
-    log, count = folder / "planted.jsonl", sum(map(len, plans.values()))
-    for _ in range(STARTS_MAX):
-        shutil.rmtree(folder / "session", ignore_errors=True)
-        with mock.patch.dict(os.environ, PYTHONPATH=path):
-            async with running_swarm(folder, election_timeout_ms=5_000, **flags) as swarm:
-                if swarm.client.cycles[-1].leader != 0:
-                    continue
-                tracer = swarm.client.trace_slow_cycles()
-                if cut_off is not None:
-                    await swarm.client.set_fault(cut_off, Fault.SILENT)
-                await swarm.cycles(30)
-                (folder / "go").touch()
-                await until(lambda: log.exists() and log.read_bytes().count(b"\n") == count, 300, "all stalls")
-                await swarm.cycles(3)
-                await tracer.catch_up()
-                return outcomes(folder, swarm.snapshot().traced)
-    raise AssertionError("node 0 never won the first election")
+    with mock.patch.dict(os.environ, PYTHONPATH=path):
+        async with running_swarm(folder, **flags) as swarm:
+            tracer = swarm.client.trace_slow_cycles()
+            silent_node = None
+            if silences_a_node:
+                silent_node = (swarm.client.cycles[-1].leader - 1) % len(NODES)
+                await swarm.client.set_fault(silent_node, Fault.SILENT)
+            await swarm.cycles(30)
+            planting = SwarmPlanting(swarm, folder, silent_node)
+            found = []
+            for group in plan:
+                for _ in range(PLANTINGS_MAX):
+                    planted = await planting.plant(group)
+                    await tracer.catch_up()
+                    outcome = outcome_of(planted, swarm.snapshot())
+                    if not outcome.is_lost_in_scatter:
+                        break
+                found.append(outcome)
+            return found
 
 
 def plant_in_place(folder: Path, place: str, stalls: list[tuple[str, float]]) -> list[Outcome]:
     if place in STYLES:
         return plant_in_program(folder, place, stalls)
-    flags = {"toggles": "optimised,-c", "cut_off": 3 if place == "node-2" else None}
+    flags = {"toggles": "optimised,-c", "silences_a_node": place == "follower"}
     if place == "strategy":
         flags["strategy"] = str(shutil.copy(HERE / "stalling_strategy.py", folder))
-    return asyncio.run(plant_in_swarm(folder, {place: stalls}, **flags))
+    return asyncio.run(plant_in_swarm(folder, [[Stall(place, *each)] for each in stalls], **flags))
 
 
 def main(seed: str = "1", *places: str) -> None:

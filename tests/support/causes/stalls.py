@@ -12,13 +12,26 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import contextmanager
 
 RIVALS = 3
 
 
-def spin(seconds):
-    end = time.thread_time() + seconds
-    while time.thread_time() < end:
+def queued_ns():
+    """Return how long the calling thread has waited for a processor so far, according to the kernel."""
+    with open("/proc/thread-self/schedstat", "rb", buffering=0) as file:
+        return int(file.read(100).split()[1])
+
+
+def stolen_ns():
+    """Return how long a hypervisor has withheld this machine's processors so far."""
+    with open("/proc/stat", "rb", buffering=0) as file:
+        return int(file.read(200).split()[8]) * 10**9 // os.sysconf("SC_CLK_TCK")
+
+
+def spin(seconds, clock):
+    end = clock() + seconds
+    while clock() < end:
         pass
 
 
@@ -54,8 +67,13 @@ class Stalls:
     }
     """For each method, the cause and the function that an explanation should name."""
 
+    clock = time.thread_time
+    """Measures the length of the stalls that compute."""
+
     def __init__(self, folder, process):
-        self.folder, self.process = folder, process
+        self.folder = folder
+        self.process = process
+        self.rivals_queued_ns = 0
         self.heap = [[] for _ in range(300_000)]
         self.helpers = [self._helper() for _ in range(RIVALS)]
         began = time.thread_time()
@@ -69,37 +87,60 @@ class Stalls:
         ours.recv(1)
         return ours
 
-    def log(self, cause, function, seconds, began_ns):
-        row = {"cause": cause, "function": function, "process": self.process, "ms": seconds * 1e3}
+    @contextmanager
+    def logged(self, cause, function, seconds):
+        """Log the block as a stall, with its interval and the time that the machine's load took from it."""
+        start_ns = time.time_ns()
+        queued_before_ns = queued_ns()
+        rivals_before_ns = self.rivals_queued_ns
+        stolen_before_ns = stolen_ns()
+        yield
+        row = {
+            "cause": cause,
+            "function": function,
+            "process": self.process,
+            "ms": seconds * 1e3,
+            "stolen_ms": (stolen_ns() - stolen_before_ns) / 1e6,
+            "rival_queued_ms": (self.rivals_queued_ns - rivals_before_ns) / 1e6,
+            "queued_ms": (queued_ns() - queued_before_ns) / 1e6,
+            "start_ns": start_ns,
+            "end_ns": time.time_ns(),
+        }
         with open(os.path.join(self.folder, "planted.jsonl"), "a", encoding="utf-8") as file:
-            print(json.dumps(row | {"at_ns": (began_ns + time.time_ns()) // 2}), file=file)
+            print(json.dumps(row), file=file)
 
     def plant(self, kind, seconds):
-        began_ns = time.time_ns()
-        getattr(self, kind)(seconds)
-        self.log(*self.KINDS[kind], seconds, began_ns)
+        with self.logged(*self.KINDS[kind], seconds):
+            getattr(self, kind)(seconds)
 
     def plant_task(self, seconds):
         """Block the event loop; schedule this as a callback or a task of its own."""
-        began_ns = time.time_ns()
-        blocker(seconds)
-        self.log("event_loop", "blocker", seconds, began_ns)
+        with self.logged("event_loop", "blocker", seconds):
+            blocker(seconds)
 
     def compute(self, seconds):
-        spin(seconds)
+        spin(seconds, self.clock)
 
     def compute_in_c(self, seconds):
         sum(range(int(seconds * self.sums_per_s)))
 
     def collect(self, seconds):
-        end = time.thread_time() + seconds
+        end = self.clock() + seconds
         gc.unfreeze()
-        while time.thread_time() < end:
+        while self.clock() < end:
             gc.collect()
 
     def yield_to_thread(self, seconds, work=hog):
-        thread = threading.Thread(target=work, args=(seconds,), name="rival")
+        has_started = threading.Event()
+
+        def rival():
+            has_started.wait()  # While the caller is in `start`, it waits for this thread and not for the lock.
+            work(seconds)
+            self.rivals_queued_ns += queued_ns()
+
+        thread = threading.Thread(target=rival, name="rival")
         thread.start()
+        has_started.set()
         while thread.is_alive():
             os.stat(self.folder)  # Each system call gives the interpreter lock away.
 

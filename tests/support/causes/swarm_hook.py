@@ -1,32 +1,50 @@
 """Plants stalls in a swarm's process. `planting.py` has `sitecustomize` call `install` in the supervisor.
 
-The process named in `plan.json` follows its stalls, one every few cycles, once the file `go` exists.
+`plan.json` lists the processes that may stall. A file `PROCESS.PLACE` requests one stall, and is removed as it begins.
 """
 
 import asyncio
+import gc
 import json
 import os
+import time
 
 from stalls import Stalls
 
-STEPS_BETWEEN = 10
 IN_STRATEGY = []
-"""On the leader, the planter that `stalling_strategy.py` calls."""
+"""On a node, the planter that `stalling_strategy.py` calls."""
+
+
+class MemberStalls(Stalls):
+    """Stalls that end on time even on a busy machine, because a longer one would cause an election."""
+
+    clock = time.perf_counter
+
+    def collect(self, seconds):
+        """Collect new objects. One collection of everything that a node has frozen would take too long."""
+        end = self.clock() + seconds
+        self.new_objects = [[] for _ in range(50_000)]
+        while self.clock() < end:
+            gc.collect()
 
 
 class Planter:
-    def __init__(self, folder, process, stalls):
-        self.go, self.plan, self.stalls = os.path.join(folder, "go"), stalls, Stalls(folder, process)
-        self.due_step = 0
+    def __init__(self, folder, process):
+        self.prefix = os.path.join(folder, process)
+        self.stalls = MemberStalls(folder, process)
 
-    def at(self, step):
-        if self.plan and step >= self.due_step and os.path.exists(self.go):
-            self.due_step = step + STEPS_BETWEEN
-            kind, seconds = self.plan.pop(0)
-            if kind == "task":
-                asyncio.get_running_loop().call_soon(self.stalls.plant_task, seconds)
-            else:
-                self.stalls.plant(kind, seconds)
+    def stall_if_requested(self, place):
+        request = f"{self.prefix}.{place}"
+        try:
+            with open(request, encoding="utf-8") as file:
+                kind, seconds = json.load(file)
+            os.remove(request)
+        except FileNotFoundError:
+            return
+        if kind == "task":
+            asyncio.get_running_loop().call_soon(self.stalls.plant_task, seconds)
+        else:
+            self.stalls.plant(kind, seconds)
 
 
 def before(owner, name, act):
@@ -42,26 +60,20 @@ def before(owner, name, act):
 def install(folder):
     import core.launch.process
     from core.gateway.order_desk import OrderDesk
-    from core.node.node import Node
     from core.strategy.trader import Trader
     from core.venue.order_times import OrderTimes
 
     with open(os.path.join(folder, "plan.json"), encoding="utf-8") as file:
-        plans = json.load(file)
+        processes = json.load(file)
 
     def hook(process, *_):
-        if process == "node-0" and "strategy" in plans:
-            IN_STRATEGY.append(Planter(folder, process, plans["strategy"]))
-        if process not in plans:
+        if process not in processes:
             return
-        planter, orders = Planter(folder, process, plans[process]), iter(range(10**9))
-        if process == "node-0":
-            before(Trader, "match_patterns", lambda trader, *_: planter.at(trader.step))
-        elif process == "gateway":
-            before(OrderDesk, "execute", lambda desk, sender, values, step: planter.at(step))
-        elif process == "venue":
-            before(OrderTimes, "order", lambda *_: planter.at(next(orders) // 8))
-        else:
-            before(Node, "_opinions_on", lambda node, step, *_: planter.at(step))
+        planter = Planter(folder, process)
+        IN_STRATEGY.append(planter)
+        before(Trader, "match_patterns", lambda *_: planter.stall_if_requested("leader"))
+        before(Trader, "judge", lambda *_: planter.stall_if_requested("follower"))
+        before(OrderDesk, "execute", lambda *_: planter.stall_if_requested("gateway"))
+        before(OrderTimes, "order", lambda *_: planter.stall_if_requested("venue"))
 
     before(core.launch.process, "_run", hook)
