@@ -19,6 +19,7 @@ SIDE_BY_SIDE := -n 2 --dist loadgroup
 # These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
 COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state tests/unit/kernels \
 	tests/fuzz tests/unit/core/backtest tests/unit/core/strategy/test_trader_replay.py tests/unit/net/consensus/simplex
+VIRTUAL := (virtual and not real)
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
 .PHONY: run test check check-pythons check-slow check-lint check-waiting check-computing lint kernels compare baseline \
@@ -29,7 +30,7 @@ run: $(READY)
 
 # What is quick and needs no swarm, on every core.
 test: $(TESTS_READY)
-	$(BIN)/pytest -q -n logical -m "not (slow or swarm or prove)"
+	$(BIN)/pytest -q -n logical -m "not (slow or swarm or virtual or prove)"
 
 # All that CI runs on one Python.
 check: test
@@ -37,7 +38,7 @@ check: test
 
 # The wheel's monitors in a terminal, on every supported Python. A Python that is not in PATH is a failure.
 check-pythons: $(TESTS_READY)
-	$(BIN)/pytest -q --durations=5 --fail-on-skip tests/integration/install/test_every_python.py
+	$(BIN)/pytest -q --durations=5 $(SIDE_BY_SIDE) --fail-on-skip tests/integration/install/test_every_python.py
 
 # Lint, and the tests that `test` and `check-pythons` leave out.
 check-slow: $(TESTS_READY)
@@ -48,7 +49,8 @@ check-lint:
 	MAKEFLAGS= $(BIN)/python .ci/when-idle $(MAKE) lint
 
 check-waiting: kernels
-	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not (prove or pythons)"
+	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not ($(VIRTUAL) or prove or pythons)"
+	$(BIN)/pytest -q --durations=10 -n logical --dist worksteal -m "$(VIRTUAL) and not prove"
 	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "slow and not (swarm or prove)" \
 		$(addprefix --ignore=,$(COMPUTING))
 
@@ -110,7 +112,7 @@ $(PROVE_TARGETS): $(TESTS_READY) kernels
 
 # The soak tests run alone, because some count every step that a swarm misses.
 prove-swarms:
-	$(PROVE) $(SIDE_BY_SIDE) -m "swarm and not prove" $(THE_REST); status=$$?; \
+	$(PROVE) $(SIDE_BY_SIDE) --real-processes -m "swarm and not prove" $(THE_REST); status=$$?; \
 		$(PROVE) -m "swarm and prove" $(THE_REST) && exit $$status
 
 prove-hosts:
