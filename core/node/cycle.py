@@ -529,3 +529,14 @@ class Cycle(CycleRunner):
             overlimit=overlimit,
             record_activity=lambda interval: None,
         )
+        self._settlement: Settlement | None = None
+
+    async def run(self, step: int, toggles: Toggles) -> CycleRecord:
+        if self._settlement is None:
+            return await super().run(step, toggles)
+        return await super().run_in_lockstep(step, toggles, self._settlement)
+
+    async def run_in_lockstep(self, step: int, toggles: Toggles, settlement: Settlement) -> CycleRecord:
+        """Run the cycle through `run`, because subclasses written for earlier releases override only that method."""
+        self._settlement = settlement
+        return await self.run(step, toggles)
