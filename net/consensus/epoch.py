@@ -118,14 +118,14 @@ class SwitchOrder:
     signature: bytes
 
 
-def _said_of_switch(context: bytes, mode: Mode) -> bytes:
+def _switch_bytes_to_sign(context: bytes, mode: Mode) -> bytes:
     return _SWITCH_LABEL + context + bytes([mode])
 
 
 def sign_switch(epoch: Epoch, mode: Mode, author: int, sign: Callable[[bytes], bytes]) -> SwitchOrder:
     """Return a signed order to end `epoch` and switch to `mode`; raise `SwitchError` if that switch is invalid."""
     _check_mode(epoch.mode, mode, len(epoch.membership.voters))
-    return SwitchOrder(mode, author, sign(_said_of_switch(epoch.context, mode)))
+    return SwitchOrder(mode, author, sign(_switch_bytes_to_sign(epoch.context, mode)))
 
 
 def encode_switch(order: SwitchOrder, leader_hint: int | None) -> bytes:
@@ -156,7 +156,7 @@ def check_switch(order: SwitchOrder, context: bytes, mode: Mode, voters: int, au
     """
     _check_mode(mode, order.mode, voters)
     key = authorities.get(order.author)
-    said = _said_of_switch(context, order.mode)
+    said = _switch_bytes_to_sign(context, order.mode)
     if key is None or not Verifier({order.author: key}).verifies(order.author, said, order.signature):
         raise SwitchError(f"the switch to {order.mode.name} is not signed by operator {order.author} for this epoch")
 

@@ -325,7 +325,7 @@ def switch_without_looking_at_the_signature(patch: pytest.MonkeyPatch) -> None:
 
 def switch_whenever_it_was_signed(patch: pytest.MonkeyPatch) -> None:
     """An order to switch covers no epoch: it counts once more in a later one."""
-    patch.setattr(epoch, "_said_of_switch", lambda context, mode: bytes([mode]))
+    patch.setattr(epoch, "_switch_bytes_to_sign", lambda context, mode: bytes([mode]))
 
 
 def fast_ignore_reports(patch: pytest.MonkeyPatch) -> None:
