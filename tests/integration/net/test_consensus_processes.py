@@ -130,10 +130,12 @@ class Trading:
             leader = -1
             try:
                 leader = await self._cluster.leader()
-                run = await self._cluster.ask(
+                await self._cluster.ask(
                     leader, do="load", first_id=first_id, in_flight=8, batch=16, warm_up_s=0.0, seconds=0.1
                 )
-                self.decided += run["decided"]
+                # A burst's own count omits what is decided after its end, which on a busy machine is nearly everything.
+                status = await self._cluster.ask(leader, do="status")
+                self.decided = max(self.decided, status["decided"])
             except ClusterError as error:
                 # The node that was chosen to be killed may have come to lead, or was about to answer.
                 if "has exited" not in str(error):
@@ -142,7 +144,8 @@ class Trading:
 
     async def decide(self, count: int) -> None:
         """Wait for `count` more decisions."""
-        wanted = self.decided + count
+        statuses = await self._cluster.statuses()
+        wanted = max(status["decided"] for status in statuses.values()) + count
         await until(lambda: self.decided >= wanted or self._task.done(), 1_800, f"{count} more decisions")
         assert not self._task.done(), self._task
 
