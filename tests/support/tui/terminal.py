@@ -14,8 +14,10 @@ import termios
 import time
 import warnings
 from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
 
 import pyte
+from pyte.screens import wcwidth
 
 SYNC_QUERY, SYNC_ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
 RECENT_BYTES = 1 << 18
@@ -31,6 +33,18 @@ class _Screen(pyte.Screen):
     def report_device_attributes(self, mode: int = 0, **kwargs: object) -> None:
         if not kwargs.get("private"):
             super().report_device_attributes(mode)
+
+
+@lru_cache(maxsize=1_000)
+def _line_of(cells: tuple[str, ...]) -> str:
+    """Join the cells of a row, without those that a wide character covers."""
+    shown = []
+    remaining = iter(cells)
+    for cell in remaining:
+        shown.append(cell)
+        if cell and wcwidth(cell[0]) == 2:
+            next(remaining, None)
+    return "".join(shown)
 
 
 class Terminal:
@@ -102,7 +116,10 @@ class Terminal:
         fcntl.ioctl(self._fd, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
 
     def text(self) -> str:
-        return "\n".join(self.screen.display)
+        """Return the screen's characters. pyte's own `display` takes several times as long, and tests poll this."""
+        columns = range(self.screen.columns)
+        rows = (self.screen.buffer[y] for y in range(self.screen.lines))
+        return "\n".join(_line_of(tuple([row[x].data for x in columns])) for row in rows)
 
     def colours(self) -> set[str]:
         """Foreground colours on the screen now, as pyte names them."""
