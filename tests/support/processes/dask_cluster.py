@@ -10,6 +10,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+WITHOUT_DIAGNOSTICS = {
+    "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
+    "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "1s",
+    "DASK_DISTRIBUTED__ADMIN__SYSTEM_MONITOR__INTERVAL": "10s",
+}
+"""Dask's profiler and monitors feed its dashboard, and use CPU time even while a cluster waits."""
+
 
 def free_port() -> int:
     with socket.socket() as probe:
@@ -26,14 +33,14 @@ def dask_cluster(
     address = f"tcp://127.0.0.1:{port}"
     common = {"cwd": folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     dask = [sys.executable, "-m", "distributed.cli.dask_scheduler", "--host", "127.0.0.1", "--port", str(port)]
-    scheduler = subprocess.Popen([*dask, "--no-dashboard"], **common)  # type: ignore[call-overload]
+    scheduler = subprocess.Popen([*dask, "--no-dashboard"], env=os.environ | WITHOUT_DIAGNOSTICS, **common)  # type: ignore[call-overload]
     main = f"import distributed.cli.dask_worker as worker\n{prelude}\nworker.main()"
     # without a nanny: a killed worker stays dead
     worker = [sys.executable, "-c", main, address, "--nthreads", "1", "--nworkers", "1", "--no-nanny", "--no-dashboard"]
     workers = [
         subprocess.Popen(
             [*worker, "--host", "127.0.0.1", "--memory-limit", "0"],
-            env=os.environ | environment,
+            env=os.environ | WITHOUT_DIAGNOSTICS | environment,
             **common,  # type: ignore[call-overload]
         )
         for environment in environments
