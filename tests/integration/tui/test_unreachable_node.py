@@ -36,7 +36,6 @@ def test_the_limits_add_up_to_less_than_two_seconds() -> None:
     assert settings.unanswered_dial_s + settings.redial_max_s < SHOWN_WITHIN_S, "and so it comes back"
 
 
-@pytest.mark.swarm
 @pytest.mark.virtual
 def test_an_unreachable_node_and_its_return_are_shown_within_two_seconds(tmp_path: Path) -> None:
     """Each node is frozen in turn, so one is the leader, and the freezes fall at different phases of the timers."""
