@@ -217,15 +217,33 @@ class FlightRecorder:
     def _keep(
         self, cycle: int, thread: int, readings: Sequence[Any], intervals: list[Any], window: tuple[int, int]
     ) -> None:
-        starts = range(0, len(self._events), EVENT.size)
-        first, last = (bisect_left(starts, ns, key=lambda at: EVENT.unpack_from(self._events, at)[0]) for ns in window)
-        events = bytes(self._events[first * EVENT.size : last * EVENT.size])
+        events = self._events_between(*window)
         values = {"thread": thread, "readings": readings, "intervals": intervals, "events": events, **self._available}
         if len(packed := msgspec.msgpack.encode(values)) <= EXCERPT_BYTES_MAX:
             self._kept[cycle] = packed
             self._kept_bytes += len(packed)
         while self._kept_bytes > KEPT_BYTES_MAX:
             self._kept_bytes -= len(self._kept.popitem(last=False)[1])
+
+    def _events_between(self, start_ns: int, end_ns: int) -> bytes:
+        """Return the events that ended in a window, and those of a transmission that was under way at its end.
+
+        A sender often loses its processor to the receiver that it wakes. The transmission of a cycle's last message may
+        therefore end long after the cycle, and without it the critical path cannot reach the sender.
+        """
+
+        def event_end_ns(offset: int) -> int:
+            return int(EVENT.unpack_from(self._events, offset)[0])
+
+        offsets = range(0, len(self._events), EVENT.size)
+        first = bisect_left(offsets, start_ns, key=event_end_ns)
+        last = bisect_left(offsets, end_ns, key=event_end_ns)
+        for offset in offsets[last:]:
+            _, began_ns, _, _, kind = EVENT.unpack_from(self._events, offset)
+            if kind != _SENT or began_ns >= end_ns:
+                break
+            last += 1
+        return bytes(self._events[first * EVENT.size : last * EVENT.size])
 
 
 def _overlapping(intervals: Iterable[tuple[Any, ...]], start_ns: int, end_ns: int) -> list[tuple[Any, ...]]:

@@ -1,0 +1,53 @@
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from core.probe.agent.waits import Wait
+from core.tracing.causes import flight_recorder
+from core.tracing.causes.critical_path import CriticalPath, ProcessRecord
+from core.tracing.causes.evidence import EVENT, EventKind, Excerpt
+from tests.support.causes.evidence import MS, Thread
+
+GATEWAY = 100
+REQUEST, REPORT, RESPONSE, LATER = range(4)
+CYCLE_END_MS = 304
+WINDOW_END_MS = 309
+
+
+@pytest.fixture
+def excerpt(monkeypatch) -> Excerpt:
+    """The excerpt of a gateway that is blocked for 300 ms, responds, and loses its processor in that system call."""
+    gateway = Thread()
+    monkeypatch.setattr(flight_recorder, "perf_counter_ns", lambda: gateway.at_ms * MS)
+    recorder = flight_recorder.FlightRecorder()
+    recorder._loop = SimpleNamespace(id=gateway.number, read_ns=1_000 * MS, read=lambda: 0)
+
+    gateway.idle(2)
+    recorder.received(2 * MS, 0, REQUEST)
+    gateway.step(blocked=300, wait=Wait.SLEEP, task="blocker")
+    gateway.step(queue=20)
+    recorder.sent(302 * MS, [REPORT, RESPONSE])
+    gateway.step(cpu=1)
+    recorder.sent(322 * MS, [LATER])
+
+    recorder._watch.readings.extend(map(msgspec.structs.astuple, gateway.readings))
+    (packed,) = recorder.excerpts([(1, 1, WINDOW_END_MS * MS)])
+    return msgspec.msgpack.decode(packed, type=Excerpt)
+
+
+def test_an_excerpt_has_the_transmissions_that_began_in_its_window(excerpt):
+    assert [key for _, _, key, _, _ in EVENT.iter_unpack(excerpt.events)] == [REQUEST, REPORT, RESPONSE]
+
+
+def test_the_path_reaches_a_sender_that_is_descheduled_until_after_the_cycle(excerpt):
+    leader = Thread().step(cpu=2).event(EventKind.SENT, REQUEST).idle(301)
+    leader.event(EventKind.RECEIVED, RESPONSE, GATEWAY).event(EventKind.SUSPENDED, since_ms=2).step(cpu=1)
+    records = {0: leader.record("node-0"), GATEWAY: ProcessRecord("gateway", excerpt, 0)}
+    names = {peer: record.name for peer, record in records.items()}
+    path = CriticalPath(records, names, leader=0, gateway=GATEWAY, start_ns=0).until(CYCLE_END_MS * MS)
+    longest = max(path, key=lambda each: each.end_ns - each.start_ns)
+    assert (longest.process, longest.cause) == ("gateway", "event_loop")
+    assert longest.end_ns - longest.start_ns == 300 * MS
