@@ -44,6 +44,11 @@ class Outcome(NamedTuple):
         return f"{self.traced.verdict.process} at {self.traced.verdict.where or '?'} ({parts})"
 
     @property
+    def kind(self) -> tuple[str, str | None]:
+        """The planted cause and function."""
+        return self.planted["cause"], self.planted["function"]
+
+    @property
     def found(self) -> str:
         return "missed" if self.traced is None else self.traced.verdict.cause.value
 
@@ -70,6 +75,15 @@ class Outcome(NamedTuple):
             if CLOSE * (max(cycle_ms, self._stall_ms) - usual_ms) < SCATTER_FACTOR * scatter_ms:
                 return True
         return False
+
+    @property
+    def is_judged(self) -> bool:
+        """Whether the stall tested the tracer. It did not if the load would have excused any explanation, or none."""
+        if self.problem:
+            return True
+        if self.traced is None:
+            return False
+        return any(self._names_stall(each) for each in (self.traced.verdict, *self.traced.path))
 
     @property
     def problem(self) -> str | None:
@@ -124,12 +138,17 @@ class Outcome(NamedTuple):
 
 
 def misjudged(found: list[Outcome]) -> list[str]:
-    """Describe every stall whose explanation is wrong, and warn of those that could not be judged."""
+    """Describe every stall whose explanation is wrong, and every kind of stall of which none could be judged."""
+    if not found:
+        return ["no stall was planted"]
+    judged_kinds = {each.kind for each in found if each.is_judged}
+    problems = []
     for each in found:
-        if each.is_lost_in_scatter:
-            warnings.warn(f"the cycle times vary too much to judge this stall: {each.planted}", stacklevel=2)
-    return [
-        f"{each.problem}: {each}; planted {each.planted} in a cycle of {each.cycles_ms[-1]:.0f} ms"
-        for each in found
-        if each.problem
-    ]
+        details = f"{each}; planted {each.planted} in a cycle of {each.cycles_ms[-1]:.0f} ms"
+        if each.problem:
+            problems.append(f"{each.problem}: {details}")
+        elif each.kind not in judged_kinds:
+            problems.append(f"the machine was too busy to judge any stall of this kind: {details}")
+        elif not each.is_judged:
+            warnings.warn(f"the machine was too busy to judge this stall: {details}", stacklevel=2)
+    return problems

@@ -30,8 +30,8 @@ from tests.support.waiting import until
 
 HERE = Path(__file__).parent
 KINDS = tuple(Stalls.KINDS)
-PLANTINGS_MAX = 3
-"""How often a stall is planted while the load makes usual cycles vary too much for it to count as slow."""
+PLANTINGS_MAX = 8
+"""How often a stall is planted while the load keeps it from being judged. A wrong explanation is never retried."""
 CYCLES_BETWEEN = 10
 NODES = range(4)
 STYLES = ("plain", "busy", "threaded", "asyncio")
@@ -44,8 +44,12 @@ def planted_in(folder: Path) -> list[dict]:
     return [json.loads(line) for line in lines[:-1]]
 
 
+def middle_ns_of(planted: dict) -> int:
+    return (planted["start_ns"] + planted["end_ns"]) // 2
+
+
 def outcome_of(planted: dict, snapshot: SwarmSnapshot) -> Outcome:
-    middle_ns = (planted["start_ns"] + planted["end_ns"]) // 2
+    middle_ns = middle_ns_of(planted)
     slow = [each for each in snapshot.traced if each.verdict is not None]
     traced = next((each for each in slow if 0 <= middle_ns - each.started_ns <= each.ms * 1e6), None)
     cycles = [each for each in snapshot.cycles if each.started_ns <= middle_ns]
@@ -89,24 +93,52 @@ class SwarmPlanting:
         self._folder = folder
         self._silent_node = silent_node
 
-    async def plant(self, stalls: list[Stall]) -> dict:
+    async def plant(self, stalls: list[Stall]) -> Outcome:
+        """Plant overlapping stalls until the last one can be judged, and return its outcome."""
+        outcome = None
+        for _ in range(PLANTINGS_MAX):
+            planted = await self._plant_once(stalls)
+            if planted is None:
+                continue
+            outcome = await self._explained(planted)
+            if outcome.is_judged:
+                break
+        assert outcome is not None, f"all {PLANTINGS_MAX} plantings of {stalls} failed: {self._swarm.events()[-6:]}"
+        return outcome
+
+    async def _plant_once(self, stalls: list[Stall]) -> dict | None:
         """Begin each stall as soon as the previous one has begun, and return the log's row for the last one.
 
-        An election abandons the running cycle, which leaves nothing to explain, so the stalls are then planted again.
+        Return None if the stalls did not overlap, or after an election, which abandons the running cycle.
         """
-        while True:
-            term = self._term()
-            count = len(planted_in(self._folder))
-            processes = [self._process_at(each.place) for each in stalls]
-            for process, stall in zip(processes, stalls, strict=True):
-                await self._begin(process, stall, term)
-            await self._until_logged(count + len(stalls), term)
-            ended_ns = time.time_ns()
-            await self._until_cycles_since(ended_ns)
-            if self._term() == term:
-                (row,) = [each for each in planted_in(self._folder)[count:] if each["process"] == processes[-1]]
-                return row
+        term = self._term()
+        count = len(planted_in(self._folder))
+        processes = [self._process_at(each.place) for each in stalls]
+        begun = 0
+        for process, stall in zip(processes, stalls, strict=True):
+            if await self._begin(process, stall, term):
+                begun += 1
+        await until(lambda: len(planted_in(self._folder)) >= count + begun, what=f"the end of {stalls}")
+        await self._until_cycles_since(time.time_ns())
+        if self._term() != term:
             print(f"an election interrupted {stalls}")
+            return None
+        rows = planted_in(self._folder)[count:]
+        (last,) = [each for each in rows if each["process"] == processes[-1]]
+        if any(each["end_ns"] < last["start_ns"] for each in rows):
+            print(f"the stalls did not overlap: {rows}")
+            return None
+        return last
+
+    async def _explained(self, planted: dict) -> Outcome:
+        """Wait until the tracer has reached a stall's cycle or a later one, because any one request may time out."""
+
+        def has_reached_stall() -> bool:
+            traced = self._swarm.snapshot().traced or ()
+            return any(each.started_ns + each.ms * 1e6 >= middle_ns_of(planted) for each in traced)
+
+        await until(has_reached_stall, what=f"a trace of any cycle since {planted}", every_s=0.2)
+        return outcome_of(planted, self._swarm.snapshot())
 
     def _term(self) -> tuple[int, int]:
         """Return the latest cycle's leader and term."""
@@ -121,15 +153,17 @@ class SwarmPlanting:
             return f"node-{leader}"
         return place
 
-    async def _begin(self, process: str, stall: Stall, term: tuple[int, int]) -> None:
+    async def _begin(self, process: str, stall: Stall, term: tuple[int, int]) -> bool:
+        """Request a stall, and return whether it has begun. An election withdraws the request."""
         draft = self._folder / "request"
         draft.write_text(json.dumps([stall.kind, stall.seconds]), encoding="utf-8")
         request = draft.rename(self._folder / f"{process}.{stall.place}")
         await until(lambda: not request.exists() or self._term() != term, 300, f"the start of {stall}")
-        request.unlink(missing_ok=True)
-
-    async def _until_logged(self, count: int, term: tuple[int, int]) -> None:
-        await until(lambda: len(planted_in(self._folder)) >= count or self._term() != term, what="the end of a stall")
+        try:
+            request.unlink()
+        except FileNotFoundError:
+            return True
+        return False
 
     async def _until_cycles_since(self, since_ns: int) -> None:
         await until(lambda: self._swarm.client.cycles[-CYCLES_BETWEEN].started_ns > since_ns, what="usual cycles")
@@ -150,23 +184,14 @@ async def plant_in_swarm(
     path = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
     with mock.patch.dict(os.environ, PYTHONPATH=path):
         async with running_swarm(folder, **flags) as swarm:
-            tracer = swarm.client.trace_slow_cycles()
+            swarm.client.trace_slow_cycles()
             silent_node = None
             if silences_a_node:
                 silent_node = (swarm.client.cycles[-1].leader - 1) % len(NODES)
                 await swarm.client.set_fault(silent_node, Fault.SILENT)
             await swarm.cycles(30)
             planting = SwarmPlanting(swarm, folder, silent_node)
-            found = []
-            for group in plan:
-                for _ in range(PLANTINGS_MAX):
-                    planted = await planting.plant(group)
-                    await tracer.catch_up()
-                    outcome = outcome_of(planted, swarm.snapshot())
-                    if not outcome.is_lost_in_scatter:
-                        break
-                found.append(outcome)
-            return found
+            return [await planting.plant(group) for group in plan]
 
 
 def plant_in_place(folder: Path, place: str, stalls: list[tuple[str, float]]) -> list[Outcome]:
