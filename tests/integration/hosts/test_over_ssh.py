@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import json
 import re
 import shutil
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -22,6 +19,7 @@ from tests.support.hosts.network import Network
 from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.hosts.ssh import SSH_TOOLS, Ssh, pull_the_plug
 from tests.support.hosts.swarm import give_credentials, session_of, write_settings
+from tests.support.waiting import until
 
 ROLES = {"n": "node", "g": "gateway", "r": "recorder", "s": "operator", "l": "operator"}
 """By the first letter of a host's name."""
@@ -48,13 +46,6 @@ def replacement(name: str, member: str) -> str:
     line = line.replace("ssh n4", f"ssh {name}").replace("node-2", f"{member} --role {role}")
     line = re.sub(r"tradetui join .*? &&", re.search(r"tradetui join [^|]*", admission(name))[0] + "&&", line)
     return line.replace(" && tradetui start >&2", "") if role == "operator" else line
-
-
-async def until(condition: Callable[[], object], what: str) -> None:
-    deadline_s = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline_s, f"waited in vain for {what}"
-        await asyncio.sleep(0.25)
 
 
 class Desk:
@@ -89,7 +80,7 @@ class Desk:
 
     async def trades(self) -> None:
         before = len(self.orders())
-        await until(lambda: len(self.orders()) >= before + 6, "orders at the exchange")
+        await until(lambda: len(self.orders()) >= before + 6, 120, "orders at the exchange", every_s=0.25)
 
     async def set_up(self) -> None:
         await self.exchange.start()
@@ -136,11 +127,16 @@ class Desk:
 
         # An operator's machine runs no process, so only the revocation of its key can be reported.
         if not member.startswith("operator"):
-            await until(lambda: [each for each in alerts() if "admitted" not in each], f"an alert about {member}")
+            await until(
+                lambda: [each for each in alerts() if "admitted" not in each],
+                120,
+                f"an alert about {member}",
+                every_s=0.25,
+            )
         await self.trades()
         self.rack(successor := SUCCESSORS[name])
         await self.admit(successor, replacement(successor, member))
-        await until(alerts, f"an alert about {member}")
+        await until(alerts, 120, f"an alert about {member}", every_s=0.25)
         await self.trades()
         await self.verify()
         return next((each for each in alerts() if "admitted" not in each), alerts()[0])

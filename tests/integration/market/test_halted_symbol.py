@@ -1,4 +1,4 @@
-"""A real swarm trades on while one of its symbols is halted, late or removed."""
+"""A swarm trades on while one of its symbols is halted, late or removed."""
 
 from __future__ import annotations
 

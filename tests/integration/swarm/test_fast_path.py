@@ -1,4 +1,4 @@
-"""The Byzantine fast path in a real swarm: a killed leader, a switch of modes and back, a liar."""
+"""The Byzantine fast path in a swarm: a killed leader, a switch of modes and back, a liar."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One node of a real swarm misbehaves, by a named fault setting: the others see it, say so, and go on trading."""
+"""One node of a swarm misbehaves, by a named fault setting: the others see it, say so, and go on trading."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kill switch on a real swarm under full load: how many orders leave after it. It must be none."""
+"""The kill switch on a swarm under full load: how many orders leave after it. It must be none."""
 
 from __future__ import annotations
 
@@ -32,6 +32,12 @@ def orders_at_venue(session: Session) -> int:
     return sum(isinstance(event, OrderAccepted) for event in events)
 
 
+def none_in_flight(session: Session) -> bool:
+    with closing(sqlite3.connect(session.directory / "gateway" / "orders.sqlite")) as journal:
+        states = journal.execute("SELECT DISTINCT state FROM orders").fetchall()
+    return not any(OrderState(state) in IN_DOUBT for (state,) in states)
+
+
 async def press(swarm: RunningSwarm, state: TradingState) -> int:
     """Press, and return how many orders the gateway had sent by its answer."""
     answer = await swarm.client.change_trading(state, "a test")
@@ -49,13 +55,8 @@ async def all_arrived(swarm: RunningSwarm, sent: int) -> int:
             told.orders_filled_total + told.orders_rejected_total
         )
 
-    def none_in_flight() -> bool:
-        with closing(sqlite3.connect(swarm.session.directory / "gateway" / "orders.sqlite")) as journal:
-            states = journal.execute("SELECT DISTINCT state FROM orders").fetchall()
-        return not any(OrderState(state) in IN_DOUBT for (state,) in states)
-
     # The monitor's total includes orders that expired in the queue, so a report from before the press can reach `sent`.
-    await until(lambda: all_ended() and none_in_flight(), 60, "every order is answered")
+    await until(lambda: all_ended() and none_in_flight(swarm.session), 60, "every order is answered")
     return orders_at_venue(swarm.session)
 
 
@@ -84,7 +85,7 @@ def test_no_order_leaves_after_fifty_presses(tmp_path: Path, toggles: str) -> No
         async with running_swarm(tmp_path, toggles=toggles) as swarm:
             assert await kill_often(swarm, 50) == [0] * 50
             await press(swarm, TradingState.HALTED)
-            await asyncio.sleep(0.3)
+            await until(lambda: none_in_flight(swarm.session), 60, "every order is answered")
             return swarm.session
 
     check_books(asyncio.run(work()), settled=False)
@@ -113,7 +114,7 @@ def test_by_hand_and_by_the_loss_of_the_venue_and_over_a_restart_of_the_gateway(
             await swarm.cycles(3)
             assert OrderState.FILLED in {order.state for order in swarm.snapshot().orders}
             await press(swarm, TradingState.HALTED)
-            await asyncio.sleep(0.3)
+            await until(lambda: none_in_flight(swarm.session), 60, "every order is answered")
             return swarm.session
 
     session = asyncio.run(work())

@@ -1,4 +1,4 @@
-"""The leader of a real swarm resigns when the other nodes keep vetoing it."""
+"""The leader of a swarm resigns when the other nodes keep vetoing it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`tradetui resolve` on a real swarm whose FIX venue loses an order."""
+"""`tradetui resolve` on a swarm whose FIX venue loses an order."""
 
 from __future__ import annotations
 

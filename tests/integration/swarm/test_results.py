@@ -1,4 +1,4 @@
-"""The monitor, `pnl` and the report agree on a real session, also after its leader was killed."""
+"""The monitor, `pnl` and the report agree on a session, also after its leader was killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Strategies of the user's own in a real swarm: parameters and weights change while it trades, for every node."""
+"""Strategies of the user's own in a swarm: parameters and weights change while it trades, for every node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A real swarm of processes on loopback: toggles, killed leaders, a killed venue, and nothing left behind."""
+"""A swarm: toggles, killed leaders, a killed venue, and nothing left behind."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.market.recordings import closes
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import BACK, RunningSwarm, running_swarm
 from tests.support.virtual.plugin import ALSO_REAL
-from tests.support.waiting import until
+from tests.support.waiting import block_until, until
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
 
@@ -148,13 +148,9 @@ def test_killed_owner_takes_its_swarm_along(tmp_path: Path, monkeypatch: pytest.
     process = subprocess.Popen(
         [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"], stderr=subprocess.DEVNULL
     )
-    deadline = time.monotonic() + 60
-    pids: list[int] = []
-    while not pids and time.monotonic() < deadline:
-        time.sleep(0.2)
-        pids = [s.supervisor_pid for session in running_sessions() if (s := session.read_swarm())]
-    process.kill()
-    process.wait()
-    while running_sessions() and time.monotonic() < deadline + 60:
-        time.sleep(0.2)
-    assert running_sessions() == []
+    try:
+        block_until(running_sessions, what="the supervisor")
+    finally:
+        process.kill()
+        process.wait()
+    block_until(lambda: running_sessions() == [], 120, "the end of the swarm")

@@ -1,4 +1,4 @@
-"""The guided tour on a real swarm."""
+"""The guided tour on a swarm."""
 
 from __future__ import annotations
 
