@@ -234,3 +234,22 @@ def test_the_simulation_finds_a_vote_in_a_view_that_was_given_up() -> None:
     cluster.nodes[3].replica.log.bft.heard_from(0, 0, cluster.now)
     with pytest.raises(InvariantBroken, match="node 3 votes in view 4, which it gave up"):
         absent(cluster)
+
+
+@pytest.mark.parametrize("fast", [False, True])
+def test_a_node_that_caught_up_does_not_forget_in_a_restart_that_it_gave_up_a_view(fast: bool) -> None:
+    cluster = Cluster(4, 0, Mode.BFT, settings=ConsensusSettings(fast_path=fast))
+    cluster.run(2)
+    cluster.cut([3], [0, 1, 2])
+    run_for(cluster, OUTAGE_S, busy=True)
+    cluster.nodes[0].replica.log.bft._views.nullify(cluster.now)
+    run_for(cluster, 2, busy=True)
+    cluster.rejoin()
+    run_for(cluster, 2)
+    cluster.crash(3)
+    cluster.boot(3)
+    assert state_of(cluster, 3).view == 5 or cluster.nodes[3].replica.abstains
+    cluster.crash(2)
+    cluster.propose(1, [b"needs the vote of node 3"])
+    run_for(cluster, RETURN_S)
+    assert b"needs the vote of node 3" in cluster.payloads()

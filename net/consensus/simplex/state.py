@@ -358,6 +358,8 @@ class BftState:
                 return self._restore_certificate(certificate)
             case InstallRecord(entry, certificate):
                 committed = Committed(self.epoch.number, entry, certificate)
+                # Settling discards this node's NULLIFY votes of earlier views, so it must not stay in one of them.
+                self.restore_view(certificate.term)
                 self.settle(committed, None)
                 return (committed,)
             case _:
