@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from statistics import fmean, median
@@ -66,6 +66,8 @@ class SteppedSwarm:
     client: SwarmClient
     cycles: int = WARM_UP_CYCLES
     """Total number of cycles requested so far."""
+    leaders: list[int] = field(default_factory=list, init=False)
+    """The nodes that led the cycles of the blocks so far, with one item for each period in office."""
 
     async def trade(self, cycles: int) -> None:
         """Trade `cycles` more cycles. Raises SessionError if the swarm stalls."""
@@ -99,7 +101,11 @@ class SteppedSwarm:
         venue_s = None
         while venue_s != (venue_s := cpu_by_process(self.session).get("venue")):
             await asyncio.sleep(SETTLE_S)
-        return [record for record in self.client.cycles if record.cycle > before]
+        records = [record for record in self.client.cycles if record.cycle > before]
+        for record in records:
+            if not self.leaders or record.leader != self.leaders[-1]:
+                self.leaders.append(record.leader)
+        return records
 
     async def measure(self, cycles: int) -> dict[str, float]:
         """Trade a block of `cycles` cycles, and return its means per cycle."""
@@ -117,7 +123,7 @@ class SteppedSwarm:
         return found | _stages(records) | work
 
     def term(self) -> int:
-        """Return the highest term among the nodes, which increases with each change of leader."""
+        """Return the highest term among the nodes, which increases with each change of leader or view renewal."""
         return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
 
 
@@ -194,14 +200,13 @@ async def compare_swarms(
     async with contextlib.AsyncExitStack() as stack:
         swarms = [await stack.enter_async_context(stepped_swarm(*side)) for side in sides]
         stack.enter_context(busy(load))
-        terms = [swarm.term() for swarm in swarms]
         block = WARM_UP_CYCLES
         for _ in range(2):  # the second estimate comes from a whole block, which also warms the swarms up
             slowest_ms = max([_period_ms(await swarm.block(block)) for swarm in swarms])
             block = max(BLOCK_CYCLES_MIN, round(seconds * 1e3 / slowest_ms))
         turns = {at: partial(swarm.measure, block) for at, swarm in enumerate(swarms)}
         found = list((await alternate(turns, rounds, warm_up=False)).values())
-        changes = [[float(swarm.term() - term)] for swarm, term in zip(swarms, terms, strict=True)]
+        changes = [[float(len(swarm.leaders) - 1)] for swarm in swarms]
     against = sides[-1][0].name
     rows = [row_of_blocks(key, against, *([each[key] for each in side] for side in found)) for key in found[0][0]]
     return [*rows, replace(row_of_blocks("leader_changes", against, *changes), unit="in all")]

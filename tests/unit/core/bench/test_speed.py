@@ -154,3 +154,13 @@ def test_a_block_is_charged_for_the_orders_that_outlast_its_last_cycle(monkeypat
         Mock(), Mock(cycles=[record], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=6))
     )
     assert asyncio.run(side.measure(1))["processor_ms"] == 3_000.0
+
+
+def test_leader_changes_are_counted_from_who_led_the_cycles(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cycles, "cpu_by_process", lambda session: {})
+    client = Mock(cycles=[], trade_on=AsyncMock(), snapshot=lambda: Mock(cycles_total=100))
+    side = cycles.SteppedSwarm(Mock(), client)
+    for leaders in ([0, 0], [0, 1, 0], [2]):
+        client.cycles += [Mock(cycle=cycle, leader=leader) for cycle, leader in enumerate(leaders, side.cycles + 1)]
+        asyncio.run(side.block(len(leaders)))
+    assert side.leaders == [0, 1, 0, 2]
