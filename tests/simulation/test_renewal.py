@@ -253,3 +253,18 @@ def test_a_node_that_caught_up_does_not_forget_in_a_restart_that_it_gave_up_a_vi
     cluster.propose(1, [b"needs the vote of node 3"])
     run_for(cluster, RETURN_S)
     assert b"needs the vote of node 3" in cluster.payloads()
+
+
+@pytest.mark.parametrize("restarted", [1, 2])
+def test_a_faulty_node_gets_no_other_leader_from_a_node_whose_restart_reset_its_limits(
+    restarted: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    without_renewal(monkeypatch, {3})
+    cluster = started(byzantine=[3])
+    for second in range(45):
+        if second == 35:
+            cluster.crash(restarted)
+            cluster.boot(restarted)
+        feign_outage(cluster, 3, [0, 1, 2], requests=False)
+        run_for(cluster, 1)
+    assert {each.entry.term % 4 for each in cluster.truth} == {0}

@@ -41,6 +41,10 @@ class _TokenBucket:
         self._full_at = max(self._full_at, now) + self._interval_s
         return True
 
+    def exhaust(self, now: float) -> None:
+        """Allow no use for a whole interval from `now`."""
+        self._full_at = now + REQUESTS_BURST * self._interval_s
+
 
 class _Backoff:
     """Allows one use at once, and doubles the wait after each use. The wait never shrinks."""
@@ -52,9 +56,13 @@ class _Backoff:
     def take(self, now: float) -> bool:
         if now < self._allowed_at:
             return False
+        self.exhaust(now)
+        return True
+
+    def exhaust(self, now: float) -> None:
+        """Begin the next wait at `now`."""
         self._allowed_at = now + self._wait_s
         self._wait_s *= 2
-        return True
 
 
 @dataclass(slots=True)
@@ -157,7 +165,22 @@ class ViewRenewal:
             return True
         if now < attempt.began_at + self._patience_s:
             return False
-        return any(self._unrequested[node].take(now) for node in sorted(abstainers - requesters))
+        if any(self._unrequested[node].take(now) for node in sorted(abstainers - requesters)):
+            return True
+        # Limits differ between nodes, as after a restart. Those that have agreed would take a refusal for a sign of an
+        # earlier release, and change the leader.
+        if not self._could_end_view(ahead):
+            return False
+        for node in abstainers:
+            limits = self._requested if node in requesters else self._unrequested
+            limits[node].exhaust(now)
+        return True
+
+    def _could_end_view(self, ahead: int) -> bool:
+        """Return whether all nodes would follow if those that want the renewal gave up the current view."""
+        state = self._state
+        willing = self._voters_against(state.view) | self._voters_against(ahead)
+        return len(willing) > state.faults or state.leader in willing
 
     def _has_leader_delivered(self, attempt: _Attempt, now: float) -> bool:
         """Return whether the leader has committed what this node expected of it.
