@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
-from core.model.node_status import NodeStatus, PeerLink, abstaining
+from core.model.node_status import NOT_VOTING, NodeStatus, PeerLink, abstaining
 from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
@@ -210,6 +210,8 @@ class NodeReporter:
             return f"no quorum: {linked} of {len(status.voters)} voters are reachable, and {needed} are needed"
         if status.leader is None:
             return "there is no leader"
+        if self.replica.abstains:
+            return NOT_VOTING
         ahead = (news.applied_index - status.commit_index for news in self.gossip.news() if news.node == status.leader)
         return "catching up" if self.node not in status.voters or next(ahead, 0) > READY_LAG_ENTRIES_MAX else ""
 

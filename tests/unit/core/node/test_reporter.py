@@ -48,3 +48,13 @@ def test_a_node_reports_that_it_does_not_vote_for_as_long_as_it_abstains():
         parts["replica"].abstains = abstains
         assert reporter._status().activity == activity
         assert reporter._status().abstains is abstains
+
+
+def test_a_node_is_not_ready_while_it_abstains():
+    parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["replica"].status.return_value.voters = (0, 1, 2, 3)
+    parts["endpoint"].connected.return_value = True
+    reporter = NodeReporter(**parts | {"node": 3})
+    for abstains, reason in ((True, "not voting"), (False, "")):
+        parts["replica"].abstains = abstains
+        assert reporter.why_not_ready() == reason
