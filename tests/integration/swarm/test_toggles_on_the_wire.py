@@ -15,6 +15,7 @@ import pytest
 
 from core.client.client import SwarmClient
 from core.model.messages import OrderKind, unpack
+from core.model.records import CycleRecord
 from core.model.toggles import OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
 from core.node.opinions import OpinionKind, unwrapped
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
@@ -206,3 +207,17 @@ def test_the_other_toggles_change_which_messages_are_sent(tmp_path: Path, tap: T
                 assert not prepares or "optimistic_execution" not in changed
 
     asyncio.run(scenario())
+
+
+def test_every_cycle_runs_under_the_toggles_that_its_record_names(tmp_path: Path) -> None:
+    """A toggle that took effect one cycle late would spoil each block of an experiment."""
+
+    async def scenario() -> list[CycleRecord]:
+        async with virtual_swarm(tmp_path, toggles="b,p,m=raft", pace="4/s") as swarm:
+            for batching in (False, True):
+                await switch(swarm.client, replace(swarm.client.cycles[-1].toggles, batching=batching))
+            return list(swarm.client.cycles)
+
+    cycles = asyncio.run(scenario())
+    shares_rounds = [cycle.rounds < cycle.decisions_committed for cycle in cycles]
+    assert shares_rounds == [cycle.toggles.batching for cycle in cycles]
