@@ -405,6 +405,7 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         if news.age_s > UNHEARD_S and news.node in voting and str(news.node) not in away:
             text = f"node {news.node} runs, but the leader has had no message from it for {age(news.age_s)}"
             found.append(Alert(Severity.WARNING, text, f"node {news.node} unheard"))
+    abstainers = [each.node for each in snapshot.nodes if each.abstains]
     if away:
         subject = f"node {away[0]} is" if len(away) == 1 else f"nodes {', '.join(away)} are"
         reachable = {each.node for each in snapshot.nodes if each.reachable}
@@ -412,10 +413,12 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
         if left < needed:
             text = f"{subject} unreachable: {left} of {total} are too few to agree ({needed} needed); trading is paused"
             found.append(Alert(Severity.ERROR, text, f"{Topic.AWAY}: {away}"))
+        elif snapshot.toggles.consensus is Consensus.BFT and left - len(abstainers) < needed:
+            text = f"{subject} unreachable, and too few of the others vote ({needed} needed); trading is paused"
+            found.append(Alert(Severity.WARNING, text, f"{Topic.AWAY}: {away}"))
         else:
             text = f"{subject} unreachable: {left} of {total} keep trading ({needed} needed to agree)"
             found.append(Alert(Severity.WARNING, text, f"{Topic.AWAY}: {away}"))
-    abstainers = [each.node for each in snapshot.nodes if each.abstains]
     # Without a leader or a quorum every node gives up its view, and the alerts above name the cause.
     if abstainers and not any(each.severity is Severity.ERROR for each in found):
         text = f"not voting: {_names(abstainers)} gave up the Byzantine view, and will vote in the next one"

@@ -41,6 +41,22 @@ def test_a_byzantine_node_votes_again_after_an_outage_so_that_another_node_may_f
     check_books(asyncio.run(trade()))
 
 
+def test_the_monitor_does_not_count_a_node_that_is_cut_off_as_trading(tmp_path: Path) -> None:
+    async def trade() -> list[str]:
+        async with virtual_swarm(tmp_path, toggles="b,m=bft,p", pace="4/s", restart_delay_ms=60_000) as swarm:
+            dead, isolated, _ = (node for node in range(4) if node != swarm.client.cycles[-1].leader)
+            await until(lambda: swarm.snapshot().nodes[dead].reachable, what="the node's first status")
+            swarm.kill(f"node-{dead}")
+            with swarm.cut(f"node-{isolated}"):
+                await until(lambda: not swarm.snapshot().nodes[dead].reachable, what="the dead node is missed")
+                await until(lambda: swarm.snapshot().nodes[isolated].abstains, what="the other gives up its view")
+                snapshot = swarm.snapshot()
+                return [alert.text for alert in alerts(snapshot, snapshot.taken_ns)]
+
+    (text,) = (each for each in asyncio.run(trade()) if "is unreachable" in each)
+    assert text.endswith("too few of the others vote (3 needed); trading is paused")
+
+
 async def more_fills(swarm: VirtualSwarm) -> None:
     filled = swarm.snapshot().orders_filled_total
     await until(lambda: swarm.snapshot().orders_filled_total > filled, what="another fill")
