@@ -9,7 +9,7 @@ import asyncio
 import os
 import signal
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -71,13 +71,13 @@ class RunningSwarm:
         def has_traded_or_failed() -> bool:
             return self.last_cycle > 0 or self.client.run_state is RunState.FAILED
 
-        await until(has_traded_or_failed, 120, self._with_events("the first cycle"))
+        await until(has_traded_or_failed, 120, "the first cycle")
         assert self.last_cycle > 0, self.events()
 
     async def cycles(self, count: int, timeout_s: float = 60) -> None:
         """Wait for `count` more cycles."""
         goal = self.last_cycle + count
-        await until(lambda: self.last_cycle >= goal, timeout_s, self._with_events(f"cycle {goal}"))
+        await until(lambda: self.last_cycle >= goal, timeout_s, f"cycle {goal}")
 
     @property
     def last_cycle(self) -> int:
@@ -89,10 +89,7 @@ class RunningSwarm:
 
     async def told(self, words: str) -> None:
         """Wait for an event with these words: who does not lead pushes only two or three times a second."""
-        await until(lambda: any(words in event for event in self.events()), 60, self._with_events(repr(words)))
-
-    def _with_events(self, what: str) -> Callable[[], str]:
-        return lambda: f"{what} (last events: {self.events()[-6:]})"
+        await until(lambda: any(words in event for event in self.events()), 60, repr(words))
 
     async def rest(self) -> None:
         """Halt trading, and wait until every order has ended and the log has all reports."""
@@ -153,6 +150,10 @@ async def attached_to_new_processes(session: Session) -> AsyncIterator[SwarmClie
     try:
         await client.connect()
         yield client
+    except AssertionError as failure:
+        events = [f"{event.source}: {event.text}" for event in client.snapshot().events[-10:]]
+        failure.add_note("\n  ".join([f"The last events of {session.directory}:", *events]))
+        raise
     finally:
         pids = _all_pids(session)
         await client.close()

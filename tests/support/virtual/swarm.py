@@ -28,6 +28,9 @@ class VirtualSwarm(RunningSwarm):
         By default, `others` is the rest of the swarm. The client runs in the process `test`, so it stays connected.
         """
         peers = list(process_ids(self.session) if others is None else others)
+        known = {*process_ids(self.session), self.machine.test.name}
+        unknown = {name, *peers} - known
+        assert not unknown, f"no process is named {sorted(unknown)}; choose from {sorted(known)}"
         links = [(name, peer) for peer in peers] + [(peer, name) for peer in peers]
         cuts = self.machine.network.cuts
         cuts.update(links)
