@@ -259,7 +259,8 @@ def application(channel: Channel, kind: int, values: Any = None, *, request_id: 
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
-_CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord) if each.name not in ("tree", *LIVE_TIMES))
+_OPTIONAL_FIELDS = ("tree", *LIVE_TIMES, "order_times", "late_ms", "condition")
+_CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord) if each.name not in _OPTIONAL_FIELDS)
 
 
 def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:

@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.books import BooksCheck
+from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
 from core.model.node_status import Accusation as Accusation
 from core.model.node_status import LogEnd as LogEnd
@@ -23,6 +24,7 @@ from core.model.node_status import done as done
 from core.model.node_status import own_parameters as own_parameters
 from core.model.node_status import own_switches as own_switches
 from core.model.node_status import strategy_faults as strategy_faults
+from core.model.order_times import OrderTimes
 from core.model.phase import RunState
 from core.model.profit_history import ProfitHistory
 from core.model.program import ProgramStatus
@@ -96,6 +98,12 @@ class CycleRecord:
     """Time from that close until the gateway received the first acknowledgement of an order; None if none is known."""
     exchange_ms: float | None = None
     """Part of `acknowledged_ms` in which the gateway waited for the exchange's response."""
+    order_times: OrderTimes | None = None
+    """The time to the fill of this cycle's orders; None if it was not measured, as by earlier releases."""
+    late_ms: float | None = None
+    """How far the cycle started behind the schedule of the setting `pace`; None without a pace."""
+    condition: Condition = Condition.NONE
+    """The injected condition under which the cycle ran."""
 
 
 LIVE_TIMES: Final = ("bars_ms", "acknowledged_ms", "exchange_ms")
@@ -349,6 +357,8 @@ class SwarmSnapshot:
     second or two after their records. None if the source traces no cycles, like a recording of an earlier release."""
     books: BooksCheck = field(default_factory=BooksCheck)
     """Whether the swarm's positions and cash equal the account's."""
+    condition: Condition = Condition.NONE
+    """The injected condition that is in force."""
 
     @property
     def loop(self) -> Loop:
