@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage, stage_times_ms
 from core.cores import usable_cores
+from core.model.conditions import Condition
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
 
@@ -23,6 +24,15 @@ CONTENDED_RATIO: Final = 1.25
 4.5, so the threshold grows with `crowding`."""
 LARGE_LIBRARY_PATTERNS: Final = 10_000
 """Pruning pays with 40,000 patterns and not with 1,000 (docs/bench.md); the limit lies between the two."""
+_PAYS_UNDER: Final = {
+    "b": Condition.REGION,
+    "m": Condition.CONTINENTS,
+    "o": Condition.CONTINENTS,
+    "x": Condition.LOSSY_LINK,
+    "p": Condition.SLOW_EXCHANGE,
+    "c": Condition.SLOW_EXCHANGE,
+}
+"""The injected condition that each toggle is designed for. No condition helps `s`, `z` or `d`."""
 
 
 class Suggestion(NamedTuple):
@@ -75,18 +85,46 @@ def overload_share(cycles: Sequence[CycleRecord], crowded: float = 1.0) -> float
     return share if is_contended or is_starved else None
 
 
+def condition_to_try(key: str, snapshot: SwarmSnapshot) -> str:
+    """Return a sentence that names the injected condition under which the toggle of `key` pays.
+
+    It is empty if no condition would help, if that condition is in force, or if orders go to an outside venue.
+    """
+    condition = _PAYS_UNDER.get(key)
+    if condition is None or condition is snapshot.condition:
+        return ""
+    if snapshot.program is not None or snapshot.settings.get("venue_address"):
+        return ""
+    if _obstacle(key, snapshot) or (key == "x" and _is_lossy(snapshot)):
+        return ""
+    return f"Try it with {condition}: press i."
+
+
 def unmet_condition(key: str, snapshot: SwarmSnapshot) -> str:
-    """Explain why the toggle of `key` cannot save time in this swarm, and when it would. Empty if it may save time."""
+    """Explain why the toggle of `key` cannot save time in this swarm. Empty if it may save time.
+
+    If an injected condition is the remedy, `condition_to_try` names it.
+    """
+    if key == "x" and not _is_lossy(snapshot):
+        return "Multiplexing helps only if packets are lost."
+    return _obstacle(key, snapshot)
+
+
+def _is_lossy(snapshot: SwarmSnapshot) -> bool:
+    return snapshot.condition is Condition.LOSSY_LINK or "loss" in str(snapshot.settings.get("link", ""))
+
+
+def _obstacle(key: str, snapshot: SwarmSnapshot) -> str:
+    """Explain what keeps the toggle of `key` from saving time under every injected condition; empty if nothing does."""
     toggles, recent = snapshot.toggles, snapshot.cycles[-LOAD_CYCLES:]
     patterns = snapshot.settings.get("pattern_count")
     if key == "z":
         return "0-RTT helps only when a node reconnects; a steady cycle has no handshake to save."
-    if key == "x" and "loss" not in str(snapshot.settings.get("link", "")):
-        return "Multiplexing helps only if packets are lost. To inject loss, start with --link loss=2%."
-    if key == "p" and toggles.async_confirmation:
-        return "Parallel orders help only while c is off; the cycle does not wait for the venue now."
     if key in ("p", "c") and len(recent) > 1 and not any(record.orders_sent for record in recent):
         return "This helps only in cycles that send orders; the latest cycles sent none."
+    is_one_at_a_time = len(recent) > 1 and max(record.orders_sent for record in recent) == 1
+    if key == "p" and is_one_at_a_time and not toggles.async_confirmation:
+        return "Parallel orders need several orders at once; the latest cycles sent at most one each."
     if key == "b" and max((each.decisions_committed + each.decisions_denied for each in recent), default=0) == 1:
         return "Batching helps only with several instruments; this swarm trades one."
     if key == "o" and toggles.consensus is Consensus.BFT:

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.advice import crowding, overload_share, suggestion, unmet_condition
+from core.analysis.advice import condition_to_try, crowding, overload_share, suggestion, unmet_condition
 from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, STRATEGY
+from core.model.conditions import Condition
 from core.model.toggles import BASELINE, OPTIMISED, parse_toggles, pressed
 from tests.support.tui.fixtures import FakeSession
 
@@ -40,7 +41,7 @@ def test_following_the_suggestions_switches_each_toggle_once_and_ends():
         ("z", "z", {}, "reconnects"),
         ("x", "x", {"link": "delay=4ms"}, "packets are lost"),
         ("x", "x", {"link": "loss=2%"}, ""),
-        ("p", "p,c", {}, "while c is off"),
+        ("p", "p,c", {}, ""),
         ("p", "p", {}, ""),
         ("o", "o", {}, "Raft or auto"),
         ("o", "o,m=raft", {}, ""),
@@ -80,3 +81,25 @@ def test_the_wait_behind_a_swarms_own_processes_is_no_overload(monkeypatch, node
     cycles = [replace(r, run_queue_ms=waited * r.wall_ms, cpu_ms=waited / ratio * r.wall_ms) for r in snapshot.cycles]
     crowded = crowding(replace(snapshot, nodes=snapshot.nodes[:1] * nodes))
     assert (overload_share(cycles, crowded) is not None) == is_overloaded
+
+
+@pytest.mark.parametrize(
+    ("key", "toggles", "changes", "sentence"),
+    [
+        ("p", "p", {}, "Try it with a slow exchange: press i."),
+        ("x", "x", {}, "Try it with a lossy link: press i."),
+        ("o", "o,m=raft", {"condition": Condition.SLOW_EXCHANGE}, "Try it with two continents: press i."),
+        ("o", "o", {}, ""),
+        ("z", "z", {}, ""),
+        ("t", "t=on", {}, ""),
+        ("x", "x", {"settings": {"link": "loss=2%"}}, ""),
+        ("p", "p", {"condition": Condition.SLOW_EXCHANGE}, ""),
+        ("p", "p", {"settings": {"venue_address": "ws://127.0.0.1:1"}}, ""),
+    ],
+)
+def test_a_condition_is_named_only_if_it_can_be_injected_and_would_help(key, toggles, changes, sentence):
+    assert condition_to_try(key, running(parse_toggles(toggles), **changes)) == sentence
+
+
+def test_an_injected_lossy_link_meets_the_condition_of_multiplexing():
+    assert not unmet_condition("x", running(OPTIMISED, condition=Condition.LOSSY_LINK))
