@@ -381,6 +381,10 @@ class MonitorApp(
         if not self._refuse_during_tour():
             super().action_experiment(key)
 
+    def action_settle(self) -> None:
+        if not self._refuse_during_tour():
+            super().action_settle()
+
     def action_accept_experiment(self) -> None:
         if not self._refuse_during_tour():
             super().action_accept_experiment()

@@ -6,16 +6,17 @@ import contextlib
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from math import nan
 from typing import Any
 
-from core.analysis.designs import toggle_design
+from core.analysis.designs import Design, pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.rhythm import plan_for, shortest_s
 from core.analysis.what_if import Projection, batch_of, limit_without, what_if
 from core.model.loop import function_of
-from core.model.toggles import OwnSwitch
+from core.model.toggles import OwnSwitch, Toggles
 from core.runtime.plain_text import age
 from tui.view import View
 
@@ -71,6 +72,10 @@ def _whole(value: object, default: int) -> int:
     return value if isinstance(value, int) else default
 
 
+def _plan(view: View) -> Plan:
+    return Plan() if view.snapshot.loop.is_swarm else plan_for(view.snapshot.cycles)
+
+
 class Experiments:
     """The finished experiments of a session, and at most one running experiment."""
 
@@ -92,11 +97,18 @@ class Experiments:
     def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
         """Create an experiment on `keys` and make it the running one. Raises ValueError if a key is not a toggle."""
         design = toggle_design(view.snapshot.toggles, keys)
-        loop = view.snapshot.loop
-        plan = Plan() if loop.is_swarm else plan_for(view.snapshot.cycles)
+        return self._start(view, design, _plan(view), projection=project(view, keys), now_ns=now_ns)
+
+    def start_settling(self, view: View, before: Toggles, now_ns: int) -> Started:
+        """Create a short experiment that compares the current toggles with `before`, and make it the running one."""
+        design = pair_design(view.snapshot.toggles, before)
+        plan = _plan(view)
+        return self._start(view, design, plan, projection=Projection(nan, ""), now_ns=now_ns)
+
+    def _start(self, view: View, design: Design, plan: Plan, *, projection: Projection, now_ns: int) -> Started:
         experiment = InterleavedExperiment(design, plan, seed=view.snapshot.cycles_total)
-        own = tuple(replace(each, name=function_of(each.name)) for each in loop.switches)
-        self.running = Started(experiment, project(view, keys), view.snapshot.captions, now_ns, own)
+        own = tuple(replace(each, name=function_of(each.name)) for each in view.snapshot.loop.switches)
+        self.running = Started(experiment, projection, view.snapshot.captions, now_ns, own)
         return self.running
 
     def end(self, now_ns: int) -> ExperimentState:

@@ -114,6 +114,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " result can be saved as SVG and Markdown under `profiles`", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
             "experiment"),
+        Key("A", "settle last key",
+            "start a short experiment that alternates the settings before and after the last toggle change", "settle"),
         Key("enter", "accept",
             "compare screen: keep the setting that is significantly faster, and end the experiment if it is running",
             ""),

@@ -40,6 +40,7 @@ BINDINGS: Final = (
         for mode, key in KEY_OF_SCREEN.items()
     ),
     Binding("a", "experiment", "interleaved experiment", show=False, id="experiment"),
+    Binding("A", "settle", "settle the last key", show=False, id="settle"),
     Binding("T", "guide", "guided tour", show=False, id="tour"),
     Binding("U", "unfold", "unfold the stages", show=False, id="unfold"),
     Binding("C", "control", "take or release control", show=False, id="control"),

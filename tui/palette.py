@@ -51,6 +51,7 @@ def palette_commands(app: MonitorBase, snapshot: SwarmSnapshot, is_frozen: bool)
     profiled, continuing = ("leader", "trading") if loop.is_swarm else ("program", "the program")
     for title, action, key, text in (
         ("Interleaved experiment", "experiment", "a", "compare toggles"),
+        ("Settle the last key", "settle", "A", "alternate the settings before and after it"),
         ("Guided tour", "guide", "T", "a minute through the optimisations and the loss of the leader"),
         ("Unfold or fold the stages", "unfold", "U", "show every span of the cycle"),
         ("Slowest cycle", "slowest", "W", "show why it was slow"),
@@ -63,7 +64,7 @@ def palette_commands(app: MonitorBase, snapshot: SwarmSnapshot, is_frozen: bool)
         ("Export a profile snapshot", "export", "e", f"profile the {profiled}, write a folder"),
         ("Quit", "leave", "q", f"asks whether {continuing} continues"),
     ):
-        if app.check_action(action, ()) and (loop.keys or action != "experiment"):
+        if app.check_action(action, ()) and (loop.keys or action not in ("experiment", "settle")):
             yield command(title, f"{hint(action, key)}: {text}", action)
     yield command("Save the table as CSV", f"{hint('save', 'Y')}: saves the focused table", "save_table")
     yield command("How to write a report, as text or HTML", "shows the command to run", "report")

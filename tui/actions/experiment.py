@@ -1,4 +1,4 @@
-"""The `a` key: sets up, runs and ends an interleaved experiment."""
+"""The keys `a` and `A`: set up, run and end an interleaved experiment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from core.model.program import ProgramState
 from core.model.toggles import Toggles
 from core.report.experiment_words import ratio_words
 from tui.dialogs.experiment import ExperimentDialog
-from tui.dialogs.new_code import after_warning
+from tui.dialogs.new_code import after_warning, before_switching_to
 from tui.experiments import Started, plan_words, project
 from tui.figures import with_mode_names
 from tui.messages import ExperimentEnded
@@ -36,20 +36,8 @@ class ExperimentActions(MonitorBase):
         the toggle `key`, or by default the toggle that was changed last."""
         if self._experiments.running is not None:
             self._end_experiment()
-        elif self._client.read_only:
-            self._say("no experiment started: read-only monitor")
-        elif self._profiling:
-            self._say("cannot run an experiment while profiling")
-        elif not self._live.started:
-            self._say("nothing to compare: no cycle has run yet")
-        elif not self._live.snapshot.loop.keys:
-            self._say("nothing to compare: start the program with --try OLD=NEW")
-        elif (program := self._live.snapshot.program) is not None and program.state is not ProgramState.RUNNING:
-            self._say("no experiment started: the program is not running")
-        elif self._live.is_experiment_elsewhere:
-            self._say("another operator's experiment is running: wait until it ends")
-        elif unknown := self._toggles_unknown():
-            self._say(f"not started: {unknown}; press a again")
+        elif obstacle := self._experiment_obstacle("a"):
+            self._say(obstacle)
         elif not isinstance(self.screen, ExperimentDialog):
             live = self._live
             chosen = (key,) if key else _suggested(live.change)
@@ -62,13 +50,54 @@ class ExperimentActions(MonitorBase):
                 dialog, lambda keys: after_warning(self, keys or (), partial(self._start_experiment, keys))
             )
 
+    def action_settle(self) -> None:
+        """Start an experiment that alternates the settings before and after the last toggle change."""
+        change = self._live.change
+        if obstacle := self._experiment_obstacle("A"):
+            self._say(obstacle)
+        elif change is None:
+            self._say("nothing to settle: press a toggle's key first, or a to choose an experiment")
+        elif change.after != self._live.snapshot.toggles:
+            self._say("not started: no cycle has ended since the last key; press A again")
+        else:
+            before_switching_to(self, change.before, partial(self._start_settling, change.before))
+
+    def _experiment_obstacle(self, key: str) -> str:
+        """Return why pressing `key` cannot start an experiment now, or an empty string."""
+        program = self._live.snapshot.program
+        if self._experiments.running is not None:
+            return "an experiment is already running: press a to stop it"
+        if self._client.read_only:
+            return "no experiment started: read-only monitor"
+        if self._profiling:
+            return "cannot run an experiment while profiling"
+        if not self._live.started:
+            return "nothing to compare: no cycle has run yet"
+        if not self._live.snapshot.loop.keys:
+            return "nothing to compare: start the program with --try OLD=NEW"
+        if program is not None and program.state is not ProgramState.RUNNING:
+            return "no experiment started: the program is not running"
+        if self._live.is_experiment_elsewhere:
+            return "another operator's experiment is running: wait until it ends"
+        if unknown := self._toggles_unknown():
+            return f"not started: {unknown}; press {key} again"
+        return ""
+
+    def _start_settling(self, before: Toggles) -> None:
+        if obstacle := self._experiment_obstacle("A"):  # a warning may have been open for a while
+            self._say(obstacle)
+        else:
+            self._launch_experiment(self._experiments.start_settling(self._live, before, self._clock_ns()))
+
     def _start_experiment(self, keys: tuple[str, ...] | None) -> None:
         if not keys:
             return
-        if unknown := self._toggles_unknown():  # the palette can open over the dialog and change toggles
-            self._say(f"not started: {unknown}; press a again")
-            return
-        started = self._experiments.start(self._live, keys, self._clock_ns())
+        if obstacle := self._experiment_obstacle("a"):  # the palette can open over the dialog and change toggles
+            self._say(obstacle)
+        else:
+            self._launch_experiment(self._experiments.start(self._live, keys, self._clock_ns()))
+
+    def _launch_experiment(self, started: Started) -> None:
         self._experiment_work = self._experiment(started)
         self.action_show("compare")
 

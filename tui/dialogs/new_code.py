@@ -11,7 +11,8 @@ from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from core.model.toggles import DtwKernel, pressed
+from core.analysis.before_after import changed_keys
+from core.model.toggles import DtwKernel, Toggles, pressed
 from net.bounded import shorten
 from tui.figures import plain
 from tui.monitor_base import MonitorBase
@@ -39,6 +40,20 @@ def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[],
         monitor.push_screen(PlainPythonDialog(may_skip=False), answered)
     else:
         act()
+
+
+def before_switching_to(monitor: MonitorBase, wanted: Toggles, act: Callable[[], object]) -> None:
+    """Call `act`, which switches to the toggles `wanted`. Ask the user first in the same cases as `after_warning`."""
+    keys = set(changed_keys(monitor.source.snapshot().toggles, wanted))
+
+    def answered(is_confirmed: bool | None) -> None:
+        if is_confirmed:
+            act()
+
+    if "d" in keys and wanted.dtw_kernel is DtwKernel.PYTHON:
+        monitor.push_screen(PlainPythonDialog(may_skip=False), answered)
+    else:
+        after_warning(monitor, keys - {"d"}, act)
 
 
 class NewCodeDialog(ModalScreen[bool]):
