@@ -8,10 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
+from core.model.conditions import CAPTION_PREFIX
+
 
 class CaptionKind(Enum):
     FAULT = "fault: "
     """A fault that was injected into a node."""
+    CONDITION = CAPTION_PREFIX
+    """The condition that an operator injected into the whole swarm."""
     OVERLOAD = "overloaded machine"
     NUMPY_KERNELS = "numpy kernels"
     """Some kernels were not compiled yet."""

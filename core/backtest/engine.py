@@ -30,7 +30,7 @@ from core.model.instrument_state import Cause
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
-from core.model.rules import NEWEST_RULES
+from core.model.rules import NEWEST_RULES, RULES_OF_WHOLE_DATA
 from core.model.scale import scale_of
 from core.model.trade_changes import DENIED, TradeChanges
 from core.runtime.settings import ConfigError, Settings
@@ -76,7 +76,7 @@ class Backtester:
                 "a backtest needs recorded prices, but the setting `market` names the live market "
                 f"{settings.market!r}; use --data instead"
             )
-        if settings.rules != NEWEST_RULES:
+        if not RULES_OF_WHOLE_DATA <= settings.rules <= NEWEST_RULES:  # these versions trade alike
             raise ConfigError(
                 f"a backtest always uses rules version {NEWEST_RULES}; remove the setting `rules = {settings.rules}`"
             )

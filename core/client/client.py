@@ -22,9 +22,11 @@ from core.client.place import RemotePlace
 from core.client.profile_snapshot import PairDiff, difference, take_pair, write_export, write_pair
 from core.client.questions import REPLY_TIMEOUT_S, LinkLost, NotTaken, is_to_be_repeated, obeyed
 from core.client.remote.stop import stop_members
+from core.model.conditions import NEEDS_RULES, Condition
 from core.model.messages import LABEL_CHARACTERS_MAX, Claim, Control, application, epoch_from_dict
 from core.model.records import INJECTED_FAULT, Fault, Severity, SwarmSnapshot
 from core.model.resolution import OrderInDoubt, Resolution
+from core.model.rules import RULES_OF_CONDITIONS
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
 from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name, stop_session
@@ -37,6 +39,7 @@ from core.state.signed_changes import (
     ToggleChange,
     TradingState,
     encode_change,
+    sign_condition,
     sign_flatten,
     sign_limits,
     sign_parameters,
@@ -348,6 +351,19 @@ class SwarmClient(SwarmLink):
         return str(obeyed(reply)["text"])
 
     # Faults
+
+    async def set_condition(self, condition: Condition) -> str:
+        """Inject `condition` between two cycles, and return the outcome in a sentence.
+
+        Raises SessionError if this monitor is read-only or not in control, if orders go to an outside venue, or if the
+        session's rules allow members of an older release.
+        """
+        self._must_be_operator()
+        async with self._changing:
+            epoch = epoch_from_dict(obeyed(await self._ask_leader_until_taken(Control.EPOCH, {})))
+            if epoch.rules < RULES_OF_CONDITIONS:  # a leader of an older release would not know the request
+                raise SessionError(NEEDS_RULES)
+            return await self._commit(Control.CONDITION, partial(sign_condition, condition))
 
     async def kill_node(self, node: int) -> str:
         """Kill a node or gateway with SIGKILL, and return the outcome in a sentence. The supervisor restarts it.

@@ -14,6 +14,7 @@ from typing import Any
 from core.client.dates import SwarmDates
 from core.client.gateways import GatewayNews
 from core.model.books import BooksCheck
+from core.model.conditions import Condition
 from core.model.messages import (
     GatewayReport,
     NodeReport,
@@ -275,6 +276,7 @@ class SwarmNews:
             settings=self._dumped(settings),
             in_control=_in_control(reachable),
             denials=newest.denials if newest else (),
+            condition=newest.condition if newest else Condition.NONE,
         )
 
     def _dumped(self, settings: Settings) -> dict[str, Any]:

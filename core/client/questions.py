@@ -14,7 +14,9 @@ from net.transport.endpoint import Endpoint
 
 REPLY_TIMEOUT_S = 60.0
 
-REPEATABLE: Final = frozenset({Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS})
+REPEATABLE: Final = frozenset(
+    {Control.EPOCH, Control.SET_TOGGLES, Control.TRADING, Control.LIMITS, Control.PARAMETERS, Control.CONDITION}
+)
 """Idempotent requests, which are repeated if the response was lost."""
 
 

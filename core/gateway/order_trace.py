@@ -13,6 +13,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from core.gateway.adapters.own_venue import ANSWER_BYTES_MAX as ANSWER_BYTES_MAX
+from core.gateway.adapters.own_venue import request_own_venue
 from core.gateway.connector import Answer, ConnectorError, NoAnswer, Refusal
 from core.gateway.monitors import MonitorAnswers
 from core.model.messages import unpack
@@ -23,7 +25,6 @@ from core.state.order_messages import Wire
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.cycle_trace import OrderInterval, Stage, clock_now
 from net.messages import Application
-from net.transport.loopback import host_port, loopback
 
 INTERVALS_KEPT: Final = 1_000
 
@@ -113,8 +114,6 @@ def _row(each: OrderInterval) -> list[object]:
 TIMEOUT_S: Final = 2.0
 """Timeout of a request to the venue. It is shorter than the time that a monitor waits for the gateway."""
 
-ANSWER_BYTES_MAX: Final = 1 << 20
-
 PATH: Final = f"{PREFIX}replay/times"
 
 UNREADABLE: Final = (
@@ -170,19 +169,9 @@ class VenueTimes:
     async def _get(self, query: str) -> Any:
         keys = self._credentials()
         query += "&signature=" + hmac.digest(keys.secret.encode(), query.encode(), "sha256").hex()
-        port = int(self._port_file.read_text(encoding="utf-8"))
-        reader, writer = await asyncio.open_connection(loopback(), port, limit=ANSWER_BYTES_MAX)
-        try:
-            host = host_port(loopback(), port)
-            head = f"GET {PATH}?{query} HTTP/1.1\r\nHost: {host}\r\nX-MBX-APIKEY: {keys.api_key}\r\n\r\n"
-            writer.write(head.encode())
-            status, *headers = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
-            lengths = [line.partition(":")[2] for line in headers if line.lower().startswith("content-length:")]
-            body = await reader.readexactly(int(lengths[0]))
-        finally:
-            writer.close()
-        if status.split(" ")[1] != "200":
-            raise ValueError(f"{status}: {body[:200]!r}")
+        status, body = await request_own_venue(self._port_file, keys.api_key, f"{PATH}?{query}")
+        if status != 200:
+            raise ValueError(f"HTTP status {status}: {body[:200]!r}")
         return json.loads(body)
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from core.gateway.adapters.factory import make_connector, own_venue_urls
 from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
+from core.gateway.generations.condition import GatewayCondition
 from core.gateway.generations.failover import Failover
 from core.gateway.generations.journals import JOURNAL_LOST, JournalCheck
 from core.gateway.generations.parts import GatewayParts, Signers, SwarmLink
@@ -47,7 +48,7 @@ from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
 from core.runtime.settings import Settings
-from core.state.order_messages import Appointed, Members, OperatorChange, Refused, ReportsSince
+from core.state.order_messages import Appointed, ConditionReport, Members, OperatorChange, Refused, ReportsSince
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
@@ -98,6 +99,7 @@ class GatewayProcess:
         self._swarm = SwarmLink(gateway_id, identity.sign, endpoint, members, signers)
         self._service = MemberService(session.directory, endpoint)
         self._toggles = GatewayToggles(endpoint, LinkToggles.of(toggles), folder / "toggles")
+        self._condition = GatewayCondition(self._swarm, session, settings.answer_timeout_ms / 1e3)
         self._feed = MonitorFeed(endpoint, data.spec, partial(step_time_ns, data), name)
         self._switch = self._kill_switch(settings, folder, limits, guard)
 
@@ -191,6 +193,7 @@ class GatewayProcess:
         if self._paper_rules is not None:
             await self._paper_rules.close()
         await self._feed.close()
+        await self._condition.close()
         await self._traces.close()
         await self._evidence.close()
         await self._service.close()
@@ -238,7 +241,7 @@ class GatewayProcess:
 
     def _listens_to(self, sender: int, kind: int) -> bool:
         """Return whether to handle a message. Some kinds are accepted from unknown nodes, which may be new voters."""
-        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES):
+        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES, OrderKind.CONDITION):
             return sender < GATEWAY_ID
         return sender in self._swarm.nodes
 
@@ -278,6 +281,8 @@ class GatewayProcess:
             self._failover.hear(sender, Appointed.decode(body))
         elif kind == OrderKind.TOGGLES:
             self._toggles.hear(sender, LinkToggles.from_dict(unpack(body)), self._members.membership.voters)
+        elif kind == OrderKind.CONDITION:
+            self._condition.receive(sender, ConditionReport.decode(body))
         elif kind == OrderKind.TRADING:
             change = OperatorChange.decode(body)
             if change.applied:

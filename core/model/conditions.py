@@ -2,7 +2,45 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final
+
+from net.transport.udp import LinkModel
+
+CAPTION_PREFIX: Final = "condition: "
+OUTSIDE_VENUE: Final = "no condition can be injected while orders go to an outside venue"
+NEEDS_RULES: Final = (
+    "members of an older release could not follow a condition; upgrade every member, then run `tradetui members rules`"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ConditionEffect:
+    """What a condition adds to the settings `link` and `venue_latency_ms`."""
+
+    delay_ms: float = 0.0
+    """One-way delay of every link between nodes and gateways."""
+    loss: float = 0.0
+    """Fraction of the datagrams on those links that are dropped."""
+    venue_latency_ms: float = 0.0
+    """Delay of the venue's responses."""
+    favours: tuple[str, ...] = ()
+    """The keys of the toggles that gain from the condition."""
+
+    @property
+    def link(self) -> LinkModel:
+        return LinkModel(delay_s=self.delay_ms / 1e3, loss=self.loss)
+
+    def __str__(self) -> str:
+        parts = []
+        if self.delay_ms:
+            parts.append(f"links +{self.delay_ms:g} ms")
+        if self.loss:
+            parts.append(f"{100 * self.loss:g} % loss")
+        if self.venue_latency_ms:
+            parts.append(f"venue +{self.venue_latency_ms:g} ms")
+        return " and ".join(parts) or "nothing added"
 
 
 class Condition(StrEnum):
@@ -14,3 +52,33 @@ class Condition(StrEnum):
     CONTINENTS = "two continents"
     LOSSY_LINK = "a lossy link"
     SLOW_EXCHANGE = "a slow exchange"
+
+    @property
+    def effect(self) -> ConditionEffect:
+        return _EFFECTS[self]
+
+    @property
+    def description(self) -> str:
+        """The name with its numbers, such as `one region with links +4 ms`."""
+        if self is Condition.NONE:
+            return self.value
+        return f"{self} with {self.effect}"
+
+    @property
+    def captions(self) -> tuple[str, ...]:
+        """The caption to show with every result under this condition; empty for NONE."""
+        if self is Condition.NONE:
+            return ()
+        return (f"{CAPTION_PREFIX}{self.description} (injected)",)
+
+
+# The event loop's timers cannot delay by less than 1 ms. The longest delay is limited by the baseline: its 20 Byzantine
+# rounds of six delays each, and then its orders one by one, must end within an order's lifetime of 8 s.
+_EFFECTS: Final = {
+    Condition.NONE: ConditionEffect(),
+    Condition.DATA_CENTRE: ConditionEffect(delay_ms=1, favours=("b", "m")),
+    Condition.REGION: ConditionEffect(delay_ms=4, favours=("b", "m", "o")),
+    Condition.CONTINENTS: ConditionEffect(delay_ms=30, favours=("b", "m", "o", "p", "c")),
+    Condition.LOSSY_LINK: ConditionEffect(delay_ms=4, loss=0.02, favours=("b", "m")),
+    Condition.SLOW_EXCHANGE: ConditionEffect(venue_latency_ms=20, favours=("p", "c")),
+}

@@ -15,6 +15,7 @@ import msgspec
 import numpy as np
 
 from core.model.books import BooksCheck
+from core.model.conditions import Condition
 from core.model.node_status import NodeStatus
 from core.model.records import LIVE_TIMES, CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
 from core.model.toggles import Toggles, from_dict
@@ -113,6 +114,8 @@ class Control(IntEnum):
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17
     """Body {"change": bytes}: parameters of the user's own strategy that an operator signed."""
+    CONDITION = 23
+    """Body {"change": bytes}: a condition that an operator signed. The response {"text"} follows once it applies."""
     MEMBER = 50
     """Request the {"version", "nonce"} of a node, gateway or recorder (`core.runtime.hosts.service`). No body."""
     STOP = 51
@@ -149,6 +152,7 @@ class OrderKind(IntEnum):
     """Node to gateway: the toggles that apply to links; the body is a `core.model.toggles.LinkToggles`."""
     VENUE_RULES = 24
     """Gateway to node: the body is an encoded `core.state.venue_rules.RulesUpdate`, to be committed."""
+    CONDITION = 25
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +188,7 @@ class NodeReport:
     """Timestamp of the newest operator change that this node has applied; a new change needs a later one."""
     claimed_ns: int = 0
     """Timestamp of the newest request by an operator to take control that this node has received."""
+    condition: Condition = Condition.NONE
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,9 @@ RULES_OF_WHOLE_DATA: Final = 4
 """Sessions that start with an earlier version read their recorded prices as earlier releases did."""
 RULES_OF_LIVE_TIMES: Final = 4
 """The first version whose monitors accept a cycle's times since the close of its bar."""
-NEWEST_RULES: Final = 4
+RULES_OF_CONDITIONS: Final = 5
+"""The first version in which an operator can inject a condition (`core.model.conditions`)."""
+NEWEST_RULES: Final = 5
 """The newest version that this release supports; new sessions start with it."""
 
 

@@ -15,6 +15,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_PROCESSOR_TIME, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
@@ -61,6 +62,7 @@ class _Start:
     term: int
     traffic: Traffic
     numpy_kernels: int
+    condition: Condition
 
 
 @dataclass(slots=True)
@@ -180,6 +182,7 @@ class CycleRunner:
             term=term,
             traffic=self._agreement.traffic(),
             numpy_kernels=len(postponed()),
+            condition=self._state.injected.condition,
         )
 
     async def _analyse_market(self, step: int, toggles: Toggles) -> None:
@@ -467,6 +470,7 @@ class CycleRunner:
             wall_ms=times.wall_ms,
             untimed_ms=times.untimed_ms,
             toggles=start.toggles,
+            condition=start.condition,
             count=times.count,
             inclusive_ms=times.inclusive_ms,
             exclusive_ms=times.exclusive_ms,

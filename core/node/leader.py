@@ -38,13 +38,14 @@ from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
+from core.runtime.waiting import wait_until
 from core.state.entries import (
     LateOpinions,
     OpenDecision,
     encode_late_opinions,
 )
 from core.state.machine import SwarmState
-from core.state.signed_changes import ToggleChange, TradingState
+from core.state.signed_changes import ConditionChange, ToggleChange, TradingState
 from core.state.snapshot import is_proven
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 
@@ -52,6 +53,7 @@ CHECK_INTERVAL_S = 0.05
 TROUBLE_AGAIN_S = 1.0
 """Delay before orders are sent again to a gateway that could not accept them."""
 PROOFS_TIMEOUT_S = 5.0
+CONDITION_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
 BATCHED_ENTRIES = 6
@@ -93,6 +95,7 @@ class LeaderLoop:
         self._agreement = parts.agreement
         self._prices = parts.prices
         self._single_round = parts.single_round
+        self._condition = parts.condition
         self._cycle = cycle
         self._checkpoint = checkpoint
         self._event = event
@@ -111,7 +114,11 @@ class LeaderLoop:
         self._trouble = ""
         """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
         self._toggle_changes = ToggleChanges(
-            state=parts.state, agreement=parts.agreement, event=event, show_activity=self._show_activity
+            state=parts.state,
+            agreement=parts.agreement,
+            event=event,
+            show_activity=self._show_activity,
+            drain_orders=self._drain_orders,
         )
         self._reports = ReportCommitter(parts, venue=lambda: self.venue, event=event)
         self._settlement = Settlement(
@@ -130,11 +137,26 @@ class LeaderLoop:
         """Queue an operator's signed toggle change, and wait until the next cycle boundary has applied it."""
         return await self._toggle_changes.submit(change)
 
+    async def change_condition(self, change: ConditionChange) -> str:
+        """Apply an operator's signed condition between two cycles, and return the outcome in a sentence.
+
+        Raises ValueError if the swarm refuses it, and NotLeadingError.
+        """
+        answer = await self._toggle_changes.submit(change)
+        if self._state.injected.signed_ns != change.signed_ns:
+            raise ValueError(answer.text)
+        check = self._condition
+        if check is None or await wait_until(lambda: check.is_confirmed, CONDITION_TIMEOUT_S):
+            return answer.text
+        return f"{answer.text}, but trading waits: {check.problem or 'the gateway has not confirmed it yet'}"
+
     def venue_changed(self, state: VenueState) -> None:
         """Record the venue state that the gateway reported; UNKNOWN if the gateway itself is unreachable."""
         if state is self.venue:
             return
         self.venue = state
+        if self._condition is not None:
+            self._condition.forget()
         if state is not VenueState.CONNECTED:
             self._orders.gateway_lost(f"venue is {state.value}")
 
@@ -279,6 +301,10 @@ class LeaderLoop:
         Otherwise those positions would be valued at the first step's prices, and the limits would act on a false gain
         or loss.
         """
+        await self._drain_orders()
+
+    async def _drain_orders(self) -> None:
+        """Commit reports until no order is open, for at most `LAP_END_TIMEOUT_S`."""
         self._cycle.forget_last()
         deadline = time.monotonic() + LAP_END_TIMEOUT_S
         while True:
@@ -354,6 +380,8 @@ class LeaderLoop:
                 return
             self.activity = rest.activity
             self._cycle.forget_last()
+            if self._condition is not None and self.venue is VenueState.CONNECTED:
+                self._condition.request()
             if self._state.open_decisions and self.venue is VenueState.CONNECTED:
                 await self._reports.commit_all()
             else:
@@ -389,6 +417,8 @@ class LeaderLoop:
             return _Rest(f"paused: venue is {self.venue.value}", is_outage=True)
         if self._trouble:
             return _Rest(f"paused: the gateway is not accepting orders: {self._trouble}", is_outage=True)
+        if self._condition is not None and not self._condition.is_confirmed:
+            return _Rest(self._condition.activity)
         return None
 
     # Reconciling with the gateway

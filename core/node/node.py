@@ -34,6 +34,7 @@ from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.judge import Judge
 from core.node.leader import LeaderLoop
+from core.node.leadership.condition_check import ConditionCheck
 from core.node.leadership.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
 from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.leadership.unattended import Slowdown
@@ -227,6 +228,7 @@ class Node(FormerNodeMethods):
             prices=self._prices,
             telemetry=self._telemetry,
         )
+        self._condition = ConditionCheck(self._state, self._endpoint)
         parts = TradingParts(
             settings=self._settings,
             state=self._state,
@@ -234,6 +236,7 @@ class Node(FormerNodeMethods):
             agreement=self._agreement,
             prices=self._prices,
             single_round=self._single_round,
+            condition=self._condition,
         )
         cycle = CycleRunner(
             node=self._node,
@@ -384,6 +387,7 @@ class Node(FormerNodeMethods):
             backfill=self._backfill,
             checkpoint=self._checkpoint,
             gateways=self._gateways,
+            condition=self._condition,
             operators=self._operators,
             claims=self._claims,
             service=self._service,

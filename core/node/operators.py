@@ -5,22 +5,24 @@ itself, from the roster and from the claims that operators sent over authenticat
 nothing. The latest claim to control wins, so nodes that received claims in different orders agree. A claim ends when
 the claimant releases it or its link to the node closes. While nobody is in control, every operator may act. The kill
 switch and changes of membership, limits and strategy parameters are signed by the operator and do not require control.
-Toggle changes are signed and do require it, because two operators would undo each other's key presses.
+Toggles and conditions are signed and do require it, because two operators would undo each other's key presses.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from core.client.profile_rendering import pack_session, render_in_child
+from core.model.conditions import NEEDS_RULES, OUTSIDE_VENUE
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
 from core.model.node_status import StrategyStatus
 from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, ProcessUse, Severity
-from core.model.rules import RULES_OF_EXITS, RULES_OF_OWN_UNITS
+from core.model.rules import RULES_OF_CONDITIONS, RULES_OF_EXITS, RULES_OF_OWN_UNITS
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory
 from core.node.decisions import DeniedDecisions, decision_of
@@ -35,6 +37,7 @@ from core.state.signed_changes import (
     FLATTEN_NEEDS_RULES,
     STRICTNESS,
     TradingState,
+    decode_condition,
     decode_limits,
     decode_parameters,
     decode_toggles,
@@ -227,6 +230,8 @@ class OperatorCommands:
             raise ValueError(refusal)
         if kind == Control.SET_TOGGLES:
             return await self._change_toggles(bytes(values["change"]))
+        if kind == Control.CONDITION:
+            return await self._change_condition(bytes(values["change"]))
         if kind == Control.TRADING:
             return await self.commit_trading(bytes(values["change"]))
         if kind == Control.LIMITS:
@@ -303,6 +308,19 @@ class OperatorCommands:
         except NotLeadingError:
             return not_taken
         return {"text": answer.text, "stale": answer.stale}
+
+    async def _change_condition(self, data: bytes) -> dict[str, object]:
+        change = decode_condition(data)
+        if not self.state.may_change(change):
+            raise ValueError("the condition is not signed by an operator")
+        if not self.state.injected.is_allowed:
+            raise ValueError(OUTSIDE_VENUE)
+        if self.state.rules < RULES_OF_CONDITIONS:
+            raise ValueError(NEEDS_RULES)
+        if self.leader.leads:
+            with contextlib.suppress(NotLeadingError):
+                return {"text": await self.leader.change_condition(change)}
+        return {"text": f"node {self.node} is not the leader; choose again", "again": True, "refused": True}
 
     async def commit_trading(self, data: bytes) -> dict[str, object]:
         """Commit a signed change of the trading state immediately, even in the middle of a cycle."""

@@ -177,6 +177,8 @@ class NodeReporter:
         spec, portfolio = self.state.spec, self.state.portfolio
         quantum = spec.quantum
         marks = self._marks()
+        condition = self.state.injected.condition
+        captions = self.kernels.captions + self.trader.captions + self.leader.captions + self.settings.captions()
         return NodeReport(
             status=self._status(),
             toggles=self.state.toggles,
@@ -187,7 +189,7 @@ class NodeReporter:
             cash=portfolio.cash * quantum,
             equity=portfolio.equity(marks) * quantum,
             events=events,
-            captions=self.kernels.captions + self.trader.captions + self.leader.captions + self.settings.captions(),
+            captions=condition.captions + captions,
             market=spec.title,
             trading=str(self.state.trading),
             trading_reason=self.state.trading_reason,
@@ -199,6 +201,7 @@ class NodeReporter:
             told_ns=time.time_ns(),
             signed_ns=self.state.signed_ns,
             claimed_ns=self.claims.latest_ns,
+            condition=condition,
         )
 
     def why_not_ready(self) -> str:

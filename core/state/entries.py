@@ -1,5 +1,5 @@
 """The payloads of the replicated log and their encoding: decisions with signed opinions, execution reports, and signed
-changes of the toggles, trading state, limits and strategy parameters.
+changes of the toggles, trading state, limits, strategy parameters and injected condition.
 
 `net` treats payloads as opaque bytes. The records inside use the serialization toggle of the node that wrote them and
 name their own codec, so one log can mix all codecs.
@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import struct
+from collections.abc import Callable
 from enum import IntEnum
 from typing import Any, Final
 
@@ -23,10 +24,12 @@ from core.runtime.session import GATEWAY_ID
 from core.state.generations import Candidacy, decode_candidacy, encode_candidacy
 from core.state.portfolio import ClosedTrade, Fill
 from core.state.signed_changes import (
+    ConditionChange,
     LimitsChange,
     ParametersChange,
     ToggleChange,
     TradingChange,
+    decode_condition,
     decode_limits,
     decode_parameters,
     decode_toggles,
@@ -105,6 +108,7 @@ class PayloadKind(IntEnum):
     APPOINTMENT = 18
     LATE_OPINIONS = 19
     VENUE_RULES = 24
+    CONDITION = 25
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +180,7 @@ Payload = (
     | TradingChange
     | LimitsChange
     | ParametersChange
+    | ConditionChange
     | Candidacy
     | RulesUpdate
 )
@@ -280,7 +285,19 @@ def encode_parameters_change(change: ParametersChange) -> bytes:
     return bytes([PayloadKind.PARAMETERS]) + encode_change(change)
 
 
+def encode_condition_change(change: ConditionChange) -> bytes:
+    return bytes([PayloadKind.CONDITION]) + encode_change(change)
+
+
 _KIND_OF: Final = {kind.value: kind for kind in PayloadKind}
+
+_CHANGE_DECODERS: Final[dict[PayloadKind, Callable[[bytes], Payload]]] = {
+    PayloadKind.TRADING: decode_trading,
+    PayloadKind.LIMITS: decode_limits,
+    PayloadKind.TOGGLES: decode_toggles,
+    PayloadKind.PARAMETERS: decode_parameters,
+    PayloadKind.CONDITION: decode_condition,
+}
 
 HOLDS_DECISIONS: Final = frozenset(
     {PayloadKind.DECISIONS, PayloadKind.LIVE_DECISIONS, PayloadKind.GENERATION_DECISIONS}
@@ -324,14 +341,8 @@ def decode(payload: bytes) -> Payload:
             return decode_update(payload[1:])
         if kind is PayloadKind.REPORTS:
             return _decode_reports(payload)
-        if kind is PayloadKind.TRADING:
-            return decode_trading(payload[1:])
-        if kind is PayloadKind.LIMITS:
-            return decode_limits(payload[1:])
-        if kind is PayloadKind.TOGGLES:
-            return decode_toggles(payload[1:])
-        if kind is PayloadKind.PARAMETERS:
-            return decode_parameters(payload[1:])
+        if kind in _CHANGE_DECODERS:
+            return _CHANGE_DECODERS[kind](payload[1:])
     except Exception as error:
         # Any member can put bytes into the log, so any error in reading them means a malformed payload and must not
         # crash the node.

@@ -26,6 +26,7 @@ from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_
 from core.model.toggles import Toggles
 from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
+from core.state.condition import InjectedCondition
 from core.state.entries import (
     DECODED_KEPT,
     Applied,
@@ -50,6 +51,7 @@ from core.state.reports import apply_reports, value_deposits
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
+    ConditionChange,
     LimitsChange,
     ParametersChange,
     ToggleChange,
@@ -154,6 +156,7 @@ class SwarmState:
     """The gateways' keys, the appointed gateway, and the open orders whose outcome is unknown."""
     venue_rules: VenueRules = field(init=False, compare=False)
     """The venue's current tick sizes, lot sizes and minimums, which proposals satisfy."""
+    injected: InjectedCondition = field(init=False, default_factory=InjectedCondition)
 
     def __post_init__(self) -> None:
         self.generations = Generations({GATEWAY_ID: self.gateway_key})
@@ -172,7 +175,7 @@ class SwarmState:
         """The newest timestamp of any applied signed change. A change with a later timestamp is never ignored as
         old."""
         dates = self.trading_pressed_ns, self.limits_signed_ns, self.toggles_signed_ns, self.parameters_signed_ns
-        return max(dates)
+        return max(*dates, self.injected.signed_ns)
 
     @property
     def cycles_done(self) -> int:
@@ -215,6 +218,8 @@ class SwarmState:
             parts.append(repr(self.generations.to_row()).encode())
         if venue_rules := self.venue_rules.to_bytes():
             parts.append(venue_rules)
+        if self.injected.signed_ns:
+            parts.append(repr(self.injected.to_row()).encode())
         if self.live_bars is not None:
             parts.append(repr((self.cycles_decided, self.live_bars.to_row())).encode())
         return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
@@ -265,7 +270,7 @@ class SwarmState:
         except PayloadError as error:
             return Applied(problem=str(error))
         if not is_supported(payload, self.rules):
-            return Applied(problem=f"rules {self.rules} do not support gateway generations")
+            return Applied(problem=f"rules {self.rules} do not support this kind of entry")
         if isinstance(payload, LateOpinions):
             return Applied(payload)
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
@@ -284,6 +289,8 @@ class SwarmState:
             return self._apply_venue_rules(payload)
         if isinstance(payload, ToggleChange):
             return self._apply_toggles(committed, payload)
+        if isinstance(payload, ConditionChange):
+            return Applied(payload, problem=self.injected.apply(payload, self.operator_keys))
         if isinstance(payload, ParametersChange):
             return self._apply_parameters(payload)
         return self._apply_limits(payload) if isinstance(payload, LimitsChange) else self._apply_trading(payload)
@@ -369,7 +376,7 @@ class SwarmState:
         """The public key, by roster id, of everyone who may sign a change of the trading state."""
         return self.generations.keys | self.trading_keys
 
-    def may_change(self, change: LimitsChange | ToggleChange | ParametersChange) -> bool:
+    def may_change(self, change: LimitsChange | ToggleChange | ParametersChange | ConditionChange) -> bool:
         """Return whether an operator signed the change. A gateway's signature is not enough."""
         return change.is_signed(self.operator_keys)
 
@@ -445,7 +452,7 @@ class SwarmState:
         if isinstance(value, ReportBatch) and signatures:
             key, signed = self.generations.keys.get(value.gateway), report_bytes(value.reports, value.generation)
             return key is not None and verify_signature(key, signed, value.signature)
-        if isinstance(value, LimitsChange | ToggleChange | ParametersChange):
+        if isinstance(value, LimitsChange | ToggleChange | ParametersChange | ConditionChange):
             return self.may_change(value)
         return self._may_change_trading(value) if isinstance(value, TradingChange) else True
 

@@ -10,6 +10,7 @@ from typing import ClassVar, Protocol, Self
 
 import msgspec
 
+from core.model.conditions import Condition
 from core.model.messages import OrderKind
 from core.model.records import VenueState
 from core.tracing.order_latency import Acknowledgement
@@ -116,7 +117,25 @@ class Appointed(OrderBody):
     signature: bytes = b""
 
 
+class ConditionReport(OrderBody):
+    """The injected condition in the sender's state, and the timestamp of the change that chose it."""
+
+    kind = OrderKind.CONDITION
+    condition: Condition
+    signed_ns: int
+    wants_confirmation: bool = False
+    """Whether the gateway should pass the condition on to the venue, and respond with `ConditionApplied`."""
+
+
 # Gateway to node
+
+
+class ConditionApplied(OrderBody):
+    """The gateway and the venue run under the condition that was signed at `signed_ns`, unless there is a `problem`."""
+
+    kind = OrderKind.CONDITION
+    signed_ns: int
+    problem: str = ""
 
 
 class Journaled(OrderBody):

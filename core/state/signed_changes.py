@@ -1,4 +1,4 @@
-"""Signed changes to a running swarm's toggles, limits, strategy parameters and trading state, replicated by the log.
+"""Signed changes to the toggles, limits, strategy parameters, condition and trading state, replicated by the log.
 
 A change applies only if its timestamp is newer than that of the last applied one, so none can be replayed. The signer
 picks a timestamp later than everything the swarm has applied (`core.client.dates`), whatever the local clock says.
@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 
 import msgpack
 
+from core.model.conditions import Condition
 from core.model.toggles import Consensus, Toggles, from_dict
 from core.runtime.strategy_source import is_parameter
 from core.state.limits import Limits, limit_values
@@ -182,6 +183,39 @@ def decode_parameters(data: bytes) -> ParametersChange:
     return _decode(data, "parameters", build)
 
 
+@dataclass(frozen=True, slots=True)
+class ConditionChange:
+    """An operator's signed choice of the injected condition."""
+
+    condition: Condition
+    signed_ns: int
+    """Timestamp of the signature; see `ToggleChange.signed_ns`."""
+    signer: int
+    """Roster id of an operator."""
+    signature: bytes
+
+    def is_signed(self, keys: Mapping[int, bytes]) -> bool:
+        """Return whether the signer is in `keys` (roster id to public key) and signed this change."""
+        return _is_signed(self, keys)
+
+
+def sign_condition(
+    condition: Condition, signed_ns: int, signer: int, sign: Callable[[bytes], bytes]
+) -> ConditionChange:
+    return _signed(ConditionChange(condition, signed_ns, signer, b""), sign)
+
+
+def decode_condition(data: bytes) -> ConditionChange:
+    """Undo `encode_change` without checking the signature. Raises ValueError for invalid bytes."""
+
+    def build(fields: Any, signature: bytes) -> ConditionChange:
+        name, signed_ns, signer = fields
+        _check_integers(signed_ns, signer)
+        return ConditionChange(Condition(name), signed_ns, signer, signature)
+
+    return _decode(data, "the condition", build)
+
+
 REASON_BYTES_MAX: Final = 200
 FLATTEN_NEEDS_RULES: Final = "flatten needs newer rules; upgrade every member, then run `tradetui members rules`"
 
@@ -262,8 +296,8 @@ def decode_trading(data: bytes) -> TradingChange:
     return _decode(data, "the trading state", build)
 
 
-SignedChange = ToggleChange | LimitsChange | ParametersChange | TradingChange
-_Change = TypeVar("_Change", ToggleChange, LimitsChange, ParametersChange, TradingChange)
+SignedChange = ToggleChange | LimitsChange | ParametersChange | TradingChange | ConditionChange
+_Change = TypeVar("_Change", ToggleChange, LimitsChange, ParametersChange, TradingChange, ConditionChange)
 
 
 def encode_change(change: SignedChange) -> bytes:
@@ -288,6 +322,9 @@ def _content(change: SignedChange) -> tuple[bytes, bytes]:
         case ParametersChange():
             label = b"tradetui parameters"
             fields = change.values, change.signed_ns, change.signer
+        case ConditionChange():
+            label = b"tradetui condition"
+            fields = str(change.condition), change.signed_ns, change.signer
         case TradingChange():
             label = b"tradetui trading state"
             fields = str(change.state), change.pressed_ns, change.signer, change.reason, *change.closing

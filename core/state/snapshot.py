@@ -20,6 +20,7 @@ import msgpack
 import numpy as np
 
 from core.market.spec import MarketSpec
+from core.model.conditions import Condition
 from core.model.records import OrderState
 from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.model.toggles import from_dict, parse_toggles
@@ -28,6 +29,7 @@ from core.runtime.session.market import starting_holdings
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import parse_parameters
 from core.state.agreed_bars import AgreedBars
+from core.state.condition import InjectedCondition
 from core.state.entries import OpenDecision
 from core.state.generations import Generations
 from core.state.limits import Limits, limit_values, limits_for_equity
@@ -101,6 +103,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["generations"] = state.generations.to_row()
     if venue_rules := state.venue_rules.to_bytes():
         values["venue_rules"] = venue_rules
+    if state.injected.signed_ns:
+        values["condition"] = state.injected.to_row()
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -138,6 +142,8 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         if "generations" in values:
             generations = Generations.from_row(values["generations"])
         venue_rules = VenueRules.from_bytes(values.get("venue_rules", b""), state.spec)
+        condition, condition_signed_ns = values.get("condition", (Condition.NONE, 0))
+        injected = InjectedCondition(state.injected.is_allowed, Condition(condition), int(condition_signed_ns))
         cycles, bars = 0, None
         if state.live_bars is not None:
             cycles, bars = values["live"][0], AgreedBars.from_row(values["live"][1], instruments)
@@ -177,6 +183,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.parameters, state.parameters_signed_ns = parameters, parameters_signed_ns
     state.cycles_decided, state.live_bars, state.generations = cycles, bars, generations
     state.venue_rules = venue_rules
+    state.injected = injected
     state.follow_roster()
     state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)
@@ -313,6 +320,7 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
         trading_keys={entry.id: entry.public_key for entry in (gateway, *roster.of_role("operator"))},
     )
     state.generations.keys = {entry.id: entry.public_key for entry in roster.of_role("gateway")}
+    state.injected = InjectedCondition(is_allowed=not settings.venue_address)
     return state
 
 

@@ -11,6 +11,7 @@ from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
 from core.model.proposals import BAR_DTYPE, absent_bar
 from core.model.rules import (
+    RULES_OF_CONDITIONS,
     RULES_OF_EXITS,
     RULES_OF_GENERATIONS,
     RULES_OF_INSTRUMENT_STATES,
@@ -21,7 +22,7 @@ from core.model.rules import (
 )
 from core.state.entries import DecisionBatch, LateOpinions, Payload, ReportBatch, opinion_bytes
 from core.state.generations import Candidacy
-from core.state.signed_changes import TradingChange
+from core.state.signed_changes import ConditionChange, TradingChange
 from core.state.venue_rules import RulesUpdate
 from net.consensus.membership import Membership, byzantine_quorum
 from net.identity import verify_signature
@@ -39,6 +40,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_SINGLE_ROUND
     if isinstance(value, RulesUpdate):
         return rules >= RULES_OF_VENUE_RULES
+    if isinstance(value, ConditionChange):
+        return rules >= RULES_OF_CONDITIONS
     if rules >= RULES_OF_EXITS:
         return True
     if (isinstance(value, TradingChange) and value.closing) or (isinstance(value, DecisionBatch) and value.missed):

@@ -9,7 +9,7 @@ from core.state.generations import Candidacy
 from core.state.limits import check, marked
 from core.state.machine import JUDGED_INDICES_MAX, SwarmState
 from core.state.recent_exposure import KEPT_INDICES
-from core.state.signed_changes import LimitsChange, ParametersChange, ToggleChange, TradingChange
+from core.state.signed_changes import ConditionChange, LimitsChange, ParametersChange, ToggleChange, TradingChange
 from core.state.venue_rules import RulesUpdate
 from net.consensus.membership import Membership
 from net.consensus.payload_batch import PayloadBatchError, decode_payloads
@@ -135,5 +135,7 @@ def still_matters(state: SwarmState, payload: bytes) -> bool:
             return value.signed_ns > state.limits_signed_ns
         case ToggleChange():
             return value.signed_ns > state.toggles_signed_ns
+        case ConditionChange():
+            return state.injected.is_allowed and value.signed_ns > state.injected.signed_ns
         case ParametersChange():
             return value.signed_ns > state.parameters_signed_ns

@@ -33,6 +33,7 @@ from core.venue.binance.rest import RestServer
 from core.venue.binance.server import VenueServer
 from core.venue.binance.streams import BEAT_MS
 from core.venue.clock import SkewedClock, unix_ms
+from core.venue.condition import ConditionControl
 from core.venue.control import Control
 from core.venue.events import Traded
 from core.venue.exchange import Exchange, Happened, NewOrder, RecordedBook
@@ -119,6 +120,8 @@ class Venue:
         if self.market is not None:
             self.control = Control(self.api, self.market, self.server, self.rest, skewed, credentials.api_key)
             self.rest.control, self.api.active_faults = self.control.answer, self.control.captions
+        else:
+            self.rest.control = ConditionControl(self.faults, credentials.api_key).answer
         if TRADER not in self.exchange.accounts:
             self._open_account(tape)
         if self.exchange.step < 0:

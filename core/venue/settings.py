@@ -16,6 +16,8 @@ from net.transport.loopback import loopback
 
 PARTS = 1_000_000
 
+LATENCY_MS_MAX = 10_000
+
 
 @dataclass(frozen=True, slots=True)
 class FeeSchedule:
@@ -95,7 +97,7 @@ class Injection:
     """Offset of a public exchange's clock from this machine's at the start; negative if it is behind."""
 
     def __post_init__(self) -> None:
-        if not 0 <= self.latency_ms <= 10_000 or not 0 <= self.jitter_ms <= 10_000:
+        if not 0 <= self.latency_ms <= LATENCY_MS_MAX or not 0 <= self.jitter_ms <= LATENCY_MS_MAX:
             raise ValueError(f"venue: latency {self.latency_ms} ms, jitter {self.jitter_ms} ms; must be 0 to 10,000")
         if self.history_lag_ms < 0:
             raise ValueError(f"venue: history_lag_ms = {self.history_lag_ms}; must be 0 or more")

@@ -39,7 +39,7 @@ from net.transport.settings import (
     PeerEventKind,
     TransportSettings,
 )
-from net.transport.udp import PLAIN, Address, EmulatedSender
+from net.transport.udp import PLAIN, Address, EmulatedSender, LinkModel
 from net.wire.codec import CodecKind, WireError, decode, encode
 
 __all__ = ["Endpoint", "Instrument", "LinkStatus", "PeerEvent", "PeerEventKind", "TransportSettings"]
@@ -202,7 +202,7 @@ class Endpoint(PeerLinks):
     @property
     def datagrams_lost(self) -> int:
         """Number of datagrams that emulated links dropped on purpose."""
-        return sum(sender.lost for sender in self._emulated.values())
+        return self._lost_before + sum(sender.lost for sender in self._emulated.values())
 
     @property
     def datagrams_sent(self) -> int:
@@ -266,6 +266,13 @@ class Endpoint(PeerLinks):
             self.instrument.sent(start, time.perf_counter_ns())
         return taken
 
+    def inject(self, model: LinkModel) -> None:
+        """Add `model` to the configured emulation of all links except monitors', in place of what was added before."""
+        self._lost_before = self.datagrams_lost
+        self._emulated.clear()
+        self._injected = model
+        self._emulates = bool(self.settings.links) or model != PLAIN
+
     def _sender(self, link: Link) -> Callable[[bytes, Address], object]:
         """Return the function that sends `link`'s datagrams: directly, or with the configured delay and loss."""
         assert self._udp is not None
@@ -274,11 +281,11 @@ class Endpoint(PeerLinks):
         if peer is None or peer.entry.role in MONITOR_ROLES:
             return self._udp.send
         model = self.settings.links.between(self.identity.id, peer.entry.id)
-        if model == PLAIN:
+        if model == PLAIN and self._injected == PLAIN:
             return self._udp.send
         sender = self._emulated.get(peer.entry.id)
         if sender is None:
-            sender = EmulatedSender(model, self._udp, self._loop, self._random)
+            sender = EmulatedSender(model.plus(self._injected), self._udp, self._loop, self._random)
             self._emulated[peer.entry.id] = sender
         return sender.send
 

@@ -26,7 +26,7 @@ from net.transport.link import EARLY_MESSAGE_BYTES_MAX, UP, Connection, Handshak
 from net.transport.loopback import family_of
 from net.transport.settings import Instrument, LinkStatus, PeerEvent, PeerEventKind, TransportSettings
 from net.transport.tickets import TicketStore
-from net.transport.udp import Address, DatagramSocket, EmulatedSender, UdpSocket, numeric_address
+from net.transport.udp import PLAIN, Address, DatagramSocket, EmulatedSender, UdpSocket, numeric_address
 from net.wire.codec import encode
 
 REFUSAL_REASONS_MAX: Final = 64
@@ -101,6 +101,9 @@ class PeerLinks:
         self._resolving: set[asyncio.Task[None]] = set()
         self._codec = settings.codec
         self._emulates = bool(settings.links)
+        self._injected = PLAIN
+        self._lost_before = 0
+        """Number of datagrams that were dropped by emulated links that have since been replaced."""
 
     def mark_dirty(self, link: Link) -> None:
         raise NotImplementedError

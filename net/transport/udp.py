@@ -198,6 +198,11 @@ class LinkModel:
     jitter_s: float = 0.0
     loss: float = 0.0
 
+    def plus(self, other: LinkModel) -> LinkModel:
+        """Return the model of this link and `other` in series."""
+        loss = self.loss + other.loss - self.loss * other.loss
+        return LinkModel(self.delay_s + other.delay_s, self.jitter_s + other.jitter_s, loss)
+
     def fate(self, random: Random) -> float | None:
         """Return a random delay in seconds for the next datagram, or None if it is lost."""
         if self.loss and random.random() < self.loss:

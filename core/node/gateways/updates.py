@@ -1,4 +1,4 @@
-"""Sends the gateways what they cannot read in the log themselves: members, toggles, limits and the trading state."""
+"""Sends the gateways what they cannot read in the log themselves: the members and the operators' changes."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.state.entries import Applied, encode_limits_change, encode_trading_change
 from core.state.machine import SwarmState
-from core.state.order_messages import Members, OperatorChange
-from core.state.signed_changes import LimitsChange, ToggleChange, TradingChange
+from core.state.order_messages import ConditionReport, Members, OperatorChange
+from core.state.signed_changes import ConditionChange, LimitsChange, ToggleChange, TradingChange
 from net.consensus.membership import encode_membership
 from net.consensus.replica.core import Replica
 from net.messages import Application, Channel, Committed, CommittedEntries, Mode
@@ -37,7 +37,7 @@ class GatewayUpdates(LogFollower):
         if recovered:
             return
         for _, part in applied.parts:
-            if isinstance(part.payload, ToggleChange):
+            if isinstance(part.payload, ToggleChange | ConditionChange):
                 self.apply_toggles()
             elif isinstance(part.payload, TradingChange | LimitsChange) and not part.problem:
                 self._changes[type(part.payload)] = entry
@@ -48,12 +48,17 @@ class GatewayUpdates(LogFollower):
         self.tell_changes()
 
     def apply_toggles(self) -> None:
-        """Apply the network toggles to this node's links, and send them to the gateways."""
+        """Apply the network toggles and the injected condition to this node's links, and send them to the gateways."""
         LinkToggles.of(self.state.toggles).apply(self.endpoint)
+        if self.state.injected.signed_ns:
+            self.endpoint.inject(self.state.injected.condition.effect.link)
         self._tell_toggles()
 
     def _tell_toggles(self) -> None:
         self._send(application(Channel.ORDER, OrderKind.TOGGLES, LinkToggles.of(self.state.toggles).to_dict()))
+        injected = self.state.injected
+        if injected.signed_ns:
+            self._send(ConditionReport(injected.condition, injected.signed_ns).message())
 
     def tell_changes(self) -> None:
         """Send the latest changes of the trading state and the limits to the gateways.

@@ -1,11 +1,11 @@
-"""Queues the operators' toggle changes on the leader, and commits them between two cycles."""
+"""Queues changes of the toggles and of the condition on the leader, and commits them between two cycles."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from core.model.node_status import Duty
@@ -13,10 +13,11 @@ from core.model.records import Severity
 from core.model.toggles import differences, in_words
 from core.node.agreement import Agreement, RefusedError
 from core.state.entries import (
+    encode_condition_change,
     encode_toggle_change,
 )
 from core.state.machine import SwarmState
-from core.state.signed_changes import CONSENSUS_OF, ToggleChange
+from core.state.signed_changes import CONSENSUS_OF, ConditionChange, ToggleChange
 
 CHANGES_QUEUED_MAX = 64
 SWITCH_TIMEOUT_S = 10.0
@@ -44,19 +45,22 @@ class ToggleChanges:
         agreement: Agreement,
         event: Callable[[Severity, str], None],
         show_activity: Callable[[str], None],
+        drain_orders: Callable[[], Awaitable[None]],
     ) -> None:
+        """`drain_orders` waits until the orders of earlier cycles have ended."""
+        self._drain_orders = drain_orders
         self._state = state
         self._agreement = agreement
         self._event = event
         self._show_activity = show_activity
-        self._queue: deque[tuple[ToggleChange, asyncio.Future[ToggleAnswer]]] = deque()
+        self._queue: deque[tuple[ToggleChange | ConditionChange, asyncio.Future[ToggleAnswer]]] = deque()
 
     @property
     def are_pending(self) -> bool:
         """Whether a change is queued, or the log orders a switch of the consensus mode."""
         return bool(self._queue) or self._state.switch_order is not None
 
-    async def submit(self, change: ToggleChange) -> ToggleAnswer:
+    async def submit(self, change: ToggleChange | ConditionChange) -> ToggleAnswer:
         """Queue `change`, and wait until `apply` has handled it. Raises NotLeadingError."""
         if len(self._queue) >= CHANGES_QUEUED_MAX:
             return ToggleAnswer(f"{CHANGES_QUEUED_MAX} toggle changes are already queued")
@@ -73,10 +77,29 @@ class ToggleChanges:
             change, future = self._queue.popleft()
             answer: ToggleAnswer | None = None
             try:
-                answer = await self._commit(change)
+                if isinstance(change, ConditionChange):
+                    answer = await self._commit_condition(change)
+                else:
+                    answer = await self._commit(change)
             finally:
                 _resolve(future, answer)
         return True
+
+    async def _commit_condition(self, change: ConditionChange) -> ToggleAnswer:
+        """Commit `change` unless another leader already has. Earlier orders first end under the old condition."""
+        text = f"the condition is now {change.condition.description}"
+        if self._state.injected.signed_ns == change.signed_ns:
+            return ToggleAnswer(text)
+        self._show_activity(f"{Duty.SWITCHING} the condition to {change.condition}")
+        await self._drain_orders()
+        try:
+            applied = await self._agreement.commit(encode_condition_change(change))
+        except RefusedError as error:
+            return ToggleAnswer(str(error))
+        if self._state.injected.signed_ns != change.signed_ns:
+            return ToggleAnswer(applied.problem)
+        self._event(Severity.INFO, text)
+        return ToggleAnswer(text)
 
     async def _commit(self, change: ToggleChange) -> ToggleAnswer:
         """Commit `change` unless another leader already has, and switch the consensus mode if necessary."""

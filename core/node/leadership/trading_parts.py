@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from core.node.agreement import Agreement
 from core.node.execution import OrderFlow
+from core.node.leadership.condition_check import ConditionCheck
 from core.node.optimistic.single_round import SingleRound
 from core.node.prices import Prices
 from core.runtime.settings import Settings
@@ -23,6 +24,8 @@ class TradingParts:
     prices: Prices
     single_round: SingleRound | None
     """Commits a batch while the peers are still judging it. If None, every batch takes two rounds."""
+    condition: ConditionCheck | None = None
+    """None for a leader outside a node, where no condition is injected."""
 
 
 def needs_lockstep(settings: Settings, prices: Prices) -> bool:

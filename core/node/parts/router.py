@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from core.model.messages import Control
+from core.model.messages import Control, OrderKind
 from core.model.records import Severity
 from core.node.agreement import Agreement
 from core.node.checkpoint import NodeCheckpoint
@@ -12,6 +12,7 @@ from core.node.faults import FaultyWire
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
 from core.node.judge import Judge
+from core.node.leadership.condition_check import ConditionCheck
 from core.node.members.backfill import HistoryBackfill
 from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
@@ -21,6 +22,7 @@ from core.node.telemetry import NodeTelemetry
 from core.runtime.endpoints import peer_name, refusal
 from core.runtime.hosts.service import MemberService
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, is_gateway
+from core.state.order_messages import ConditionApplied
 from core.tracing.causes.chosen_cycles import ChosenCycles
 from net.messages import Application, Channel, GossipDelta, GossipDigest, Message
 from net.transport.endpoint import Endpoint
@@ -42,6 +44,7 @@ class MessageRouter:
     backfill: HistoryBackfill
     checkpoint: NodeCheckpoint
     gateways: GatewayLinks
+    condition: ConditionCheck
     operators: OperatorCommands
     claims: ControlClaims
     service: MemberService
@@ -60,7 +63,7 @@ class MessageRouter:
         elif not isinstance(message, Application):
             return
         elif is_gateway(sender) and message.channel is Channel.ORDER:
-            self.gateways.deliver(sender, message)
+            self._from_gateway(sender, message)
         elif sender >= OPERATOR_ID:
             self._from_operator(sender, message)
 
@@ -85,6 +88,12 @@ class MessageRouter:
             response = self.checkpoint.answer(message)
             if response is not None:
                 self.endpoint.send(sender, response)
+
+    def _from_gateway(self, sender: int, message: Application) -> None:
+        if message.kind == OrderKind.CONDITION:
+            self.condition.receive(sender, ConditionApplied.decode(message.body))
+        else:
+            self.gateways.deliver(sender, message)
 
     def _from_operator(self, sender: int, message: Application) -> None:
         if message.channel is Channel.TELEMETRY:
