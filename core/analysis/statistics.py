@@ -70,11 +70,14 @@ class SpanTable:
 
     @property
     def idle(self) -> frozenset[str]:
-        """The spans of the built-in agents that did not run because a user's strategy trades instead."""
-        if len(self.rows) == len(self.tree) + 1:
+        """The optional spans that did not run: back-pressure, and the built-in agents if a user's strategy trades."""
+        if not self.tree.is_swarm:
             return frozenset()
+        optional = {"order_backpressure"}
+        if len(self.rows) > len(self.tree) + 1:
+            optional |= _AGENT_SPANS
         ran = {row.name for row in self.rows if row.count or row.inclusive_ms or row.background_ms}
-        return frozenset(name for name in _AGENT_SPANS if ran.isdisjoint(SWARM_SPANS.family(name)))
+        return frozenset(name for name in optional if ran.isdisjoint(SWARM_SPANS.family(name)))
 
 
 def under(cycles: Sequence[CycleRecord], toggles: Toggles, limit: int) -> list[CycleRecord]:

@@ -19,9 +19,9 @@ from core.model.messages import (
     GatewayReport,
     NodeReport,
     Telemetry,
-    cycle_from_dict,
     gateway_report,
     node_report,
+    swarm_cycle_from_dict,
     unpack,
 )
 from core.model.node_status import LogEnd, NodeStatus
@@ -138,7 +138,7 @@ class SwarmNews:
         self._heard_ns = time.time_ns()
         if kind == Telemetry.CYCLES:
             for row in unpack(body):
-                self._add_cycle(sender, cycle_from_dict(row))
+                self._add_cycle(sender, swarm_cycle_from_dict(row))
         elif kind == Telemetry.STATUS:
             report = node_report(body)
             self._nodes[sender] = report

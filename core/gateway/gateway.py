@@ -259,6 +259,23 @@ class Gateway(Generic[CertificateT]):
         self._refuse_sending(authority, in_flight)
         return self._send_new(self._orders(requests), authority, in_flight, journalled)
 
+    def expedite(self, exits: Collection[str]) -> None:
+        """Send these queued orders, which reduce positions, before the queued entries of other instruments."""
+        self._placement.expedite(exits)
+
+    def expire_entries(self, reason: str) -> None:
+        """Let every queued order expire that was not given to `expedite`. Raises sqlite3.Error."""
+        if self._placement.has_queued:
+            self._placement.expire_entries(reason)
+            self._placement.commit()
+
+    def widen(self, round_trip_ms: float) -> int | None:
+        """Allow up to `settings.in_flight_max` orders in flight if queued orders would otherwise expire.
+
+        Return the new limit, or None if it is unchanged. It applies only to the orders that are queued now.
+        """
+        return self._placement.widen(round_trip_ms, self.settings.in_flight_max)
+
     @staticmethod
     def refuse_in_flight(in_flight: int) -> None:
         """Raise ValueError if `in_flight` is out of range. Below 1, no order would ever be sent."""

@@ -271,6 +271,11 @@ class OrderGuard:
                 denials[request.client_order_id] = f"{source}: {_veto_name(veto or limit)}"
         return denials
 
+    def exits_among(self, requests: list[OrderRequest]) -> set[str]:
+        """Return the ids of the orders that trade against a position, whether they reduce, close or reverse it."""
+        held = self._portfolio.positions.item
+        return {request.client_order_id for request in requests if held(request.instrument) * request.side < 0}
+
     def reserve(self, requests: list[OrderRequest]) -> None:
         """Reserve the orders' exposure in the portfolio before they are sent."""
         for r in requests:

@@ -240,10 +240,18 @@ class KillSwitch:
             self._halt(reason)
         elif self._gateway is not None:
             self._gateway.resume()
+            if state is TradingState.REDUCING:
+                self._expire_entries(self._gateway)
         if self._told != (state, reason):
             self._told = state, reason
             severity = Severity.INFO if state is TradingState.ACTIVE else Severity.WARNING
             self._feed.event(severity, f"trading is {state}{': ' if reason else ''}{reason}")
+
+    def _expire_entries(self, gateway: Gateway[Committed]) -> None:
+        try:
+            gateway.expire_entries("trading is reducing")
+        except Exception as error:
+            self._feed.event(Severity.ERROR, f"queued entries were withdrawn, but journalling that failed: {error!r}")
 
     def _halt(self, reason: str) -> None:
         if self._gateway is None:

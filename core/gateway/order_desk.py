@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from core.gateway.connector import Answer, VenueUpdate
+from core.gateway.connector import Answer, NoAnswer, VenueUpdate
 from core.gateway.gateway import Gateway
 from core.gateway.guard import GuardError, OrderGuard, UnknownEpochError, is_by_quorum
 from core.gateway.live_quotes import LiveQuotes
@@ -22,6 +22,7 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
 from core.gateway.release import Authority, GatewayError
 from core.gateway.rules.paper import PaperRules
+from core.gateway.sending.end_times import EndTimes
 from core.model.orders import ExecutionReport, OrderRequest
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
@@ -40,6 +41,10 @@ HOLD_S = 2.0
 """How long a request from an unknown epoch waits for f + 1 nodes to report that epoch, before it is refused."""
 RESPONSE_WAIT_S = 0.005
 """How long the gateway may delay a response that the leader is not waiting for, to include the orders' final states."""
+ROUND_TRIP_WEIGHT = 0.25
+"""The weight of the latest response in the moving average of the venue's response time."""
+DEADLINE_CHECK_INTERVAL_S = 0.05
+WARNING_INTERVAL_S = 60.0
 
 
 @dataclass(slots=True)
@@ -92,6 +97,10 @@ class OrderDesk:
         self._step = -1
         self._acknowledged: deque[int] = deque(maxlen=64)
         """The latest steps with an acknowledged order. A slow step may be acknowledged after its successor."""
+        self._end_times = EndTimes()
+        self._round_trip_ms: float | None = None
+        self._next_deadline_check_s = 0.0
+        self._next_warning_s = 0.0
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
         """Build, sign and encode orders ahead of their commit. `values` is an unpacked `Prepare`. Nothing is sent."""
@@ -120,6 +129,7 @@ class OrderDesk:
 
     def _execute(self, sender: int, request: Execute, step: int, start_ns: int) -> None:
         names, since = request.ids, request.since
+        self._end_times.requested(step, start_ns)
         try:
             self._send_new(sender, request)
         except UnknownEpochError as error:
@@ -232,6 +242,8 @@ class OrderDesk:
         proven = (committed.epoch, committed.certificate.term)
         payload = self._guard.payload(committed, part)
         authority = Authority(asked.epoch, asked.term, committed, payload, proven, is_by_quorum(committed))
+        exits = self._guard.exits_among(sendable)
+        sendable.sort(key=lambda request: request.client_order_id not in exits)
         try:
             self._guard.reserve(sendable)
             self._gateway.send(sendable, authority, asked.in_flight, lambda: self._advance_venue(batch.step))
@@ -240,6 +252,7 @@ class OrderDesk:
             raise
         for request in sendable:
             self._feed.sent(request)
+        self._gateway.expedite(exits)
 
     def _remember(self, sender: int, names: list[str]) -> None:
         for name in names:
@@ -274,21 +287,43 @@ class OrderDesk:
     def answered(self, request: OrderRequest, sent_ns: int, answer: Answer) -> None:
         """Trace the venue's response to an order, and report the times of a live step's first acknowledgement."""
         self._trace.answered(request, sent_ns, answer)
+        trip_ms = (time.perf_counter_ns() - sent_ns) / 1e6
+        if not isinstance(answer, NoAnswer):
+            self._track_round_trip(trip_ms)
         if self._quotes is None or request.step in self._acknowledged:
             return
         if isinstance(answer, VenueUpdate) and answer.state is not OrderState.REJECTED:
             self._acknowledged.append(request.step)
-            trip_ms = (time.perf_counter_ns() - sent_ns) / 1e6
             first = Acknowledgement(request.step, max(trip_ms, self._quotes.since_close_ms(request.step)), trip_ms)
             # The message names no order, as the response is not journalled yet. The step's other orders go first.
             message = Placed([], first=first).message()
             for node in self._asked_by.get(request.client_order_id, ()):
                 asyncio.get_running_loop().call_later(RESPONSE_WAIT_S, self._wire.send, node, message)
 
+    def _track_round_trip(self, trip_ms: float) -> None:
+        """Update the venue's response time, and send more orders at once if the queue is too long for that time."""
+        if self._round_trip_ms is None:
+            self._round_trip_ms = trip_ms
+        self._round_trip_ms += ROUND_TRIP_WEIGHT * (trip_ms - self._round_trip_ms)
+        now_s = time.monotonic()
+        if now_s < self._next_deadline_check_s or not self._round_trip_ms:
+            return
+        self._next_deadline_check_s = now_s + DEADLINE_CHECK_INTERVAL_S
+        limit = self._gateway.widen(self._round_trip_ms)
+        if limit is not None and now_s >= self._next_warning_s:
+            self._next_warning_s = now_s + WARNING_INTERVAL_S
+            self._feed.event(
+                Severity.WARNING,
+                f"sending {limit} orders at once although parallel orders (p) are off: at {self._round_trip_ms:.0f} ms "
+                "per order, some would expire in the queue; switch p on, or raise order_lifetime_s",
+            )
+
     def reported(self, report: ExecutionReport) -> None:
         """Pass an execution report to the guard's portfolio, the monitors, and the nodes that requested the order."""
         order = self._ledger.get(report.client_order_id)
         step = order.request.step if order is not None else 0
+        if report.state in CLOSED_STATES:
+            self._end_times.ended(step, report.client_order_id)
         self._guard.reported(report, step)
         if order is not None:
             self._feed.reported(order)
@@ -333,9 +368,10 @@ class OrderDesk:
         return [each.request.client_order_id for each in orders if each and each.state is OrderState.UNKNOWN]
 
     def _tell_closed(self, node: int, names: list[str]) -> None:
-        orders = filter(None, self._gateway.orders(names))
+        orders = list(filter(None, self._gateway.orders(names)))
         states = [VETOED if cause_of(each.reason) is Cause.LATE_VETO else str(each.state) for each in orders]
-        self._wire.send(node, Closed(names, states).message())
+        ends = self._end_times.report(orders, self._round_trip_ms) if orders else None
+        self._wire.send(node, Closed(names, states, ends).message())
 
 
 def ids_in(values: object) -> list[str]:

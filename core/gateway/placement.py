@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -28,6 +28,7 @@ from core.gateway.doubts import FIRST_PAUSE_S, DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
+from core.gateway.sending.outbox import Outbox as Outbox
 from core.model.orders import FINAL, ExecutionReport, Order, OrderRequest, RefusedTransition, move
 from core.model.orders.ends import NEVER_REACHED
 from core.model.records import OrderState
@@ -136,6 +137,16 @@ class Placement:
         """Queue journalled orders, and send as many at once as `in_flight` allows."""
         self._outbox.put(encoded, in_flight)
 
+    def expedite(self, exits: Collection[str]) -> None:
+        self._outbox.expedite(exits)
+
+    def widen(self, round_trip_ms: float, limit_max: int) -> int | None:
+        return self._outbox.widen(self._time_left_ms, round_trip_ms, limit_max)
+
+    def _time_left_ms(self, order: EncodedOrder) -> int | None:
+        deadline_ms = self.known(order.request.client_order_id).request.deadline_ms
+        return deadline_ms - self._clock_ms() if deadline_ms else None
+
     def advance(self, step: int) -> asyncio.Future[int]:
         """Move a venue that replays a recording to market step `step`.
 
@@ -188,6 +199,9 @@ class Placement:
 
     def expire_queued(self, reason: str) -> None:
         self._expire(self._outbox.drop_queued(), reason)
+
+    def expire_entries(self, reason: str) -> None:
+        self._expire(self._outbox.drop_entries(), reason)
 
     def under_way(self) -> frozenset[str]:
         """Return the ids of orders that are queued, or await the response to the order or its cancel."""
@@ -377,100 +391,3 @@ def _pass_on(to: asyncio.Future[int], done: asyncio.Future[int]) -> None:
         fail(to, error)
     elif not to.done():
         to.set_result(done.result())
-
-
-_Waiting = tuple[EncodedOrder, int]
-"""An order, and how many orders may be in flight with it."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Turn:
-    """A barrier in the queue: `act` runs after all earlier orders are sent, and before any later one."""
-
-    act: Callable[[], object]
-    forget: Callable[[], object]
-
-
-class Outbox:
-    """The queue of orders to be sent. `send` is called once for each order, unless the order is dropped first."""
-
-    def __init__(self, send: Callable[[EncodedOrder], None], queued_max: int) -> None:
-        self._send = send
-        self._queued_max = queued_max
-        self._queue: list[_Waiting | _Turn] = []
-        self._in_flight: dict[str, int] = {}
-        self._busy: set[int] = set()
-
-    def room(self) -> int:
-        return self._queued_max - len(self._queue)
-
-    @property
-    def in_flight(self) -> int:
-        return len(self._in_flight)
-
-    def names(self) -> set[str]:
-        """Return the client order ids of all queued and in-flight orders."""
-        queued = {each[0].request.client_order_id for each in self._queue if isinstance(each, tuple)}
-        return queued | self._in_flight.keys()
-
-    def put(self, orders: list[EncodedOrder], limit: int) -> None:
-        """Queue orders and send as many as possible. Each waits until fewer than `limit` orders are in flight."""
-        self._queue += [(order, limit) for order in orders]
-        self.pump()
-
-    def then(self, act: Callable[[], object], forget: Callable[[], object]) -> None:
-        """Call `act` after all queued orders are sent and before later ones, or `forget` if the link is lost first."""
-        self._queue.append(_Turn(act, forget))
-        self.pump()
-
-    def answered(self, client_order_id: str) -> None:
-        """Free an order's in-flight slot and its instrument after the venue's response, and send queued orders."""
-        instrument = self._in_flight.pop(client_order_id, None)
-        if instrument is not None:
-            self._busy.discard(instrument)
-            if self._queue:
-                self.pump()
-
-    def pump(self) -> None:
-        """Send queued orders, up to the limit of orders in flight. Those of one instrument keep their order."""
-        position = 0
-        while position < len(self._queue):
-            waiting = self._queue[position]
-            if isinstance(waiting, _Turn):
-                if position:
-                    return
-                del self._queue[0]
-                waiting.act()
-                continue
-            order, limit = waiting
-            if len(self._in_flight) >= limit:
-                return
-            request = order.request
-            if request.instrument in self._busy:
-                position += 1
-                continue
-            del self._queue[position]
-            self._busy.add(request.instrument)
-            self._in_flight[request.client_order_id] = request.instrument
-            self._send(order)
-
-    def drop_queued(self) -> list[EncodedOrder]:
-        """Remove and return the queued orders, and run the actions queued with `then`. Sent orders are unaffected."""
-        unsent, turns = self._take_queue()
-        for turn in turns:
-            turn.act()
-        return unsent
-
-    def clear(self) -> list[EncodedOrder]:
-        """Reset the queue after a lost connection, and return the orders that were never sent."""
-        unsent, turns = self._take_queue()
-        self._in_flight.clear()
-        self._busy.clear()
-        for turn in turns:
-            turn.forget()
-        return unsent
-
-    def _take_queue(self) -> tuple[list[EncodedOrder], list[_Turn]]:
-        queue, self._queue = self._queue, []
-        orders = [each[0] for each in queue if isinstance(each, tuple)]
-        return orders, [each for each in queue if isinstance(each, _Turn)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,11 +14,13 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from core.analysis.captions import CaptionKind
+from core.analysis.fills import FillSummary, summarise_fills, summarise_pace
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, worst_skew
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
+from core.market.pace import parse_pace
 from core.market.spec import Instruments
 from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
@@ -29,7 +31,7 @@ from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.output_file import write_json
-from core.runtime.plain_text import plain
+from core.runtime.plain_text import duration, plain
 from core.runtime.session import SessionError, machine
 from core.runtime.settings import Settings
 from core.tracing.tracer import timer_cost_ns
@@ -81,10 +83,11 @@ class CycleGoal:
         now, had = self._clock(), len(snapshot.cycles)
         finished = done(self.cycles)
         rests = any(node.node == snapshot.leader and node.activity.startswith(finished) for node in snapshot.nodes)
+        awaits_fills = snapshot.results is not None and snapshot.results.orders_open > 0  # and so do their records
         if had != self._had or not rests:
             self._had = had
             self._rests_since = self._all_here_since = now
-        elif not all(node.reachable for node in snapshot.nodes):
+        elif not all(node.reachable for node in snapshot.nodes) or awaits_fills:
             self._all_here_since = now
         if had < self.records and (now - self._all_here_since > QUIET_S or now - self._rests_since > AWAY_S):
             self.cycles += self.records - had
@@ -154,7 +157,7 @@ async def run_cycles(
         await started.stop()
     result = result_of(measured, settings)
     console.print(summary_line(result))
-    for line in trading_lines(measured.snapshot):
+    for line in (*promptness_lines(measured.cycles, settings), *trading_lines(measured.snapshot)):
         console.print(line, highlight=False, markup=False)
     if warning := clock_warning(measured.snapshot):
         console.print(warning, style="yellow", highlight=False)
@@ -262,6 +265,7 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
     """Return the JSON result of a run. `wall_s` covers the cycles and excludes start-up."""
     cycles = measured.cycles
     wall_s = sum(record.wall_ms for record in cycles) / 1e3
+    fills = summarise_fills(cycles)
     return {
         "cycles": len(cycles),
         "wall_s": wall_s,
@@ -292,9 +296,48 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
             "filled": measured.snapshot.orders_filled_total,
             "rejected": measured.snapshot.orders_rejected_total,
             "denied": sum(record.decisions_denied for record in cycles),
+            "expired": 0 if fills is None else fills.expired,
+            "waiting": 0 if fills is None else fills.waiting,
         },
+        "fill_latency_ms": _fill_latency(fills),
+        "pace": _pace(cycles, settings),
         **_trading(measured.snapshot),
     }
+
+
+def _fill_latency(fills: FillSummary | None) -> dict[str, float | None]:
+    if fills is None:
+        return {"p50": None, "p99": None, "mean": None}
+    return {"p50": fills.p50_ms, "p99": fills.p99_ms, "mean": fills.mean_ms}
+
+
+def _pace(cycles: Sequence[CycleRecord], settings: Settings) -> dict[str, Any] | None:
+    pace = summarise_pace(cycles)
+    if pace is None:
+        return None
+    return {
+        "wanted_steps_per_s": 1.0 / parse_pace(settings.pace).seconds_per_step,
+        "steps_per_s": pace.steps_per_s,
+        "late_ms": {"p50": pace.late_p50_ms, "p99": pace.late_p99_ms, "last": pace.late_last_ms},
+    }
+
+
+def promptness_lines(cycles: Sequence[CycleRecord], settings: Settings) -> list[str]:
+    """Describe the time to the fill and, under a pace, the rate that was reached."""
+    lines = []
+    if (fills := summarise_fills(cycles)) is not None:
+        lines.append(f"time to the fill: median {duration(fills.p50_ms)}, p99 {duration(fills.p99_ms)}")
+        if fills.lost:
+            lines.append(
+                f"of {fills.orders:,} orders, {fills.expired:,} expired before they reached the venue and "
+                f"{fills.waiting:,} had no known end; each counts with at least its lifetime"
+            )
+    if (pace := summarise_pace(cycles)) is not None:
+        lines.append(
+            f"pace {settings.pace}: reached {pace.steps_per_s:.3g} steps per second; the median step was "
+            f"{duration(pace.late_p50_ms)} late, and the last {duration(pace.late_last_ms)}"
+        )
+    return lines
 
 
 def _trading(snapshot: SwarmSnapshot) -> dict[str, Any]:

@@ -37,6 +37,8 @@ class Cut(IntEnum):
     """The order is below the venue's minimum quantity or value, or the venue's rules have stopped the instrument."""
     CLOSING_ONLY = 12
     """The order would have been refused for the position that it opens, so only the part that closes one was sent."""
+    BACKLOG = 13
+    """On a live market, an entry was not proposed because the gateway was more than a bar behind."""
 
 
 class TradeCut(NamedTuple):

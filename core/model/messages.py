@@ -5,7 +5,7 @@ The serialization toggle selects the codec of the message around a body; the bod
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass, field, fields
+from dataclasses import astuple, dataclass, field, fields, replace
 from enum import IntEnum, unique
 from functools import lru_cache
 from typing import Any, Final, TypeVar
@@ -17,7 +17,9 @@ import numpy as np
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
 from core.model.node_status import NodeStatus
+from core.model.order_times import OrderTimes
 from core.model.records import LIVE_TIMES, CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
+from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT
 from core.model.toggles import Toggles, from_dict
 from core.model.trade_changes import ChangeCount
 from net.consensus.certificate import FIRST_RULES
@@ -34,7 +36,7 @@ class Telemetry(IntEnum):
 
     SUBSCRIBE = 1
     """Operator to node or gateway: start pushing telemetry. Body {"from_cycle": int, "events_after_ns": int,
-    "interval_s": float}."""
+    "interval_s": float, "cycle_format": int}."""
     CYCLES = 2
     STATUS = 3
     GATEWAY = 4
@@ -264,7 +266,10 @@ def application(channel: Channel, kind: int, values: Any = None, *, request_id: 
     return Application(channel, kind, request_id, 0, 0, b"", b"" if values is None else pack(values))
 
 
-_OPTIONAL_FIELDS = ("tree", *LIVE_TIMES, "order_times", "late_ms", "condition")
+CYCLE_FORMAT: Final = 2
+"""The format of cycle records that this release reads. A subscriber that names none gets `cycle_to_first_format`."""
+_SECOND_FORMAT_FIELDS = ("order_times", "late_ms", "condition")
+_OPTIONAL_FIELDS = ("tree", *LIVE_TIMES, *_SECOND_FORMAT_FIELDS)
 _CYCLE_FIELDS = tuple(each.name for each in fields(CycleRecord) if each.name not in _OPTIONAL_FIELDS)
 
 
@@ -282,6 +287,26 @@ def cycle_to_dict(record: CycleRecord) -> dict[str, Any]:
         values |= {name: getattr(record, name) for name in LIVE_TIMES}
     if record.own_spans:
         values["own_spans"] = [astuple(each) for each in record.own_spans]
+    if record.order_times is not None:
+        values["order_times"] = msgspec.structs.astuple(record.order_times)
+    if record.late_ms is not None:
+        values["late_ms"] = record.late_ms
+    if record.condition is not Condition.NONE:
+        values["condition"] = record.condition.value
+    return values
+
+
+def cycle_to_first_format(record: CycleRecord) -> dict[str, Any]:
+    """Encode a swarm's cycle for releases up to 0.4. The time of a span that they lack goes to its parent."""
+    exclusive_ms = record.exclusive_ms.copy()
+    for index in range(ORIGINAL_SPANS, len(exclusive_ms)):
+        exclusive_ms[INDEX[PARENT[NAMES[index]]]] += exclusive_ms[index]
+    record = replace(record, exclusive_ms=exclusive_ms)
+    values = cycle_to_dict(record)
+    for name in _ARRAYS:
+        values[name] = getattr(record, name)[:ORIGINAL_SPANS].tobytes()
+    for name in _SECOND_FORMAT_FIELDS:
+        values.pop(name, None)
     return values
 
 
@@ -296,7 +321,19 @@ def cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
     values["own_spans"] = tuple(OwnSpan(*each) for each in values.get("own_spans", ()))
     for name in _ARRAYS:
         values[name] = np.frombuffer(values[name], np.int64 if name == "count" else np.float64)
+    if "order_times" in values:
+        values["order_times"] = OrderTimes(*map(tuple, values["order_times"]))
+    if "condition" in values:
+        values["condition"] = Condition(values["condition"])
     return CycleRecord(**values)
+
+
+def swarm_cycle_from_dict(values: dict[str, Any]) -> CycleRecord:
+    """Decode a swarm's cycle. Spans that the sender's release lacks took no time."""
+    missing = bytes(max(0, 8 * len(NAMES) - len(values["count"])))
+    if missing:
+        values = values | {name: values[name] + missing for name in _ARRAYS}
+    return cycle_from_dict(values)
 
 
 def report_message(report: NodeReport | GatewayReport) -> Application:

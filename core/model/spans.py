@@ -35,11 +35,14 @@ PARENT: Final[dict[str, str]] = {
     "order_validation": "order_execution",
     "order_placement": "order_execution",
     "order_confirmation": "order_execution",
+    "order_backpressure": "order_execution",
 }
 """Every span but the root, with its parent, in the order in which screens and reports show them."""
 
 NAMES: Final[tuple[str, ...]] = (ROOT, *PARENT)
 INDEX: Final[dict[str, int]] = {name: i for i, name in enumerate(NAMES)}
+ORIGINAL_SPANS: Final = INDEX["order_backpressure"]
+"""The number of spans that releases up to 0.4 know. Messages identify a span by its index, so new spans come last."""
 
 
 def _depth(name: str) -> int:
@@ -83,4 +86,5 @@ MEANING: Final[dict[str, str]] = {
     "order_validation": "build the gateway's request: orders, certificate and opinions",
     "order_placement": "send the order and wait for the venue; with c on, only for the gateway's journal",
     "order_confirmation": "wait until the order is filled or rejected",
+    "order_backpressure": "with c on, wait until the gateway can send the next cycle's orders",
 }

@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.conditions import Condition
+from core.model.cuts import Cut, TradeCut, cut_masks
 from core.model.records import CycleRecord
 from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_PROCESSOR_TIME, RULES_OF_STRATEGY_STATE
 from core.model.toggles import Consensus, Toggles
@@ -26,6 +27,7 @@ from core.node.leadership.trading_parts import TradingParts
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.orders.backlog import hold_entries
 from core.node.prices import Prices, RecordedPrices
 from core.runtime.settings import Settings
 from core.state.deadlines import Deadlines, deadlines_of
@@ -58,6 +60,7 @@ class _Start:
     step: int
     toggles: Toggles
     unix_ns: int
+    perf_counter_ns: int
     epoch: int
     term: int
     traffic: Traffic
@@ -129,9 +132,11 @@ class CycleRunner:
         await self._analyse_market(step, toggles)
         await self._trader.consult(self._tracer)
         proposals = await self._propose(step)
+        if self._prices.is_live:
+            proposals = self._hold_entries_if_backlogged(proposals)
         decided = await self._commit_proposals(step, proposals, toggles)
         accepted = [decision for _, applied in decided for decision in applied.accepted]
-        await self._execute(accepted, toggles)
+        await self._execute(accepted, start)
         return self._finish(start, decided)
 
     async def run_in_lockstep(self, step: int, toggles: Toggles, settlement: Settlement) -> CycleRecord:
@@ -147,7 +152,7 @@ class CycleRunner:
             self._trader.query_memory(self._tracer)  # again, with the trades that closed during the wait
         proposals = await self._propose(step)
         decided = await self._commit_proposals(step, proposals, toggles)
-        await self._execute(self._open_orders_of(step), toggles)
+        await self._execute(self._open_orders_of(step), start)
         return self._finish(start, decided)
 
     def forget_last(self) -> None:
@@ -167,7 +172,7 @@ class CycleRunner:
         """Start the cycle's clocks and counters."""
         if not self._last_end_ns:
             self._processor.lap()
-        self._tracer.begin(self._last_end_ns or None)
+        start_ns = self._tracer.begin(self._last_end_ns or None)
         self._last_end_ns = 0  # if this cycle fails, its time is not attributed to the next one
         unix_ns = time.time_ns()
         self._last_yield_s = time.perf_counter()
@@ -178,6 +183,7 @@ class CycleRunner:
             step=step,
             toggles=toggles,
             unix_ns=unix_ns,
+            perf_counter_ns=start_ns,
             epoch=epoch,
             term=term,
             traffic=self._agreement.traffic(),
@@ -219,6 +225,15 @@ class CycleRunner:
         await self._yield_if_due()
         is_undecided = self._state.decided_step[proposals["instrument"]] < step
         return proposals.compress(is_undecided)
+
+    def _hold_entries_if_backlogged(self, proposals: NDArray[np.void]) -> NDArray[np.void]:
+        """Propose only exits while the gateway is a whole bar behind. Waiting instead would delay the exits too."""
+        if not self._orders.backlog.excess_s(self._state.spec.step_ms / 1e3):
+            return proposals
+        proposals, held = hold_entries(proposals, self._state.portfolio.positions)
+        if self._state.rules >= RULES_OF_LOGGED_CUTS:
+            self._cuts = self._cuts | cut_masks(TradeCut(instrument, Cut.BACKLOG) for instrument in held)
+        return proposals
 
     async def _yield_if_due(self) -> None:
         """Yield to the event loop every `ANSWER_INTERVAL_S`, so that long stages delay no heartbeat."""
@@ -433,14 +448,21 @@ class CycleRunner:
         orders = [each for each in decisions if each.step == step and is_proven(each.committed)]
         return sorted(orders, key=lambda each: each.instrument)
 
-    async def _execute(self, decisions: list[OpenDecision], toggles: Toggles) -> None:
+    async def _execute(self, decisions: list[OpenDecision], start: _Start) -> None:
         if not decisions:
             return
+        deciding_s = (time.perf_counter_ns() - start.perf_counter_ns) / 1e9
         with self._tracer.span("order_execution"):
+            held = self._state.portfolio.positions.item
+            exits_first = sorted(decisions, key=lambda each: held(each.instrument) * each.side >= 0)
             epoch, term = self._agreement.place()
-            await self._orders.execute(
-                decisions, toggles, in_flight=self._settings.orders_in_flight, fence=Fence(epoch, term)
-            )
+            with self._orders.timing(decisions, start.perf_counter_ns):
+                await self._orders.execute(
+                    exits_first, start.toggles, in_flight=self._settings.orders_in_flight, fence=Fence(epoch, term)
+                )
+                if not self._prices.is_live:
+                    # The next cycle is expected to take as long to decide as this one.
+                    await self._orders.wait_for_room(deciding_s, patience_s=self._deadlines.lifetime_ms / 1e3)
 
     def _finish(self, start: _Start, decided: list[Decided]) -> CycleRecord:
         """Stop the cycle's clocks and return its record."""

@@ -3,8 +3,8 @@
 Three toggles control the concurrency and the waiting:
 
 - Parallel orders: up to `in_flight` orders are at the venue at once. Otherwise they are sent one at a time.
-- Async confirmation: the leader continues immediately, with at most one cycle's orders not yet journalled. Otherwise it
-  waits for each order to end.
+- Async confirmation: the leader continues immediately, with at most one cycle's orders not yet journalled, unless the
+  gateway has a backlog (`core.node.orders.backlog`). Otherwise it waits for each order to end.
 - Optimistic execution: the gateway may build the orders during the vote, and may need the opinions sent with them.
 """
 
@@ -13,7 +13,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import numpy as np
@@ -23,6 +24,8 @@ from core.model.records import OrderState
 from core.model.toggles import Toggles
 from core.model.trade_changes import VETOED
 from core.node.optimistic.single_round import SingleRound
+from core.node.orders.backlog import Backlog
+from core.node.orders.fill_timer import FillTimer
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, ReportsSince, Wire
 from core.tracing.order_latency import OrderLatency
@@ -113,6 +116,8 @@ class OrderFlow:
         self.reports_arrived = asyncio.Event()
         """Set when the response to `request_reports` arrives, or the gateway is lost."""
         self.latency: OrderLatency | None = None
+        self.fills: FillTimer | None = None
+        self.backlog = Backlog()
 
     def turn_to(self, gateway_id: int, generation: int) -> None:
         """Switch to a newly appointed gateway process, and fail all waits for the previous process."""
@@ -141,6 +146,7 @@ class OrderFlow:
         """Send the orders of these decisions. Raises GatewayAwayError if the gateway or venue is lost meanwhile."""
         self.given.update(each.client_order_id for each in decisions)
         # only the gateway process that a decision names may send it
+        self._stop_timing([each.client_order_id for each in decisions if each.generation != self._generation])
         decisions = [each for each in decisions if each.generation == self._generation]
         if not decisions:
             return
@@ -152,6 +158,29 @@ class OrderFlow:
             return
         for decision in decisions:
             await self._place((decision,), toggles, 1, fence)
+
+    @contextmanager
+    def timing(self, decisions: Sequence[OpenDecision], start_ns: int) -> Iterator[None]:
+        """Time the orders of one cycle from `start_ns` (perf_counter_ns) to their fills. The block must send them."""
+        names = [each.client_order_id for each in decisions]
+        if self.fills is not None:
+            self.fills.add_orders(decisions[0].step, start_ns, names)
+        try:
+            yield
+        except asyncio.CancelledError:
+            # This node no longer leads, so it has no next record to count the orders with.
+            if self.fills is not None:
+                self.fills.discard(decisions[0].step)
+            raise
+        except Exception:
+            self._stop_timing(names)
+            raise
+
+    async def wait_for_room(self, lead_s: float, patience_s: float) -> None:
+        """Apply back-pressure, as the span `order_backpressure`; see `Backlog.wait_for_room`."""
+        if self.backlog.excess_s(lead_s):
+            with self._tracer.span("order_backpressure"):
+                await self.backlog.wait_for_room(lead_s, patience_s)
 
     async def _place(self, decisions: Sequence[OpenDecision], toggles: Toggles, in_flight: int, fence: Fence) -> None:
         tracer, names = self._tracer, [decision.client_order_id for decision in decisions]
@@ -170,6 +199,8 @@ class OrderFlow:
                 raise GatewayAwayError(f"more than {WAITING_MAX} orders are waiting for the gateway")
             waiting = _Waiting(names, toggles.async_confirmation)
             self._waiting.update(dict.fromkeys(names, waiting))
+            if toggles.async_confirmation:
+                self.backlog.add(decisions, in_flight)
         try:
             with tracer.span("order_placement") as span:
                 span.count = len(names)
@@ -185,6 +216,7 @@ class OrderFlow:
             self._unjournalled = None
             for name in names:
                 self._waiting.pop(name, None)
+            self.backlog.remove(names)
             raise
         if not toggles.async_confirmation:
             with tracer.span("order_confirmation") as span:
@@ -267,6 +299,9 @@ class OrderFlow:
             if placed.first is not None and self.latency is not None:
                 self.latency.acknowledged(placed.first)
             self._advance(placed.ids, _PLACED)
+            if placed.ids:
+                self.backlog.remove(placed.ids)
+            self._stop_timing(placed.in_doubt)
             # An order with an unknown outcome can stay so for long, and must not hold up other instruments.
             self._advance(placed.in_doubt, _CLOSED, is_confirmed=False)
         elif message.kind == OrderKind.CLOSED:
@@ -275,14 +310,25 @@ class OrderFlow:
             self._filled += filled
             self._unfilled += len(closed.states) - filled - closed.states.count(VETOED)
             self._advance(closed.ids, _CLOSED)
+            self.backlog.remove(closed.ids)
+            if closed.ends is not None and closed.ends.round_trip_ms is not None:
+                self.backlog.set_round_trip(closed.ends.round_trip_ms / 1e3)
+            if self.fills is not None:
+                self.fills.closed(closed)
         elif message.kind == OrderKind.REFUSED:
             refused = Refused.decode(message.body)
             self._on_refused(refused.reason)
             error = GatewayTroubleError if refused.trouble else GatewayAwayError
             for name in refused.ids:
                 self._fail(name, error(refused.reason))
+            self.backlog.remove(refused.ids)
+            self._stop_timing(refused.ids)
         else:
             raise ValueError(f"the gateway sent a message of the unknown kind {message.kind}")
+
+    def _stop_timing(self, names: list[str]) -> None:
+        if names and self.fills is not None:
+            self.fills.give_up(names)
 
     def _advance(self, names: list[str], stage: int, *, is_confirmed: bool = True) -> None:
         find = self._waiting.pop if stage == _CLOSED else self._waiting.get
@@ -304,6 +350,9 @@ class OrderFlow:
         """Fail all waits for the gateway with GatewayAwayError, so that the leader reconciles."""
         for name in list(self._waiting):
             self._fail(name, GatewayAwayError(reason))
+        self.backlog.clear()
+        if self.fills is not None:
+            self.fills.give_up_all()
         self.reports_arrived.set()
 
     def _messages(

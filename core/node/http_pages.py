@@ -17,6 +17,8 @@ import msgspec
 
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
+from core.node.orders.fill_timer import FillTimer
+from core.tracing.histogram import Histogram
 from core.tracing.order_latency import OrderLatency
 from net.bounded import KIB, read_text
 from net.transport.endpoint import Endpoint
@@ -57,6 +59,7 @@ class ControlPages:
         self.unanswered: Callable[[], int] = lambda: 0
         """Returns the number of plain HTTP requests that got no response."""
         self.latency: OrderLatency | None = None
+        self.fills: FillTimer | None = None
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
         if not hmac.compare_digest(request.authorization.encode("latin-1", "replace"), self._wanted):
@@ -84,7 +87,12 @@ class ControlPages:
         metrics.add("tradetui_equity", "gauge", "Equity, quote currency.", report.equity)
         if self.latency is not None:
             text = "Time from the close of a bar to the exchange's first acknowledgement of an order."
-            metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.counts, self.latency.total_ms)
+            metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.histogram)
+        if self.fills is not None:
+            text = "Time from the start of a cycle, or the close of a live bar, until the gateway had an order's fill."
+            metrics.add_histogram("tradetui_fill_latency_seconds", text, self.fills.histogram)
+            text = "Orders of this node's cycles that never reached the venue."
+            metrics.add("tradetui_orders_expired_total", "counter", text, self.fills.expired)
         replica = report.status.replica
         if replica is not None:
             metrics.add("tradetui_commit_index", "gauge", "Highest committed entry.", replica.commit_index)
@@ -129,11 +137,12 @@ class _Metrics:
         quoted = ",".join(f'{label}="{_escaped(content)}"' for label, content in labels.items())
         lines.append(f"{name}{{{quoted}}} {value}" if quoted else f"{name} {value}")
 
-    def add_histogram(self, name: str, text: str, counts: dict[float, int], total_ms: float) -> None:
-        """Add a histogram in seconds. `counts` are cumulative, keyed by their upper bounds in ms."""
+    def add_histogram(self, name: str, text: str, histogram: Histogram) -> None:
+        """Add a histogram in seconds."""
+        counts = histogram.cumulative_counts()
         lines = self._samples[name] = [f"# HELP {name} {text}", f"# TYPE {name} histogram"]
         lines += [f'{name}_bucket{{le="{ms / 1e3 if ms < inf else "+Inf"}"}} {count}' for ms, count in counts.items()]
-        lines += [f"{name}_sum {total_ms / 1e3}", f"{name}_count {counts[inf]}"]
+        lines += [f"{name}_sum {histogram.total_ms / 1e3}", f"{name}_count {counts[inf]}"]
 
     def text(self) -> str:
         return "".join("\n".join(lines) + "\n" for lines in self._samples.values())

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 from core.market.live.quiet_period import QUIET
@@ -23,6 +24,8 @@ from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle, CycleRunner
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, OrderFlow
 from core.node.leadership import unattended
+from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
+from core.node.leadership.pacer import Pacer
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
 from core.node.leadership.reports import ReportCommitter
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
@@ -60,8 +63,6 @@ BATCHED_ENTRIES = 6
 """Log entries that a cycle with batching may take: its batches, reports and late opinions."""
 NO_PART = 0xFFFF
 """An index that no payload of a log entry has."""
-CATCH_UP_MAX_S = 1.0
-"""The most time that a leader behind its pace makes up by running cycles without a pause."""
 
 
 class _Rest(NamedTuple):
@@ -102,10 +103,10 @@ class LeaderLoop:
         self._on_cycle = on_cycle
         self._is_lockstep = is_lockstep
         self._slowdown = slowdown
-        self._pace = parse_pace(settings.pace)
+        self._pacer = Pacer(parse_pace(settings.pace).seconds_per_step)
         self._task: asyncio.Task[None] | None = None
-        self._next_start_s = 0.0
-        """The monotonic time from which the pace allows the next cycle."""
+        self._late_ms: float | None = None
+        """How far the current cycle started behind the pace; None without a pace."""
         self.cycles_max = settings.cycles
         """Number of cycles after which trading stops; 0 means no limit. A client that has lost some cycle records
         raises the number with `Control.CYCLES`."""
@@ -207,6 +208,7 @@ class LeaderLoop:
 
     async def run(self) -> None:
         """Run trading cycles until cancelled or until the leadership is lost."""
+        self._pacer.pause()
         try:
             await self._reconcile()
             while True:
@@ -244,6 +246,8 @@ class LeaderLoop:
             self._event(Severity.WARNING, f"restarting the cycle: {error}")
             await self._reconcile()
         else:
+            if self._late_ms is not None:
+                record = replace(record, late_ms=self._late_ms)
             if self._state.is_decided(record.step):
                 self._on_cycle(record)
             else:  # the commit decided nothing, so the step is traded again and its cycle is published then
@@ -275,7 +279,7 @@ class LeaderLoop:
         """Return whether the next cycle starts without a pause."""
         if self._prices.is_live or self._slowdown.is_active or self._is_interrupted():
             return False
-        return self._next_start_s <= time.monotonic()
+        return self._pacer.due_s <= time.monotonic()
 
     def _is_interrupted(self) -> bool:
         """Return whether toggles must change, or trading must stop, before the next cycle."""
@@ -365,6 +369,7 @@ class LeaderLoop:
             # Sleep only briefly, so that toggle changes and halts do not wait for the end of the pause.
             self.activity = unattended.ACTIVITY
             self._cycle.forget_last()
+            self._pacer.pause()
             await asyncio.sleep(unattended.CHECK_INTERVAL_S)
         self._slowdown.plan_next_pause()
         if self._slowdown.is_active:
@@ -380,6 +385,7 @@ class LeaderLoop:
                 return
             self.activity = rest.activity
             self._cycle.forget_last()
+            self._pacer.pause()
             if self._condition is not None and self.venue is VenueState.CONNECTED:
                 self._condition.request()
             if self._state.open_decisions and self.venue is VenueState.CONNECTED:
@@ -392,16 +398,18 @@ class LeaderLoop:
 
     async def _keep_pace(self) -> None:
         """Wait until the setting `pace` allows the next cycle."""
-        if self._pace.seconds_per_step:
-            self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
-        else:
+        if not self._pacer.interval_s:
             self.activity = Duty.LEADING.value
-        pause_s = self._next_start_s - time.monotonic()
+            return
+        self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
+        ready_s = time.monotonic()
+        pause_s = self._pacer.due_s - ready_s
         if pause_s > 0:
             self._cycle.forget_last()
             await asyncio.sleep(pause_s)
-        start_s = max(self._next_start_s, time.monotonic() - CATCH_UP_MAX_S)
-        self._next_start_s = start_s + self._pace.seconds_per_step
+        late_s = self._pacer.start_cycle(ready_s, time.monotonic())
+        if not self._prices.is_live:  # a live cycle is due when its bar closes
+            self._late_ms = 1e3 * late_s
 
     def _is_done(self) -> bool:
         return 0 < self.cycles_max <= self._state.cycles_done
@@ -432,6 +440,7 @@ class LeaderLoop:
         self._cycle.forget_last()
         while self.venue is not VenueState.CONNECTED and (rest := self._reason_to_rest()):
             self.activity = rest.activity
+            self._pacer.pause()
             if self._is_done():
                 return
             await self._toggle_changes.apply()

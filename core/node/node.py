@@ -76,6 +76,7 @@ from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session.attendance import Attendance
 from core.runtime.session.market import market_data
+from core.state.deadlines import deadlines_of
 from core.state.late_opinions import portfolio_before
 from core.state.snapshot import genesis_state
 from core.tracing.causes.chosen_cycles import ChosenCycles
@@ -227,6 +228,7 @@ class Node(FormerNodeMethods):
             single_round=self._single_round,
             prices=self._prices,
             telemetry=self._telemetry,
+            lifetime_ms=deadlines_of(self._settings, len(self._state.spec.instruments)).lifetime_ms,
         )
         self._condition = ConditionCheck(self._state, self._endpoint)
         parts = TradingParts(
@@ -371,7 +373,7 @@ class Node(FormerNodeMethods):
             endpoint=self._endpoint,
             reporter=self._reporter,
             telemetry=self._telemetry,
-            latency=self._orders.latency,
+            orders=self._orders,
         )
 
     def _build_router(self) -> None:
@@ -489,8 +491,7 @@ class Node(FormerNodeMethods):
         await self._background.close()
         await self._timekeeping.aclose()
         await self._service.close()
-        if self._orders.latency is not None:
-            self._orders.latency.release()
+        self._orders.publish_held_records()
         await self._telemetry.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._pages.server.close()
@@ -542,11 +543,12 @@ class Node(FormerNodeMethods):
         )
         self._trace.cycles.append(trace)
         if self._profiler.slowed(record):
+            self._orders.fills.discard(record.step)
             return
         if self._orders.latency is not None and self._state.rules >= RULES_OF_LIVE_TIMES:
             self._orders.latency.add_cycle(record, start_ns)
         else:
-            self._telemetry.add_cycle(record)
+            self._orders.fills.add_cycle(record)
         self._chosen.add(record, trace)
 
 

@@ -13,7 +13,16 @@ from operator import mul
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.messages import NodeReport, Telemetry, application, cycle_to_dict, report_message, unpack
+from core.model.messages import (
+    CYCLE_FORMAT,
+    NodeReport,
+    Telemetry,
+    application,
+    cycle_to_dict,
+    cycle_to_first_format,
+    report_message,
+    unpack,
+)
 from core.model.node_status import NOT_VOTING, NodeStatus, PeerLink, abstaining
 from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, PositionRow, Severity
@@ -66,6 +75,8 @@ class NodeTelemetry:
         self._events: deque[tuple[int, EventRow]] = deque(maxlen=EVENTS_KEPT)
         self._event_number = 0
         self._next_cycle: dict[int, int] = {}
+        self._older_readers: set[int] = set()
+        """The subscribers of earlier releases, which reject a cycle record with unknown fields."""
         self._next_event: dict[int, int] = {}
         self._told: tuple[tuple[EventRow, ...], Application] | None = None
         self._told_s = 0.0
@@ -87,6 +98,8 @@ class NodeTelemetry:
             wanted = unpack(message.body)
             since = int(wanted["from_cycle"]), int(wanted["events_after_ns"])
             self.subscribe(operator, *since, float(wanted["interval_s"]))
+            if int(wanted.get("cycle_format", 1)) < CYCLE_FORMAT:
+                self._older_readers.add(operator)
 
     def subscribe(
         self, operator: int, from_cycle: int, events_after_ns: int, interval_s: float = PUSH_INTERVAL_S
@@ -96,12 +109,14 @@ class NodeTelemetry:
         It receives a push every `interval_s`; see `PushSchedule.add`.
         """
         self._schedule.add(operator, interval_s)
+        self._older_readers.discard(operator)
         self._next_cycle[operator] = from_cycle
         self._next_event[operator] = last_heard(self._events, events_after_ns)
 
     def unsubscribe(self, operator: int) -> None:
         self._schedule.remove(operator)
         self._next_cycle.pop(operator, None)
+        self._older_readers.discard(operator)
 
     def add_cycle(self, record: CycleRecord) -> None:
         self._records.append(record)
@@ -121,7 +136,8 @@ class NodeTelemetry:
         fresh = self._newest_first(self._next_cycle[operator])[::-1][:RECORDS_PER_MESSAGE]
         if not fresh:
             return False
-        message = application(Channel.TELEMETRY, Telemetry.CYCLES, [cycle_to_dict(record) for record in fresh])
+        encode = cycle_to_first_format if operator in self._older_readers else cycle_to_dict
+        message = application(Channel.TELEMETRY, Telemetry.CYCLES, [encode(record) for record in fresh])
         if not self._wire.send(operator, message):
             return False
         self._next_cycle[operator] = fresh[-1].cycle + 1

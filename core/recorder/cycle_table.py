@@ -16,7 +16,9 @@ import msgspec
 import numpy as np
 
 from core.analysis.statistics import span_columns
+from core.model.conditions import Condition
 from core.model.loop import SPANS_MAX, SWARM_SPANS, Span, SpanTree
+from core.model.order_times import OrderTimes
 from core.model.records import LIVE_TIMES, CycleRecord, OwnSpan
 from core.model.toggles import from_dict
 
@@ -28,8 +30,12 @@ SCALARS = (
 _PROGRAM_SCALARS: Final = ("cycle", "started_ns", "wall_ms", "untimed_ms")
 
 _PROGRAM_NULLABLE: Final = ("cpu_ms", "run_queue_ms")
-NULLABLE: Final = (*_PROGRAM_NULLABLE, *LIVE_TIMES)
+NULLABLE: Final = (*_PROGRAM_NULLABLE, *LIVE_TIMES, "late_ms")
 """Columns that are NULL for a cycle in which the value was not measured."""
+
+_ADDED_TEXTS: Final = ("order_times", "condition")
+_NO_TEXT: Final = (None, "", "0")
+"""The values of a text column in cycles that lack it, such as those that an earlier release wrote to the same file."""
 
 ARRAYS = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
 
@@ -44,12 +50,12 @@ def _prefixes(tree: SpanTree) -> Sequence[str]:
 def column_names(tree: SpanTree) -> list[str]:
     """Return the columns of the table `cycles` for a loop with these spans."""
     first = (*SCALARS, "toggles", "own_spans") if tree.is_swarm else (*_PROGRAM_SCALARS, "toggles")
-    last = NULLABLE if tree.is_swarm else _PROGRAM_NULLABLE
+    last = (*NULLABLE, *_ADDED_TEXTS) if tree.is_swarm else _PROGRAM_NULLABLE
     return [*first, *(f"{prefix}_{array}" for array in ARRAYS for prefix in _prefixes(tree)), *last]
 
 
 def column_type(column: str) -> str:
-    if column in ("toggles", "own_spans"):
+    if column in ("toggles", "own_spans", *_ADDED_TEXTS):
         return "VARCHAR"
     return "DOUBLE" if column.endswith("_ms") else "BIGINT"
 
@@ -64,6 +70,9 @@ def columns_of(cycles: Sequence[CycleRecord], tree: SpanTree) -> dict[str, Any]:
     if tree.is_swarm:
         own = [json.dumps([astuple(span) for span in each.own_spans]) if each.own_spans else "" for each in cycles]
         table["own_spans"] = np.array(own, object)
+        times = ["" if each.order_times is None else msgspec.json.encode(each.order_times).decode() for each in cycles]
+        table["order_times"] = np.array(times, object)
+        table["condition"] = np.array([each.condition.value for each in cycles], object)
     for array in ARRAYS:
         values = span_columns(cycles, array, tree).astype(np.int64 if array == "count" else np.float64)
         for at, prefix in enumerate(_prefixes(tree)):
@@ -78,19 +87,22 @@ def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
     scalars = [columns.get(name, lacking.astype(np.int64)).tolist() for name in SCALARS]
     scalars += [columns[name].tolist() if name in columns else [None] * count for name in NULLABLE]
     texts = columns["toggles"].tolist()
-    own = columns["own_spans"].tolist() if "own_spans" in columns else [""] * count
+    own = _texts(columns, "own_spans")
+    times = [msgspec.json.decode(text, type=OrderTimes) if text else None for text in _texts(columns, "order_times")]
+    conditions = [Condition(text or Condition.NONE) for text in _texts(columns, "condition")]
     toggles = {text: from_dict(json.loads(text)) for text in set(texts)}
-    arrays = {
-        array: np.column_stack([columns.get(f"{prefix}_{array}", lacking) for prefix in _prefixes(tree)]).astype(
-            np.int64 if array == "count" else np.float64
-        )
-        for array in ARRAYS
-    }
+    arrays = {}
+    for array in ARRAYS:
+        # A span's columns are NULL in cycles that an earlier release wrote to the same file.
+        spans = [np.ma.filled(columns.get(f"{prefix}_{array}", lacking), 0) for prefix in _prefixes(tree)]
+        arrays[array] = np.column_stack(spans).astype(np.int64 if array == "count" else np.float64)
     return [
         CycleRecord(
             **dict(zip((*SCALARS, *NULLABLE), values, strict=True)),
             toggles=toggles[texts[k]],
             own_spans=_own_spans(own[k]),
+            order_times=times[k],
+            condition=conditions[k],
             tree=tree,
             **{array: table[k] for array, table in arrays.items()},
         )
@@ -98,9 +110,15 @@ def cycles_of(columns: dict[str, Any], tree: SpanTree) -> list[CycleRecord]:
     ]
 
 
-def _own_spans(text: str | None) -> tuple[OwnSpan, ...]:
-    """Parse the column `own_spans`. Cycles that an earlier release recorded into the same file have 0 or NULL there."""
-    return tuple(OwnSpan(*each) for each in json.loads(text)) if text and text != "0" else ()
+def _texts(columns: dict[str, Any], name: str) -> list[str]:
+    """Return a text column, with an empty string for each cycle that lacks it."""
+    if name not in columns:
+        return [""] * len(columns["cycle"])
+    return ["" if text in _NO_TEXT else text for text in columns[name].tolist()]
+
+
+def _own_spans(text: str) -> tuple[OwnSpan, ...]:
+    return tuple(OwnSpan(*each) for each in json.loads(text)) if text else ()
 
 
 def write_tree(database: duckdb.DuckDBPyConnection, tree: SpanTree) -> None:

@@ -6,13 +6,15 @@ keep its name, a new field needs a default, and unknown keys are ignored.
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import ClassVar, Protocol, Self
 
 import msgspec
 
 from core.model.conditions import Condition
 from core.model.messages import OrderKind
-from core.model.records import VenueState
+from core.model.records import OrderState, VenueState
+from core.model.trade_changes import VETOED
 from core.tracing.order_latency import Acknowledgement
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
@@ -153,12 +155,44 @@ class Placed(OrderBody):
     first: Acknowledgement | None = None
 
 
+class OrderEnd(IntEnum):
+    """How an order ended, in the terms of `core.model.order_times`."""
+
+    UNKNOWN = 0
+    FILLED = 1
+    UNFILLED = 2
+    EXPIRED = 3
+    DENIED = 4
+
+    @classmethod
+    def of_state(cls, state: str) -> OrderEnd:
+        """Classify one of `Closed.states`. The state `expired` does not say whether the order reached the venue."""
+        if state == OrderState.FILLED:
+            return cls.FILLED
+        if state in (OrderState.DENIED, VETOED):
+            return cls.DENIED
+        return cls.UNFILLED
+
+
+class OrderEnds(msgspec.Struct, array_like=True):
+    """How and when the orders of a `Closed` ended. Ages count back from `sent_ns`, the gateway's Unix time."""
+
+    kinds: list[OrderEnd]
+    ages_us: list[int]
+    request_age_us: int
+    """The age of the first request for the first order's step. It limits how far the two clocks can differ."""
+    sent_ns: int
+    round_trip_ms: float | None
+    """How long the venue has recently taken to respond to an order; None before its first response."""
+
+
 class Closed(OrderBody):
     """These orders have ended. `states` has each order's `OrderState`, or `trade_changes.VETOED`."""
 
     kind = OrderKind.CLOSED
     ids: list[str]
     states: list[str]
+    ends: OrderEnds | None = None
 
 
 class Refused(OrderBody):

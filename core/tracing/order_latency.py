@@ -13,6 +13,7 @@ import msgspec
 
 from core.market.live.exchange_clock import ExchangeClock
 from core.model.records import CycleRecord
+from core.tracing.histogram import Histogram
 
 HOLD_S: Final = 1.0
 """Longest wait of a record for its acknowledgement. After two seconds, `tradetui run` counts a record as lost."""
@@ -35,9 +36,8 @@ class OrderLatency:
         self._publish = publish
         self._latest: Acknowledgement | None = None
         self._held: tuple[CycleRecord, asyncio.TimerHandle] | None = None
-        self.counts = dict.fromkeys(BOUNDS_MS, 0)
-        """Number of steps acknowledged within each bound, including those too late for their record."""
-        self.total_ms = 0.0
+        self.histogram = Histogram(BOUNDS_MS)
+        """The time of each step's first acknowledgement, including those too late for their record."""
 
     def add_cycle(self, record: CycleRecord, start_ns: int) -> None:
         """Take the record of a cycle that began at `start_ns` (perf_counter_ns)."""
@@ -51,9 +51,7 @@ class OrderLatency:
 
     def acknowledged(self, first: Acknowledgement) -> None:
         self._latest = first
-        self.total_ms += first.since_close_ms
-        for bound_ms in BOUNDS_MS:
-            self.counts[bound_ms] += first.since_close_ms <= bound_ms
+        self.histogram.add([first.since_close_ms])
         if self._held is not None and self._held[0].step == first.step:
             self.release()
 

@@ -25,6 +25,7 @@ from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.orders.fill_timer import FillTimer
 from core.node.parts.market import ExchangeAccess
 from core.node.prices import Prices
 from core.node.telemetry import NodeReporter, NodeTelemetry
@@ -135,7 +136,7 @@ class NodeOpinions(Opinions):
 
 
 class NodeOrders(OrderFlow):
-    """An order flow that logs refusals, and measures the time from bar to order on a live market."""
+    """An order flow that logs refusals, and times orders to their fills and, on a live market, from their bars."""
 
     def __init__(
         self,
@@ -146,6 +147,7 @@ class NodeOrders(OrderFlow):
         single_round: SingleRound,
         prices: Prices,
         telemetry: NodeTelemetry,
+        lifetime_ms: int,
     ) -> None:
         super().__init__(
             wire=endpoint,
@@ -155,8 +157,15 @@ class NodeOrders(OrderFlow):
             on_refused=lambda reason: telemetry.event(Severity.ERROR, f"the gateway refused orders: {reason}"),
             single_round=single_round,
         )
+        self.fills: FillTimer = FillTimer(telemetry.add_cycle, lifetime_ms=lifetime_ms, is_live=prices.is_live)
         if isinstance(prices, LivePrices):
-            self.latency = OrderLatency(prices.source.clock, telemetry.add_cycle)
+            self.latency = OrderLatency(prices.source.clock, self.fills.add_cycle)
+
+    def publish_held_records(self) -> None:
+        """Publish the cycle records that still wait for their orders, with the times that are known by now."""
+        if self.latency is not None:
+            self.latency.release()
+        self.fills.give_up_all()
 
 
 class NodeObserver(ConsensusObserver):
@@ -178,10 +187,11 @@ class NodePages(ControlPages):
         endpoint: Endpoint,
         reporter: NodeReporter,
         telemetry: NodeTelemetry,
-        latency: OrderLatency | None,
+        orders: NodeOrders,
     ) -> None:
         token = load_or_create_token(session.http_token_file)
         super().__init__(token=token, endpoint=endpoint, report=reporter.report, events=telemetry.events)
         self.server = PlainHttpServer(self.answer)
-        self.latency = latency
+        self.latency = orders.latency
+        self.fills = orders.fills
         self.unanswered = lambda: self.server.unanswered

@@ -74,7 +74,7 @@ def test_one_trace_a_cycle_arrives_with_all_nodes_in_it(seen: Seen) -> None:
     assert len(roots) == len({span.trace_id for span in roots}) == seen.sent > 3
     cycles = [each.value.int_value for span in roots for each in span.attributes if each.key == "tradetui.cycle"]
     assert {trace_id(seen.session, cycle) for cycle in cycles} == {span.trace_id for _, span in found}
-    assert {span.name for _, span in found} >= {*NAMES} - {"order_confirmation"}
+    assert {span.name for _, span in found} >= {*NAMES} - {"order_confirmation", "order_backpressure"}
     nodes = {resource["service.instance.id"] for resource, _ in found}
     assert nodes == {*(f"node-{node}" for node in range(4)), "gateway", "venue"}
     judged = {span.trace_id for _, span in found if span.name == "judges proposals"}

@@ -33,6 +33,9 @@ class FakeGateway:
         if self.fails is not None:
             raise self.fails
 
+    def expire_entries(self, reason: str) -> None:
+        """Do nothing, because this gateway has no queue."""
+
     def resume(self) -> None:
         self.halted = ""
 

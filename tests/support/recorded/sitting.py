@@ -15,7 +15,7 @@ from typing import Any
 import msgpack
 
 from core.model.book_ladder import BookLadder
-from core.model.messages import cycle_from_dict, cycle_to_dict
+from core.model.messages import cycle_to_dict, swarm_cycle_from_dict
 from core.model.price_chart import PriceChart
 from core.model.records import SwarmSnapshot
 from core.recorder.recording import pack_snapshot, snapshot_from_dict
@@ -40,7 +40,7 @@ def load(path: Path = RECORDING) -> tuple[SwarmSnapshot, BookLadder | None, byte
     values: dict[str, Any] = msgpack.unpackb(zlib.decompress(path.read_bytes()))
     book, folded = values.pop("ladder", None), values.pop("folded", None)
     values.pop("chart", None)
-    cycles = tuple(cycle_from_dict(row) for row in values["cycles"])
+    cycles = tuple(swarm_cycle_from_dict(row) for row in values["cycles"])
     ladder = None if book is None else BookLadder.from_dict(book)
     return replace(snapshot_from_dict(values), cycles=cycles), ladder, folded
 

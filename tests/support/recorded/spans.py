@@ -16,9 +16,11 @@ STRETCH_CYCLES = 10
 
 
 def recorded_own_ms() -> NDArray[np.float64]:
-    """float64 (cycles, 30), ms, in the order of `core.report.comparison.ROWS`, in time order."""
+    """float64 (cycles, rows), ms, in the order of `core.report.comparison.ROWS`, in time order."""
     with np.load(RECORDING) as recording:
-        return np.asarray(recording["own_ms"], np.float64)
+        own_ms = np.asarray(recording["own_ms"], np.float64)
+    # Spans that are newer than the recording took no time. They come before the last row, `untimed`.
+    return np.insert(own_ms, [-1] * (len(ROWS) - own_ms.shape[1]), 0.0, axis=1)
 
 
 def drawn_own_ms(count: int, seed: int) -> NDArray[np.float64]:

@@ -34,7 +34,7 @@ from core.model.records import (
     SwarmSnapshot,
     VenueState,
 )
-from core.model.spans import INDEX, NAMES, PARENT, ROOT
+from core.model.spans import INDEX, NAMES, ORIGINAL_SPANS, PARENT, ROOT
 from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.trade_changes import ChangeCount
 from core.state.signed_changes import TradingState
@@ -61,7 +61,7 @@ _ROUND_MS = {Consensus.BFT: 1.75, Consensus.RAFT: 0.62, Consensus.AUTO: 0.70}
 
 
 def span_times(toggles: Toggles, random: np.random.Generator, orders: int) -> tuple[np.ndarray, np.ndarray, float]:
-    """Exclusive ms and counts of the 29 spans and the untimed ms of one invented cycle."""
+    """Exclusive ms and counts of the spans and the untimed ms of one invented cycle."""
     rounds = 1 if toggles.batching else 20
     in_flight = 8 if toggles.parallel_orders else 1
     base = {
@@ -85,7 +85,9 @@ def span_times(toggles: Toggles, random: np.random.Generator, orders: int) -> tu
         "quic_network_send": 6 if toggles.batching else 120, "quic_consensus": rounds,
         "order_placement": orders, "order_confirmation": orders, "order_validation": orders,
     }  # fmt: skip
-    noise = random.lognormal(0.0, 0.16, size=len(NAMES))
+    count["order_backpressure"] = 0
+    noise = np.ones(len(NAMES))
+    noise[:ORIGINAL_SPANS] = random.lognormal(0.0, 0.16, size=ORIGINAL_SPANS)
     if random.random() < 0.04:  # now and then the disk or the scheduler takes its time
         noise[INDEX["quic_consensus"]] *= 2.6
     exclusive = np.array([base.get(name, 0.0) for name in NAMES]) * noise

@@ -60,7 +60,9 @@ def effect_after(key, toggles="b", cycles=40, **changes):
     return EffectPanel().rows(view_of(session, **changes), 51, 7)
 
 
-@pytest.mark.parametrize(("key", "condition"), [("z", "only when a node reconnects"), ("x", "only if packets are lost")])
+@pytest.mark.parametrize(
+    ("key", "condition"), [("z", "only when a node reconnects"), ("x", "only if packets are lost")]
+)
 def test_the_condition_of_a_toggle_fits_the_smallest_panel(key, condition):
     rows = effect_after(key)
     assert condition in text_of(*rows[:7])

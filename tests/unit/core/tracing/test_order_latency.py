@@ -69,7 +69,7 @@ def test_the_close_is_unknown_without_the_exchanges_clock(play):
 
 def test_the_metric_counts_an_acknowledgement_that_is_too_late_for_its_record(play):
     latency, metrics = play(CYCLE, None, FIRST)[1], _Metrics()
-    metrics.add_histogram("t", "Time.", latency.counts, latency.total_ms)
+    metrics.add_histogram("t", "Time.", latency.histogram)
     (family,) = text_string_to_metric_families(metrics.text())
     values = {each.labels.get("le", each.name): each.value for each in family.samples}
     assert [values[key] for key in ("0.02", "0.03", "+Inf", "t_count", "t_sum")] == [0, 1, 1, 1, 0.025]
