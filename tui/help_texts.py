@@ -127,6 +127,9 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("f", "inject a fault",
             "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; figures are labelled with"
             " the fault", "inject_fault"),
+        Key("i", "inject a condition",
+            "inject distance between the nodes, packet loss or a slow exchange into the whole swarm, to see when each"
+            " toggle pays. Each condition has its own statistics. Refused with an outside venue", "inject_condition"),
         Key("C", "control",
             "take or release control. The nodes let only one operator at a time switch toggles, run experiments,"
             " profile and inject faults. That operator's name is shown at the top right, and an operator who loses"
@@ -322,7 +325,7 @@ EVERYWHERE: Final[Rows] = (
     ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
      "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),
-    ("Runs with", "This line lists the settings that affect every figure on the screen, and any injected faults. "
+    ("Runs with", "This line lists the settings that affect every figure on the screen, and whatever is injected. "
      "“Simulated order books” is called “modelled liquidity” in results: the recorded prices have no order books."),
     ("seek bar", "In a replay, the line above the keys shows the speed, position and length. A letter marks the key "
      "that changed a toggle, * several changes, and × an injected fault or an error. Click to go there."),

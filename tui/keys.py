@@ -47,6 +47,7 @@ BINDINGS: Final = (
     Binding("D", "denied", "denied decisions", show=False, id="denied"),
     Binding("S", "settings", "settings", show=False, id="settings"),
     Binding("f", "fault", "inject a fault", show=False, id="inject_fault"),
+    Binding("i", "condition", "inject a condition", show=False, id="inject_condition"),
     Binding("space", "freeze", "freeze or continue", show=False, id="freeze"),
     Binding("left", "scrub(-1)", "earlier", show=False, id="earlier"),
     Binding("right", "scrub(1)", "later", show=False, id="later"),
@@ -224,7 +225,9 @@ def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) ->
     return {title: tuple(map(own, keys)) for title, keys in groups.items()}
 
 
-SWARM_ACTIONS: Final = frozenset(("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault"))
+SWARM_ACTIONS: Final = frozenset(
+    ("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault", "condition")
+)
 """The actions that need nodes, orders or a swarm's settings."""
 
 FORMER: Final = {"k": ("fault", "k moves the cursor up; press f to inject a fault")}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import islice, takewhile
+from itertools import groupby, islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
@@ -13,7 +13,8 @@ from core.analysis.before_after import key_between
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
-from core.analysis.statistics import round_latency_ms, span_table, under
+from core.analysis.statistics import in_condition, is_current, round_latency_ms, span_table, under
+from core.model.conditions import Condition
 from core.model.loop import SpanTree
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
@@ -40,6 +41,8 @@ SET_BACK_S = 60
 """A backward jump in time beyond this is a clock reset, not skew between machines. The history then continues from the
 new time instead of stalling until the clock catches up."""
 MARKS_KEPT: Final = 64
+LAGS_KEPT: Final = 10
+"""Number of consecutive updates with late records after which the leader's clock is taken to be behind."""
 _CONSENSUS = INDEX["quic_consensus"]
 
 
@@ -49,6 +52,9 @@ class Second:
 
     cycles: int
     cycle_ms: float | None
+
+
+_IDLE: Final = Second(0, None)
 
 
 class NodeSecond(NamedTuple):
@@ -74,34 +80,50 @@ class Rounds(NamedTuple):
 
 
 class History:
-    """The number of cycles and their median time for each second of the last ten minutes."""
+    """The number of cycles and their median time for each second of the last ten minutes.
+
+    A cycle counts for the second in which it began, even if its record arrives after that second has ended.
+    """
 
     def __init__(self) -> None:
-        self._done: deque[Second] = deque(maxlen=HISTORY_S)
-        self._second = 0
+        self._seconds: deque[Second] = deque([_IDLE], maxlen=HISTORY_S + 1)
+        """The finished seconds, and last the running one."""
+        self._running = 0
+        """Unix time of the running second."""
+        self._filling = 0
+        """Unix time of the second in which the latest cycle began; `_wall_ms` has the times of its cycles."""
         self._wall_ms: list[float] = []
-        self._tuple: tuple[Second, ...] = ()
+        self._lags_ns: deque[int] = deque([0] * LAGS_KEPT, maxlen=LAGS_KEPT)
 
     def update(self, fresh: Sequence[CycleRecord], now_ns: int) -> tuple[Second, ...]:
         """Add the new records `fresh` and return all finished seconds. `now_ns` also closes seconds without cycles."""
-        if now_ns // 1_000_000_000 < self._second - SET_BACK_S:
-            self._second = now_ns // 1_000_000_000
-        for record in fresh:
-            self._advance(record.started_ns // 1_000_000_000)
-            self._wall_ms.append(record.wall_ms)
-        self._advance(now_ns // 1_000_000_000)
-        return self._tuple
+        now = now_ns // 1_000_000_000
+        if now < self._running - SET_BACK_S:
+            self._filling -= self._running - now + 1
+            self._running = now - 1
+        if fresh:
+            self._lags_ns.append(now_ns - _end_ns(fresh[-1]))
+        # If records are late every time, the leader's clock is behind this machine's.
+        behind_s = max(0, min(self._lags_ns) // 1_000_000_000)
+        for second, records in groupby(fresh, lambda record: record.started_ns // 1_000_000_000):
+            self._count(second + behind_s, [record.wall_ms for record in records])
+        self._advance(now)
+        return tuple(self._seconds)[:-1]
+
+    def _count(self, second: int, wall_ms: list[float]) -> None:
+        self._advance(second)
+        if second > self._filling:  # after a small clock reset, cycles count for the latest cycle's second
+            self._filling = second
+            self._wall_ms = []
+        self._wall_ms += wall_ms
+        age_s = self._running - self._filling
+        if age_s < len(self._seconds):
+            self._seconds[-1 - age_s] = Second(len(self._wall_ms), median(self._wall_ms))
 
     def _advance(self, second: int) -> None:
-        if self._second == 0:
-            self._second = second
-        if second <= self._second:  # after a small clock reset too, cycles count for the running second
-            return
-        self._done.append(Second(len(self._wall_ms), median(self._wall_ms) if self._wall_ms else None))
-        for _ in range(min(second - self._second - 1, HISTORY_S)):
-            self._done.append(Second(0, None))
-        self._second, self._wall_ms = second, []
-        self._tuple = tuple(self._done)
+        if self._running:
+            self._seconds.extend([_IDLE] * min(second - self._running, HISTORY_S + 1))
+        self._running = max(second, self._running)
 
 
 class RecentCycles:
@@ -117,7 +139,7 @@ class RecentCycles:
 
     def of(self, cycles: Sequence[CycleRecord], taken_ns: int) -> tuple[list[CycleRecord], float]:
         """Return the cycles that ended within the window, newest first, and the window's length in seconds. `cycles`
-        must be ordered oldest first."""
+        must be ordered oldest first. The window begins no earlier than the latest cycle's condition."""
         if not cycles:
             return [], WINDOW_S
         if cycles[-1].cycle != self._newest:
@@ -133,6 +155,8 @@ class RecentCycles:
         for record in reversed(cycles):
             if not oldest_ns < _end_ns(record) <= present_ns + SKEW_NS_MAX:  # a future end predates a clock reset
                 break
+            if record.condition is not cycles[-1].condition:
+                return found, min(window_s, max(1e-3, (present_ns - found[-1].started_ns) / 1e9))
             found.append(record)
         if len(found) == len(cycles) and cycles[0].cycle == 1:
             # the session is younger than the window
@@ -211,19 +235,21 @@ class SpanFigures:
         self.rounds_per_cycle: int | None = None
         self.path: OrderPath | None = None
         self.heavy: HeavyCycles | None = None
-        self._key: tuple[int, Toggles, SpanTree] | None = None
+        self._key: tuple[int, tuple[Toggles, Condition], SpanTree] | None = None
         self._was_due = False
         self._measured_ns = 0
 
     def update(self, snapshot: SwarmSnapshot, last_cycle: int, at_once: bool, is_experiment: bool) -> None:
         """Recompute the statistics if their inputs have changed. If `at_once` is False, do so less often."""
-        key, program = (last_cycle, snapshot.toggles, snapshot.loop.spans), snapshot.program
+        setting = (snapshot.toggles, snapshot.condition)
+        key = (last_cycle, setting, snapshot.loop.spans)
+        program = snapshot.program
         if program is None:
             is_due = not self._was_due
         else:  # ten times as many cycles as a swarm's table
             is_old = abs(snapshot.taken_ns - self._measured_ns) >= PROGRAM_TABLE_NS
             is_due = is_old or program.state is not ProgramState.RUNNING
-        self._was_due = is_due or at_once or self._key is None or self._key[1] != snapshot.toggles
+        self._was_due = is_due or at_once or self._key is None or self._key[1] != setting
         if key == self._key or not self._was_due:
             return
         self._key, self._measured_ns = key, snapshot.taken_ns
@@ -234,8 +260,8 @@ class SpanFigures:
         cycles: Sequence[CycleRecord] = snapshot.cycles
         if not is_experiment:  # an earlier run under the same toggles would contradict the effect of the last key
             latest = islice(reversed(cycles), 2 * WINDOW_CYCLES)
-            cycles = [*takewhile(lambda record: record.toggles == snapshot.toggles, latest)][::-1] or cycles
-        chosen = under(cycles, snapshot.toggles, WINDOW_CYCLES)
+            cycles = [*takewhile(lambda record: is_current(record, snapshot), latest)][::-1] or cycles
+        chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, WINDOW_CYCLES)
         self.table, self.path = span_table(chosen), median_path(chosen)
         self.round_ms = round_latency_ms(chosen, _CONSENSUS)
         self.rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
@@ -252,19 +278,21 @@ class Distributions:
         self.percentiles: dict[str, Percentiles] = {}
         self.heat: SpanHeat | None = None
         self._uncounted: list[CycleRecord] = []
-        self._histograms, self._heat = SpanHistograms(), LatencyHeat()
+        self._histograms = {condition: SpanHistograms() for condition in Condition}
+        self._heat = LatencyHeat()
         self._derived_ns = 0
 
     def update(self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], is_shown: bool, heat_of: str) -> None:
         self._uncounted += fresh
         if is_shown or len(self._uncounted) >= COUNTED_AT_ONCE:
-            self._histograms.add_all(self._uncounted)
+            for condition, records in groupby(self._uncounted, lambda record: record.condition):
+                self._histograms[condition].add_all(list(records))
             self._heat.add_all(self._uncounted)
             self._uncounted.clear()
         is_missing = not self.cycles or self.heat is None or self.heat.span != heat_of
         if is_shown and (is_missing or abs(snapshot.taken_ns - self._derived_ns) >= 1_000_000_000):
             self._derived_ns, self.heat = snapshot.taken_ns, self._heat.of(heat_of)
-            self.cycles, self.percentiles = self._histograms.merged(snapshot.toggles)
+            self.cycles, self.percentiles = self._histograms[snapshot.condition].merged(snapshot.toggles)
 
 
 class RoundCounter:
@@ -288,7 +316,7 @@ class RoundCounter:
 
 
 class MarkTracker:
-    """Finds the moments that the throughput chart marks: toggle changes, faults and changes of the leader."""
+    """Finds the moments that the throughput chart marks: faults, and changes of toggles, condition or leader."""
 
     def __init__(self) -> None:
         self._marks: tuple[Mark, ...] = ()
@@ -312,6 +340,9 @@ class MarkTracker:
             last, self._last = self._last or record, record
             if record.toggles != last.toggles and not is_experiment:
                 self._add(record.started_ns, key_between(last.toggles, record.toggles), is_fault=False)
+            if record.condition is not last.condition:
+                label = "no condition" if record.condition is Condition.NONE else record.condition.value
+                self._add(record.started_ns, label, is_fault=False)
             if record.leader != last.leader and record.toggles.consensus is last.toggles.consensus:
                 self._add(record.started_ns, "new leader", is_fault=True)
         return self._marks

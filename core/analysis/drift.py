@@ -1,4 +1,4 @@
-"""Detects drift: a change in a running swarm's cycle time under the same toggles and leader.
+"""Detects drift: a change in a running swarm's cycle time under the same toggles, condition and leader.
 
 The reference is the first 150 cycles after the warm-up. Each further window of 150 cycles is compared with it by the
 ratio of medians, with a 99 % block bootstrap interval. Drift is reported when two consecutive windows differ
@@ -15,6 +15,7 @@ import numpy as np
 
 from core.analysis.before_after import WARM_UP_CYCLES, Effect, effect
 from core.analysis.statistics import newer_than
+from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import Toggles
@@ -40,6 +41,7 @@ class Look:
     """Up to three spans whose median exclusive time moved most in the shift's direction, with the ms per cycle."""
     toggles: Toggles
     leader: int
+    condition: Condition = Condition.NONE
 
     @property
     def slower(self) -> bool:
@@ -58,7 +60,7 @@ class Look:
 
 
 class DriftTracker:
-    """Watches a swarm's cycles for drift. A change of toggles or leader is not drift, and resets the reference."""
+    """Watches a swarm's cycles for drift. A change of toggles, condition or leader resets the reference."""
 
     def __init__(self, window_cycles: int = WINDOW_CYCLES, seed: int = 0, since_ns: int = 0) -> None:
         """Ignore cycles that began before `since_ns`, a Unix timestamp."""
@@ -66,7 +68,7 @@ class DriftTracker:
         self._since_ns = since_ns
         self._seed = seed
         self._last_cycle = 0
-        self._place: tuple[Toggles, int] | None = None
+        self._place: tuple[Toggles, int, Condition] | None = None
         self._seen = 0
         self._reference: list[CycleRecord] = []
         self._window: list[CycleRecord] = []
@@ -90,7 +92,7 @@ class DriftTracker:
         if record.numpy_kernels:
             # Cycles with uncompiled kernels are not comparable, and the end of compilation is not drift.
             return
-        place = (record.toggles, record.leader)
+        place = (record.toggles, record.leader, record.condition)
         if place != self._place:
             self._place, self._seen = place, 0
             self._reference, self._window, self._sides = [], [], []

@@ -11,6 +11,7 @@ from operator import attrgetter
 from statistics import median
 from typing import Final, NamedTuple
 
+from core.analysis.statistics import in_condition, is_current
 from core.model.loop import UNTIMED
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import NEED_SCHEDSTAT, NEED_SYSCALL, PROGRAM, CycleCause, StageCall, TracedCycle, Verdict
@@ -128,7 +129,7 @@ def untraced_sentence(record: CycleRecord, snapshot: SwarmSnapshot) -> str:
     if snapshot.traced is None:
         return f"{took}. {NO_TRACES}"
     end = bisect_left(snapshot.cycles, record.cycle, key=attrgetter("cycle"))
-    before = snapshot.cycles[max(0, end - MEDIAN_CYCLES) : end]
+    before = in_condition(snapshot.cycles[max(0, end - MEDIAN_CYCLES) : end], record.condition)
     if not (times_ms := [each.wall_ms for each in before if each.toggles == record.toggles]):
         return f"{took}. It has no trace, and no earlier cycle is left to compare it with."
     usual_ms = median(times_ms)
@@ -168,12 +169,17 @@ class Tail(NamedTuple):
 
 def tail(snapshot: SwarmSnapshot) -> Tail | None:
     """Sum up the slowest 1 % of the recorded cycles with the present toggles. If there are too few records, or none of
-    the slowest has a trace, sum up the latest slow cycles instead. Return None if no slow cycle is kept."""
+    the slowest has a trace, sum up the latest slow cycles instead. Return None if no slow cycle is kept. Cycles from
+    before the last change of the condition do not count."""
     traced = snapshot.traced or ()
-    if not (slow := {each.cycle: each for each in traced if each.verdict is not None}):
+    others = (each.cycle for each in reversed(snapshot.cycles) if each.condition is not snapshot.condition)
+    changed_at = next(others, -1)
+    if not (slow := {each.cycle: each for each in traced if each.verdict is not None and each.cycle > changed_at}):
         return None
     # The traces of later cycles may not have arrived yet.
-    same = [each for each in snapshot.cycles if each.cycle <= traced[-1].cycle and each.toggles == snapshot.toggles]
+    same = [
+        each for each in snapshot.cycles if changed_at < each.cycle <= traced[-1].cycle and is_current(each, snapshot)
+    ]
     slowest = nlargest(len(same) // 100, same, key=attrgetter("wall_ms"))
     if found := [slow[each.cycle] for each in slowest if each.cycle in slow]:
         name = "Slowest 1 %" if len(found) == len(slowest) else f"Slowest 1 % ({len(found)} of {len(slowest)} traced)"

@@ -3,7 +3,7 @@
 *Exclusive* times and `untimed` add up to wall time, so base decisions on them. *Inclusive* time counts a span with its
 children. *Flat-sum share* divides a span's inclusive total by the sum of all inclusive totals, as the reference profile
 does; it counts nested time more than once, and exists only for comparison. Callers must not mix cycles of different
-toggles: select them with `under` or `by_toggles`.
+toggles or injected conditions: select them with `under`, or with `in_condition` and `by_toggles`.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
-from core.model.records import CycleRecord
+from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import DEPTH, INDEX
 from core.model.toggles import Toggles
 
@@ -81,18 +82,29 @@ class SpanTable:
 
 
 def under(cycles: Sequence[CycleRecord], toggles: Toggles, limit: int) -> list[CycleRecord]:
-    """Return the last `limit` records that ran under `toggles`, oldest first.
+    """Return the last `limit` records that ran under `toggles` and the last record's condition, oldest first.
 
     Cycles with uncompiled kernels are not representative, so they are returned only if there are no others.
     """
     found: list[CycleRecord] = []
     uncompiled: list[CycleRecord] = []
+    condition = cycles[-1].condition if cycles else Condition.NONE
     for record in reversed(cycles):
         if len(found) == limit:
             break
-        if record.toggles == toggles:
+        if record.condition is condition and record.toggles == toggles:
             (uncompiled if record.numpy_kernels else found).append(record)
     return (found or uncompiled[:limit])[::-1]
+
+
+def in_condition(cycles: Sequence[CycleRecord], condition: Condition) -> list[CycleRecord]:
+    """Return the records that ran under the injected `condition`, in their order."""
+    return [record for record in cycles if record.condition is condition]
+
+
+def is_current(record: CycleRecord, snapshot: SwarmSnapshot) -> bool:
+    """Return whether a cycle ran under the toggles and the condition that are in force."""
+    return record.condition is snapshot.condition and record.toggles == snapshot.toggles
 
 
 def newer_than(cycles: Sequence[CycleRecord], cycle: int) -> list[CycleRecord]:

@@ -88,7 +88,7 @@ async def export(session: Session, endpoint: str, seconds: float, console: Conso
             snapshot = client.snapshot()
             backlog.hear(trace, snapshot.cycles)
             fresh = newer_than(snapshot.cycles, counted)
-            if not durations.total_s:
+            if not counted:
                 # Nodes also send past cycles, a few hundred per push. Once one cycle counts, so do all later ones, even
                 # if the clock is set back.
                 fresh = list(dropwhile(lambda record: record.started_ns < began_ns, fresh))

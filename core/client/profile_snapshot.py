@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from core.analysis.experiment_run import ToggledSwarm, put_back
-from core.analysis.statistics import span_summary, under
+from core.analysis.statistics import in_condition, is_current, span_summary, under
 from core.client.slow_cycle_trace import SLOW_CYCLES_FILE, slow_cycle_trace
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import Toggles, in_words
@@ -215,7 +215,7 @@ def write_export(
     details["machine"] = machine()
     (folder / "details.json").write_text(json.dumps(details, indent=1) + "\n", encoding="utf-8")
     write_spans(folder / "spans.csv", snapshot)
-    if any(record.toggles == snapshot.toggles for record in snapshot.cycles):
+    if any(is_current(record, snapshot) for record in snapshot.cycles):
         write_spans_parquet(folder / "spans.csv", folder / "spans.parquet")
     if snapshot.traced:
         (folder / SLOW_CYCLES_FILE).write_text(slow_cycle_trace(snapshot.traced), encoding="utf-8")
@@ -239,7 +239,7 @@ def write_spans(path: Path, snapshot: SwarmSnapshot) -> None:
 
     Cycles that ran on the numpy fallback are omitted, unless there are no others (`core.analysis.statistics.under`).
     """
-    cycles = under(snapshot.cycles, snapshot.toggles, len(snapshot.cycles))
+    cycles = under(in_condition(snapshot.cycles, snapshot.condition), snapshot.toggles, len(snapshot.cycles))
     with path.open("w", encoding="utf-8", newline="") as file:
         writer = csv.writer(file)
         if not cycles:

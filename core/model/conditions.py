@@ -40,7 +40,7 @@ class ConditionEffect:
             parts.append(f"{100 * self.loss:g} % loss")
         if self.venue_latency_ms:
             parts.append(f"venue +{self.venue_latency_ms:g} ms")
-        return " and ".join(parts) or "nothing added"
+        return " and ".join(parts) or "nothing"
 
 
 class Condition(StrEnum):
@@ -59,10 +59,10 @@ class Condition(StrEnum):
 
     @property
     def description(self) -> str:
-        """The name with its numbers, such as `one region with links +4 ms`."""
+        """The name with its numbers, such as `one region, links +4 ms`."""
         if self is Condition.NONE:
             return self.value
-        return f"{self} with {self.effect}"
+        return f"{self}, {self.effect}"
 
     @property
     def captions(self) -> tuple[str, ...]:

@@ -272,6 +272,7 @@ class CoordinationSample:
     cycles: int
     totals_ms: tuple[float, ...]
     """The sum over these cycles for each of `core.tracing.coordination.PARTS`."""
+    condition: Condition = Condition.NONE
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
 
+from core.model.conditions import Condition
 from core.model.records import CoordinationSample, SwarmSnapshot
 from core.model.toggles import Toggles
 from core.tracing.coordination import PARTS, split_coordination
@@ -21,12 +22,12 @@ SETTINGS_KEPT: Final = 16
 
 
 class CoordinationSampler:
-    """Splits the coordination time of sampled cycles into transport, work and waiting; keeps totals by toggles."""
+    """Splits the coordination time of sampled cycles into transport, work and waiting, by toggles and condition."""
 
     def __init__(self, recent_trace: Callable[[int], Awaitable[SwarmTrace]]) -> None:
         """`recent_trace(ns)` fetches what the nodes did in the last `ns` nanoseconds."""
         self._recent_trace = recent_trace
-        self._totals: dict[Toggles, CoordinationSample] = {}
+        self._totals: dict[tuple[Toggles, Condition], CoordinationSample] = {}
         self._waiting: dict[int, list[float]] = {}
         """The parts of each traced cycle, in ms, kept until the cycle's record arrives with its toggles."""
         self._last_cycle = 0
@@ -37,7 +38,7 @@ class CoordinationSampler:
         """Return `snapshot` with the totals so far, and start the next sample in the background if it is due."""
         for record in snapshot.cycles if self._waiting else ():
             if (parts_ms := self._waiting.pop(record.cycle, None)) is not None and not record.numpy_kernels:
-                self._add(record.toggles, parts_ms)
+                self._add(record.toggles, record.condition, parts_ms)
         recent = snapshot.cycles[-CYCLES_BACK:]
         is_due = time.monotonic() >= self._due_s
         if recent and recent[-1].cycle > self._last_cycle and is_due and (self._task is None or self._task.done()):
@@ -54,9 +55,9 @@ class CoordinationSampler:
         }
         self._last_cycle = max([known_cycle, *self._waiting])
 
-    def _add(self, toggles: Toggles, parts_ms: list[float]) -> None:
-        known = self._totals.pop(toggles, CoordinationSample(toggles, 0, (0.0,) * len(PARTS)))
+    def _add(self, toggles: Toggles, condition: Condition, parts_ms: list[float]) -> None:
+        known = self._totals.pop((toggles, condition), CoordinationSample(toggles, 0, (0.0,) * len(PARTS)))
         totals_ms = tuple(total + part for total, part in zip(known.totals_ms, parts_ms, strict=True))
-        self._totals[toggles] = CoordinationSample(toggles, known.cycles + 1, totals_ms)
+        self._totals[toggles, condition] = CoordinationSample(toggles, known.cycles + 1, totals_ms, condition)
         if len(self._totals) > SETTINGS_KEPT:
             del self._totals[next(iter(self._totals))]

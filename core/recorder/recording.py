@@ -437,6 +437,8 @@ class SessionRecording:
             del row["place"]
         traced, damaged = self.traced.kept(last_cycle) if self.traced.exists() else (None, [])
         notes = [EventRow(state.taken_ns, Severity.WARNING, "replay", damage_sentence(damaged))] if damaged else []
+        if cycles:
+            state = _with_condition_of(state, cycles[-1])
         return replace(
             state,
             taken_ns=at_ns,
@@ -530,6 +532,14 @@ def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckd
 
 _STORED_APART: Final = SpanTree((Span("cycle"),))
 """Placeholder for a program's spans in each stored state. The real spans are stored once, in their own table."""
+
+
+def _with_condition_of(state: SwarmSnapshot, record: CycleRecord) -> SwarmSnapshot:
+    """Return `state` with the condition of a cycle that ended after the state was recorded."""
+    if record.condition is state.condition or _ended_ns(record) <= state.taken_ns:
+        return state
+    others = tuple(each for each in state.captions if each not in state.condition.captions)
+    return replace(state, condition=record.condition, captions=record.condition.captions + others)
 
 
 def _with_tree(state: SwarmSnapshot, tree: SpanTree) -> SwarmSnapshot:

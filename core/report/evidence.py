@@ -11,7 +11,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
-from core.analysis.statistics import by_toggles
+from core.analysis.captions import CaptionKind
+from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot
@@ -52,7 +53,7 @@ def _with_order_counts(values: dict[str, Any]) -> dict[str, Any]:
 )
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """The data behind one session's report. `cycles` are those that ran under `toggles`, without warm-up."""
+    """The data behind one session's report. `cycles` ran under `toggles` and `condition`, without warm-up."""
 
     session: str
     settings: Settings
@@ -66,7 +67,7 @@ class Evidence:
     toggles: Toggles
     cycles: tuple[CycleRecord, ...]
     by_toggles: dict[Toggles, tuple[CycleRecord, ...]]
-    """The cycles of each toggle setting, without warm-up; the setting with the most cycles comes first."""
+    """The cycles of each toggle setting under `condition`, without warm-up; the setting with the most comes first."""
     cycles_read: int
     cycles_recorded: int
     experiments: tuple[dict[str, Any], ...]
@@ -83,6 +84,13 @@ class Evidence:
     are_changes_complete: bool = False
     coordination: CoordinationSample | None = None
     """The sampled breakdown of coordination time; None if no cycle was sampled under `toggles`."""
+    condition: Condition = Condition.NONE
+    """The injected condition of `cycles` and `by_toggles`."""
+
+    @property
+    def by_other_condition(self) -> dict[tuple[Condition, Toggles], tuple[CycleRecord, ...]]:
+        """The cycles that the report's figures leave out because they ran under another condition."""
+        return {key: found for key, found in _by_setting(self.end.cycles).items() if key[0] is not self.condition}
 
     def in_words(self, toggles: Toggles) -> str:
         """Describe `toggles` in words, using the names that the user's strategy gives its switches."""
@@ -90,24 +98,36 @@ class Evidence:
 
 
 def warmed_up(cycles: Sequence[CycleRecord]) -> list[CycleRecord]:
-    """Return `cycles` without the unrepresentative ones: the first 3 after each change of toggles, which pay for the
-    switch, and those that used a kernel's numpy fallback."""
+    """Return `cycles` without the unrepresentative ones: the first 3 after each change of toggles or condition, which
+    pay for the switch, and those that used a kernel's numpy fallback."""
     compiled = [record for record in cycles if not record.numpy_kernels]
     found = []
     since = 0
     for k, record in enumerate(compiled):
-        since = 0 if k == 0 or record.toggles != compiled[k - 1].toggles else since + 1
+        since = 0 if k == 0 or _setting(record) != _setting(compiled[k - 1]) else since + 1
         if since >= WARM_UP_CYCLES:
             found.append(record)
     return found
+
+
+def _setting(record: CycleRecord | CoordinationSample) -> tuple[Condition, Toggles]:
+    return record.condition, record.toggles
+
+
+def _by_setting(cycles: Sequence[CycleRecord]) -> dict[tuple[Condition, Toggles], tuple[CycleRecord, ...]]:
+    """Group the warmed-up cycles by condition and toggles, the largest group first."""
+    groups: dict[tuple[Condition, Toggles], list[CycleRecord]] = {}
+    for record in warmed_up(cycles):
+        groups.setdefault(_setting(record), []).append(record)
+    return {key: tuple(found) for key, found in sorted(groups.items(), key=lambda item: -len(item[1]))}
 
 
 def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
     """Read a session's data for a report on the cycles that ran under `toggles`.
 
     The default is the first setting of the last completed A/B experiment, so that measurements are comparable, or else
-    the setting with the most cycles. Raises RecordingError if the recording cannot be opened, and SessionError if it
-    has too few cycles.
+    the setting with the most cycles. The injected condition is chosen in the same way. Raises RecordingError if the
+    recording cannot be opened, and SessionError if it has too few cycles.
     """
     recording = SessionRecording(recording_file(session), read_only=True)
     try:
@@ -122,10 +142,12 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         ends = [(step, state) for step, state, why in orders if cause_of(why) is not Cause.LATE_VETO]
     finally:
         recording.close()
-    groups = {setting: tuple(found) for setting, found in by_toggles(warmed_up(end.cycles)).items()}
-    groups = dict(sorted(groups.items(), key=lambda item: -len(item[1])))
+    by_setting = _by_setting(end.cycles)
     experiments, damaged = read_valid_experiments(session.experiments_file)
-    chosen = toggles if toggles is not None else _began_at(experiments, groups) or next(iter(groups), end.toggles)
+    candidates = {key: found for key, found in by_setting.items() if toggles in (None, key[1])}
+    largest = next(iter(candidates), (end.condition, toggles or end.toggles))
+    condition, chosen = _began_at(experiments, candidates) or largest
+    groups = {key[1]: found for key, found in by_setting.items() if key[0] is condition}
     cycles = groups.get(chosen, ())
     if len(cycles) < CYCLES_MIN:
         ran = "; ".join(f"{len(found)} with {in_words(setting)}" for setting, found in groups.items())
@@ -156,16 +178,20 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         all_orders_ended=dict(Counter(state for step, state in ends if step >= first_step)),
         changes=last.changes,
         are_changes_complete=last.are_changes_complete,
-        coordination=next((each for each in last.coordination if each.toggles == chosen), None),
+        coordination=next((each for each in last.coordination if _setting(each) == (condition, chosen)), None),
+        condition=condition,
     )
 
 
-def _began_at(experiments: Sequence[dict[str, Any]], groups: dict[Toggles, tuple[CycleRecord, ...]]) -> Toggles | None:
+def _began_at(
+    experiments: Sequence[dict[str, Any]], groups: dict[tuple[Condition, Toggles], tuple[CycleRecord, ...]]
+) -> tuple[Condition, Toggles] | None:
     for values in reversed(experiments):
         if len(values.get("cells", [])) == 2 and not values["failure"]:
             toggles = from_dict(values["cells"][0]["toggles"])
-            if len(groups.get(toggles, ())) >= CYCLES_MIN:
-                return toggles
+            began = (values.get("condition", Condition.NONE), toggles)
+            if len(groups.get(began, ())) >= CYCLES_MIN:
+                return _setting(groups[began][0])
     return None
 
 
@@ -189,8 +215,11 @@ class CaptionHistory:
         took = np.array([record.wall_ms * 1e6 for record in cycles], np.float64).astype(np.int64)
         first = np.maximum(np.searchsorted(self.taken_ns, started, "right") - 1, 0)
         last = np.minimum(np.searchsorted(self.taken_ns, started + took, "left"), len(self.taken_ns) - 1)
-        found = {}
+        # Each record names its condition, which is more exact than the recorded states.
+        found = dict(Counter(caption for record in cycles for caption in record.condition.captions))
         for caption in dict.fromkeys(each for captions in self.captions for each in captions):
+            if CaptionKind.of(caption) is CaptionKind.CONDITION:
+                continue
             stood = np.cumsum([0, *(caption in captions for captions in self.captions)])
             if count := int((stood[last + 1] > stood[first]).sum()):
                 found[caption] = count

@@ -23,6 +23,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
+from core.model.conditions import Condition
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.tracing.cycle_trace import WORK_NAMES, CycleTrace, OrderInterval, Stage, Work
@@ -148,6 +149,7 @@ def _leader_spans(identity: bytes, cycle: TracedCycle) -> Iterator[SpanValues]:
         "tradetui.cycle": record.cycle,
         "tradetui.step": record.step,
         "tradetui.toggles": record.toggles.label(),
+        **_condition_attribute(record.condition),
         "tradetui.epoch": record.epoch,
         "tradetui.term": record.term,
         "tradetui.decisions": record.decisions_committed,
@@ -282,12 +284,17 @@ class CycleDurations:
     total_s: float = 0.0
     counts: list[int] = field(default_factory=lambda: [0] * (len(DURATION_BOUNDS_S) + 1))
     """Count per bucket of `DURATION_BOUNDS_S` (upper bound included), followed by the count above the last bound."""
+    injected: dict[Condition, CycleDurations] = field(default_factory=dict)
+    """A separate histogram for each injected condition. The fields above count only cycles without one."""
 
     def add(self, cycles: Iterable[CycleRecord]) -> None:
         for record in cycles:
             seconds = record.wall_ms / 1e3
-            self.total_s += seconds
-            self.counts[bisect_left(DURATION_BOUNDS_S, seconds)] += 1
+            histogram = self
+            if record.condition is not Condition.NONE:
+                histogram = self.injected.setdefault(record.condition, CycleDurations())
+            histogram.total_s += seconds
+            histogram.counts[bisect_left(DURATION_BOUNDS_S, seconds)] += 1
 
 
 class CounterStarts:
@@ -331,14 +338,16 @@ def metrics_request(
         cycles.add(records)
     duration = scope.metrics.add(name="tradetui.cycle.duration", unit="s", description="Wall time of a trading cycle.")
     duration.histogram.aggregation_temporality = metrics_pb.AGGREGATION_TEMPORALITY_CUMULATIVE
-    duration.histogram.data_points.add(
-        start_time_unix_nano=since_ns,
-        time_unix_nano=now_ns,
-        count=sum(cycles.counts),
-        sum=cycles.total_s,
-        explicit_bounds=DURATION_BOUNDS_S,
-        bucket_counts=cycles.counts,
-    )
+    for condition, histogram in {Condition.NONE: cycles, **cycles.injected}.items():
+        point = duration.histogram.data_points.add(
+            start_time_unix_nano=since_ns,
+            time_unix_nano=now_ns,
+            count=sum(histogram.counts),
+            sum=histogram.total_s,
+            explicit_bounds=DURATION_BOUNDS_S,
+            bucket_counts=histogram.counts,
+        )
+        _attributes(common, point.attributes, _condition_attribute(condition))
     totals = {
         "tradetui.cycles": ("{cycle}", snapshot.cycles_total),
         "tradetui.decisions": ("{decision}", snapshot.decisions_total),
@@ -352,6 +361,10 @@ def metrics_request(
         total.sum.aggregation_temporality = metrics_pb.AGGREGATION_TEMPORALITY_CUMULATIVE
         total.sum.data_points.add(start_time_unix_nano=start_ns, time_unix_nano=now_ns, as_int=value)
     return bytes(request.SerializeToString())
+
+
+def _condition_attribute(condition: Condition) -> dict[str, Any]:
+    return {} if condition is Condition.NONE else {"tradetui.condition": condition.value}
 
 
 def left_out(answer: bytes) -> str:

@@ -1,4 +1,4 @@
-"""`f`: opens the fault dialog and sends the chosen fault to the node."""
+"""`f` and `i`: open the dialogs that inject a fault into a node, or a condition into the whole swarm."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from textual import work
 
 from core.analysis.captions import CaptionKind
 from core.model.records import Fault
+from tui.actions.condition import choose_condition
 from tui.dialogs.fault import KILL, FaultDialog, Ordered
 from tui.messages import FaultAnswered, FaultFailed
 from tui.monitor_base import MonitorBase, said_of
@@ -23,6 +24,21 @@ class FaultActions(MonitorBase):
         gateway = next((each for each in snapshot.gateways if each.state == "active"), None)
         dialog = FaultDialog([node.node for node in snapshot.nodes], snapshot.leader, faults, live, gateway)
         self.push_screen(dialog, self._order_fault)
+
+    def action_condition(self) -> None:
+        choose_condition(self, self._running_measurement)
+
+    def _running_measurement(self) -> str:
+        """Describe the measurement that a new condition would spoil; empty if there is none."""
+        if any(each.group == "tour" and not each.is_finished for each in self.workers):
+            return "the tour is running; escape stops it"
+        if self._experiments.running is not None:
+            return "an experiment is running; a stops it"
+        if self._live.is_experiment_elsewhere:
+            return "another client's experiment is running"
+        if self._pairing or self._profiling:
+            return "a profile is running"
+        return ""
 
     def _order_fault(self, ordered: Ordered | None) -> None:
         if ordered is not None:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from math import isfinite
 from statistics import median
 
-from core.analysis.statistics import SpanTable, span_table, under
+from core.analysis.statistics import SpanTable, in_condition, span_table, under
 from core.analysis.what_if import acts_on, family, shares
 from core.model.node_status import own_switches
 from core.model.records import CycleRecord
@@ -66,7 +66,8 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
 
 def _settings(view: View, name: str) -> list[Row]:
     """Return a table of the timings of span `name`, with one row for each recently used combination of toggles."""
-    cycles, present = view.snapshot.cycles, view.snapshot.toggles
+    cycles = in_condition(view.snapshot.cycles, view.snapshot.condition)
+    present = view.snapshot.toggles
     latest = list(dict.fromkeys((present, *(record.toggles for record in reversed(cycles)))))[:SETTINGS_SHOWN]
     own = own_switches(view.snapshot.nodes)
     rows: list[Row] = []

@@ -249,10 +249,10 @@ class CaptionsLine(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         captions = [plain(PLAIN_CAPTIONS.get(caption, caption)) for caption in view.snapshot.captions]
-        # Injected faults come first, because a narrow screen cuts off the end.
-        faults = CaptionKind.FAULT.among(captions)
+        # Injected faults and conditions come first, because a narrow screen cuts off the end.
+        faults = CaptionKind.FAULT.among(captions) + CaptionKind.CONDITION.among(captions)
         rest = " · ".join(caption for caption in captions if caption not in faults)
-        marked = [Part(f" {caption} ", "caution") for caption in faults]
+        marked = [Part(f" {caption.removeprefix(CaptionKind.CONDITION.value)} ", "caution") for caption in faults]
         row = (Part(" Runs with " * bool(captions), "muted"), *marked, Part(f" {rest}" if faults else rest, "muted"))
         if width >= WIDE_CELLS:
             return [row]

@@ -6,6 +6,7 @@ from collections import defaultdict
 from typing import Final
 
 from core.analysis.slow_cycles import StageTime, record_of, stage_times
+from core.analysis.statistics import is_current
 from core.model.records import SwarmSnapshot
 from core.model.traced_cycles import USUAL_KEPT, TracedCycle
 from tui.figures import percent
@@ -28,12 +29,12 @@ def overload_line(share: float, width: int) -> Row:
 
 
 def _sample(snapshot: SwarmSnapshot) -> list[tuple[TracedCycle, float]]:
-    """Return the recent traces with the present toggles, each with the number of cycles that it stands for."""
+    """Return the recent traces with the present setting, each with the number of cycles that it stands for."""
     cycles = snapshot.cycles
     same = [
         each
         for each in (snapshot.traced or () if cycles else ())
-        if (record_of(cycles, each.cycle) or cycles[0]).toggles == snapshot.toggles
+        if is_current(record_of(cycles, each.cycle) or cycles[0], snapshot)
     ]
     usual = [each for each in same if each.verdict is None][-USUAL_KEPT:]
     slow = [each for each in same if each.verdict is not None]
@@ -56,7 +57,7 @@ class WaitingTracker:
     def shares(self, snapshot: SwarmSnapshot) -> dict[str, float]:
         """Return the share of waiting by stage name. Stages without a recent trace are omitted."""
         traced = snapshot.traced or ()
-        state = (snapshot.toggles, len(traced), traced and traced[-1].started_ns)
+        state = (snapshot.toggles, snapshot.condition, len(traced), traced and traced[-1].started_ns)
         if state != self._computed_for:
             known, self._times, self._computed_for = self._times, {}, state
             whole: dict[str, float] = defaultdict(float)

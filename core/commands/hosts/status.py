@@ -64,6 +64,9 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
             console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
     for each in document["instruments"]:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
+    if document["condition"] is not None:
+        for caption in document["condition"].captions:
+            console.print(Text(caption, "yellow"))
     if warning := BooksCheck(**document["books"]).warning:
         console.print(Text(plain(warning), "bold red"))
     console.print(Text(plain(f"{document['state']}: {document['reason']}"), _STYLES[document["state"]]))
@@ -86,7 +89,7 @@ async def read_status(session: Session) -> dict[str, Any]:
         "reason": "the swarm is not running",
     }
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
-    document |= {"instruments": [], "books": asdict(BooksCheck())}
+    document |= {"instruments": [], "books": asdict(BooksCheck()), "condition": None}
     if session.running() is None and not session.is_remote():
         return document
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -104,6 +107,7 @@ async def read_status(session: Session) -> dict[str, Any]:
         await link.close()
     if any(node.reachable for node in snapshot.nodes):
         document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
+        document["condition"] = snapshot.condition
     elif snapshot.gateway_connected:
         document["trading"] = snapshot.trading
     # Operators and observers run no process, but `revoke` needs their names.

@@ -82,13 +82,10 @@ async def watch(session: Session, window_cycles: int, looks: int, console: Conso
                 if look is None or look is seen:
                     continue
                 seen, said = look, said + 1
-                if (look.toggles, look.leader) != place:
-                    place = (look.toggles, look.leader)
-                    console.print(
-                        f"the swarm now runs with toggles {look.toggles.label()}, led by node {look.leader}",
-                        style="dim",
-                        highlight=False,
-                    )
+                if (look.toggles, look.leader, look.condition) != place:
+                    place = (look.toggles, look.leader, look.condition)
+                    setting = f"the swarm now runs with toggles {look.toggles.label()}, led by node {look.leader}"
+                    console.print("; ".join((setting, *look.condition.captions)), style="dim", highlight=False)
                 word = "DRIFT" if look.slower else "faster" if look.drifting else "moved" if look.moved else "steady"
                 line = f"{time.strftime('%H:%M:%S')}  cycle {look.cycle:,}  {word}: {look.text}"
                 console.print(line, style="bold red" if look.slower else "", highlight=False)

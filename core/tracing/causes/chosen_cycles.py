@@ -30,7 +30,7 @@ class ChosenCycles:
 
     def add(self, record: CycleRecord, trace: CycleTrace) -> None:
         choice = self._selection.choose(
-            (record.toggles, bool(record.numpy_kernels)), record.wall_ms, trace.end_ns / 1e9
+            (record.toggles, record.condition, bool(record.numpy_kernels)), record.wall_ms, trace.end_ns / 1e9
         )
         if choice is None:
             return
