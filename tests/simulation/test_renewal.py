@@ -268,3 +268,18 @@ def test_a_faulty_node_gets_no_other_leader_from_a_node_whose_restart_reset_its_
         feign_outage(cluster, 3, [0, 1, 2], requests=False)
         run_for(cluster, 1)
     assert {each.entry.term % 4 for each in cluster.truth} == {0}
+
+
+def test_a_restarted_follower_does_not_count_fetched_entries_as_its_own_rounds() -> None:
+    cluster = Cluster(4, 0, Mode.BFT)
+    cluster.run(2)
+    run_for(cluster, 4, busy=True)
+    led = cluster.nodes[0].replica.rounds
+    cluster.crash(0)
+    cluster.wipe(0)
+    run_for(cluster, 3, busy=True)
+    cluster.boot(0)
+    run_for(cluster, 4)
+    status = cluster.nodes[0].replica.status()
+    assert status.commit_index > led > 0
+    assert status.rounds == 0

@@ -196,9 +196,9 @@ class ReplicaCatchUp:
         if not proven:
             return False
         if log.raft is not None:
-            self._cores.absorb(log.raft.install([committed.entry], now), now)
+            self._cores.absorb(log.raft.install([committed.entry], now), now, is_fetched=True)
         else:
-            self._cores.absorb(log.byzantine.install(committed, now), now)
+            self._cores.absorb(log.byzantine.install(committed, now), now, is_fetched=True)
         return True
 
     # -- checkpoints for peers -------------------------------------------------------------------------------------

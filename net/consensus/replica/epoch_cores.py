@@ -145,11 +145,14 @@ class EpochCores:
 
     # -- effects of the cores --------------------------------------------------------------------------------------
 
-    def absorb(self, effects: list[Effect], now: float) -> None:
-        """Process the effects of the core that orders the main log; its commits become this replica's commits."""
+    def absorb(self, effects: list[Effect], now: float, *, is_fetched: bool = False) -> None:
+        """Process the effects of the core that orders the main log; its commits become this replica's commits.
+
+        `is_fetched` means that the entries came from a peer's log, so this node did not lead their rounds.
+        """
         for effect in effects:
             if isinstance(effect, Commit):
-                self._on_commit(effect.entries, now)
+                self._on_commit(effect.entries, now, is_fetched)
             elif isinstance(effect, Refused):
                 self.give_up((effect.kind, effect.payload))
             else:
@@ -174,12 +177,12 @@ class EpochCores:
         if pump:
             self._pump_auto(now)
 
-    def _on_commit(self, entries: Sequence[Committed], now: float) -> None:
+    def _on_commit(self, entries: Sequence[Committed], now: float, is_fetched: bool) -> None:
         """Record committed entries and emit Commit effects for them. A checkpoint or a new epoch ends a Commit."""
         log, out = self._log, self._out
         outward: list[Committed] = []
         denied: list[int] = []
-        led = log.leader == log.node
+        led = log.leader == log.node and not is_fetched
         interval = self._settings.checkpoint_interval_entries
         for committed in entries:
             index = committed.entry.index
