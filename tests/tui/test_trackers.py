@@ -86,3 +86,19 @@ def test_the_history_goes_on_where_the_clock_was_set_back() -> None:
         now_ns = record.started_ns + 1_000_000_000 - back_ns
         shown = history.update([replace(record, started_ns=record.started_ns - back_ns)], now_ns)
     assert [second.cycles for second in shown].count(1) >= 18
+
+
+def test_a_late_backlog_counts_for_the_seconds_in_which_it_ran():
+    history = History()
+    made = records(60, 0.1)
+    history.update(made[:15], START_NS + 1_500_000_000)
+    history.update([], START_NS + 6_000_000_000)
+    history.update(made[15:], START_NS + 6_200_000_000)
+    assert [second.cycles for second in history.update([], START_NS + 7_000_000_000)] == [10] * 6 + [0]
+
+
+def test_the_history_has_the_cycles_of_a_leader_whose_clock_is_behind():
+    history = History()
+    for record in records(80, 0.25):
+        shown = history.update([record], record.started_ns + 300_300_000_000)
+    assert [second.cycles for second in shown[-10:]] == [4] * 10

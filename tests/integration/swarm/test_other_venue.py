@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 from core.market.load import load_market
+from core.model.conditions import Condition
 from core.model.orders import TimeInForce
 from core.model.scale import MarketScale
 from core.protocols.credentials import load_credentials
+from core.runtime.session import SessionError
 from core.runtime.settings import load_settings
 from core.venue.binance.server import unix_ms
 from core.venue.exchange import NewOrder
@@ -59,6 +61,8 @@ def test_keys_stay_with_the_gateway(tmp_path: Path, monkeypatch: pytest.MonkeyPa
                 told = "gateway: reconciliation: foreign order by-hand: journal absent, venue accepted; left alone"
                 await until(lambda: told in swarm.events(), 30, "the monitor is told of a stranger's order")
                 assert "venue" not in process_ids(swarm.session)
+                with pytest.raises(SessionError, match="orders go to an outside venue"):
+                    await swarm.client.set_condition(Condition.REGION)
                 assert keys.secret.encode() in environment_of(swarm, "gateway")
                 for node in range(4):
                     assert keys.secret.encode() not in environment_of(swarm, f"node-{node}")
