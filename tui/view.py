@@ -16,6 +16,7 @@ from core.analysis.order_path import OrderPath
 from core.analysis.percentiles import Percentiles, SpanHeat
 from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than
+from core.analysis.verdict.links import LinkTracker
 from core.client.alerts import Alert, alerts
 from core.client.profile_snapshot import PairDiff
 from core.client.quote_reading import QuoteReading
@@ -169,6 +170,7 @@ class ViewBuilder:
         self._history, self._recent, self._rates = History(), RecentCycles(), Rates()
         self._spans, self._distributions = SpanFigures(), Distributions()
         self._effect, self._drift = EffectTracker(), SlowdownTracker()
+        self._links = LinkTracker()
         self._rounds, self._marks = RoundCounter(), MarkTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
         self._overload_share: float | None = None
@@ -293,10 +295,14 @@ class ViewBuilder:
             self._own_until = self._last_cycle
 
     def _change(self, snapshot: SwarmSnapshot, faults: tuple[str, ...], is_experiment: bool) -> Change | None:
+        self._links.update(snapshot)
         if is_experiment:
             self._effect.forget(snapshot.cycles)
             return None
-        return self._effect.update(snapshot.cycles, faults)
+        change = self._effect.update(snapshot.cycles, faults)
+        if change is None:
+            return None
+        return replace(change, links=self._links.between(change.before, change.after))
 
 
 def _program_rate(snapshot: SwarmSnapshot, program: ProgramStatus) -> float:

@@ -1,9 +1,11 @@
 """Compares the cycles before and after a toggle change: the quick estimate shown when a key is pressed.
 
-The estimate starts as a rough ratio with a wide interval. With `CYCLES_NEEDED` cycles on each side it becomes a ratio
-of medians with a bootstrap interval. The first cycles after a change are dropped, because they pay for the switch. A
-before/after comparison cannot distinguish the toggle's effect from a change in the machine's speed, so an effect counts
-as sure only if it exceeds that noise. An experiment detects smaller effects.
+The verdict compares means, so the cycles that trade count even if they are few. The first cycles after a change are
+dropped, because they pay for the switch. A before/after comparison cannot distinguish the toggle's effect from a change
+in the machine's speed, so its intervals allow for that (`core.analysis.verdict.means`). An experiment detects smaller
+effects.
+
+`LOOKS`, `wander` and `early_ratio` are kept for programs written against earlier releases; no verdict depends on them.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from math import exp, isinf, sqrt
+from math import exp, inf, isinf, sqrt
 from statistics import median
 
 import numpy as np
@@ -20,8 +22,12 @@ from numpy.typing import NDArray
 
 from core.analysis.bootstrap import PairedRatio, block_length
 from core.analysis.confidence_sequence import standard_errors
-from core.analysis.stages import Stage, TypicalCycle, stage_of_keys, stage_times_ms, typical_cycle
+from core.analysis.stages import Stage, TypicalCycle, stage_of_keys, typical_cycle
 from core.analysis.statistics import newer_than
+from core.analysis.verdict.links import LinkChange
+from core.analysis.verdict.means import Sample, Timing, compare, stage_timing
+from core.analysis.verdict.outcome import Outcome
+from core.model.conditions import Condition
 from core.model.records import CycleRecord
 from core.model.toggles import ANY_FIELD_OF_KEY, Toggles, name_of, pressed, word_of
 
@@ -36,17 +42,12 @@ EARLY_CYCLES = 3
 CYCLES_NEEDED = 30
 CYCLES_KEPT = 480
 """At most this many of the latest cycles of each side enter the comparison."""
+CYCLES_FINAL = 240
+"""The verdict no longer changes once it has this many cycles after the change."""
 LOOKS = {CYCLES_NEEDED: 0.999, 60: 0.998, 120: 0.99, 240: 0.955}
-"""Confidence level of the interval, keyed by the number of cycles after the change.
-
-With 95 % at every check, 14 % of changes without any effect were reported as faster or slower at least once. Most of
-the 5 % error rate is therefore spent on the last check, and early checks detect only large effects (O'Brien and Fleming
-1979).
-"""
+"""Confidence levels for calling `effect` four times with a joint error rate of 5 %, by the number of cycles."""
 WARM_UP_CYCLES = 3
 _RUNS_KEPT = 16
-_LEAST_MS = 1e-6
-"""Keeps logarithms finite for a stage that did not run in some cycles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,43 +161,9 @@ def early_ratio(before_ms: Sequence[float], after_ms: Sequence[float]) -> Paired
     return PairedRatio(exp(change), exp(change - reach), exp(change + reach))
 
 
-@dataclass(frozen=True, slots=True)
-class Timing:
-    """The median time of one stage, or of the whole cycle, before and after a change."""
-
-    before_ms: float
-    after_ms: float
-    interval: PairedRatio | None
-    """Before / after; None while there are too few cycles, or if a median is 0."""
-    is_rough: bool
-    """True with fewer than `CYCLES_NEEDED` cycles on either side; see `early_ratio`."""
-    is_sure: bool
-    """True if a change in the machine's own speed can hardly explain the difference."""
-
-
-def _rough_timing(before_ms: float, after_ms: float, early: PairedRatio | None) -> Timing:
-    """Return a rough `Timing` from the medians before and after a change.
-
-    `early` is the interval for the ratio of the means. It is widened so that it also covers the ratio of the medians.
-    """
-    if early is None:
-        return Timing(before_ms, after_ms, None, is_rough=True, is_sure=False)
-    shift = before_ms / after_ms / early.ratio
-    interval = PairedRatio(before_ms / after_ms, early.low * min(1.0, shift), early.high * max(1.0, shift))
-    return Timing(before_ms, after_ms, interval, is_rough=True, is_sure=interval.excludes_one)
-
-
-def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int, confidence: float = 0.95) -> Timing:
-    """Compare two series of times, each in time order and with at least one value."""
-    medians_ms = median(before_ms), median(after_ms)
-    if min(medians_ms) == 0.0:  # the stage did not run in most cycles
-        return Timing(*medians_ms, None, is_rough=False, is_sure=False)
-    before, after = ([max(_LEAST_MS, each) for each in side] for side in (before_ms, after_ms))
-    if min(len(before), len(after)) < CYCLES_NEEDED:
-        return _rough_timing(*medians_ms, early_ratio(before, after))
-    found, noise = effect(before, after, seed, confidence=confidence), exp(wander(before))
-    is_sure = found.low > noise or found.high < 1.0 / noise
-    return Timing(*medians_ms, PairedRatio(found.ratio, found.low, found.high), is_rough=False, is_sure=is_sure)
+def timing(before_ms: Sequence[float], after_ms: Sequence[float], seed: int = 0, confidence: float = 0.95) -> Timing:
+    """Compare two bare series of times, each in time order and not empty. The result does not depend on `seed`."""
+    return compare(Sample.of(before_ms), Sample.of(after_ms), confidence)
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +182,8 @@ class KeyFigures:
 class Change:
     """The last change of toggles and what is known of its effect.
 
-    `effect` is None while cycles are being collected, and stays None if fewer than `CYCLES_NEEDED` preceded the change.
+    The verdict is `outcome`. `effect` is the ratio of the medians, with an interval as wide as the verdict's; it is
+    None unless each side has `CYCLES_NEEDED` cycles.
     """
 
     before: Toggles
@@ -226,13 +194,19 @@ class Change:
     measured_cycles: int
     effect: Effect | None
     early: PairedRatio | None = None
-    """The rough estimate from `early_ratio`, used while `effect` is None."""
+    """The interval of `cycle_time`, while `effect` is None."""
     ended: str = ""
     """What ended the comparison, such as `the lead changed`. Empty while it continues."""
     wander: float = 0.0
     """How much the machine's own speed varied before the change, on the log scale."""
     figures: KeyFigures | None = None
     """None for a profiled program, and if the comparison ended before it had a cycle."""
+    outcome: Outcome | None = None
+    """None if the comparison ended before it had a cycle."""
+    condition: Condition = Condition.NONE
+    """The injected condition under which both sides ran."""
+    links: LinkChange | None = None
+    """The figures of the links, which a monitor adds from the nodes' status."""
 
     @property
     def is_measuring(self) -> bool:
@@ -241,17 +215,14 @@ class Change:
 
     @property
     def cycle_time(self) -> Timing | None:
-        """The time of the whole cycle before and after the change; None if there are no figures yet."""
-        if (found := self.effect) is not None:
-            interval = PairedRatio(found.ratio, found.low, found.high)
-            return Timing(found.before_p50_ms, found.after_p50_ms, interval, False, self.is_sure)
-        if self.figures is None:
-            return None
-        return _rough_timing(self.figures.before.wall_ms, self.figures.after.wall_ms, self.early)
+        """The mean time of the whole cycle before and after the change; None without an `outcome`."""
+        return None if self.outcome is None else self.outcome.cycle_time
 
     @property
     def is_sure(self) -> bool:
         """Whether the effect is too large to be explained by a change in the machine's own speed."""
+        if self.outcome is not None:
+            return self.outcome.cycle_time.is_sure
         found, room = self.effect, exp(self.wander)
         return found is not None and (found.low > room or found.high < 1.0 / room)
 
@@ -276,10 +247,10 @@ def key_between(before: Toggles, after: Toggles) -> str:
 
 @dataclass(slots=True)
 class _Run:
-    """Consecutive cycles that ran with the same toggles, the same leader and the same injected faults."""
+    """Consecutive cycles that ran with the same toggles, leader, injected faults and condition."""
 
     toggles: Toggles
-    first_cycle: int
+    condition: Condition
     leader: int
     faults: tuple[str, ...]
     cycles: int = 0
@@ -302,16 +273,14 @@ class EffectTracker:
     """Measures the effect of the last toggle change from the stream of cycle records.
 
     The baseline is the cycles before the change. If changes came too quickly to collect a baseline, earlier cycles are
-    used and the changes' joint effect is reported. The interval is recomputed only at each of `LOOKS`, and has 95 %
-    coverage over all of them. A new leader, a fault or profiling ends the comparison and freezes its result.
+    used and the changes' joint effect is reported. A new leader, a fault, another condition or profiling ends the
+    comparison and freezes its result. The result does not depend on `seed`.
     """
 
     def __init__(self, seed: int = 0) -> None:
-        self._seed = seed
         self._runs: deque[_Run] = deque(maxlen=_RUNS_KEPT)
         self._last_cycle = 0
         self._change: Change | None = None
-        self._milestone = 0
         self._judged_cycle = 0
 
     def update(self, cycles: Sequence[CycleRecord], faults: tuple[str, ...] = ()) -> Change | None:
@@ -322,7 +291,7 @@ class EffectTracker:
         for record in newer_than(cycles, self._last_cycle):
             skipped = record.tree.is_swarm and 0 < self._last_cycle < record.cycle - 1  # a fast program is sampled
             if self._runs and (ended := _interruption(self._runs[-1], record, faults, skipped)):
-                self._end(ended, record.toggles)
+                self._end(ended, record)
             self._last_cycle = record.cycle
             self._append(record, faults)
         return self._judge()
@@ -331,29 +300,38 @@ class EffectTracker:
         """Skip `cycles` and reset the comparison, because an experiment is setting the toggles."""
         self._last_cycle = cycles[-1].cycle if cycles else self._last_cycle
         self._runs.clear()
-        self._change, self._milestone = None, 0
+        self._change = None
 
-    def _end(self, ended: str, toggles: Toggles) -> None:
+    def _end(self, ended: str, record: CycleRecord) -> None:
         """Stop measuring for the reason `ended`, and freeze the result of the last change.
 
         If the toggles changed at the same moment, that change is recorded without a measurement.
         """
         last = self._runs[-1]
+        toggles = record.toggles
         if toggles != last.toggles:
             keys = changed_keys(last.toggles, toggles)
-            self._change = Change(last.toggles, toggles, keys, len(last.timed), 0, None, ended=ended)
+            self._change = Change(
+                last.toggles,
+                toggles,
+                keys,
+                before_cycles=len(last.timed),
+                measured_cycles=0,
+                effect=None,
+                ended=ended,
+                condition=record.condition,
+            )
         elif (change := self._judge()) is not None and not change.ended:
             self._change = replace(change, ended=ended)
         self._runs.clear()
-        self._milestone = 0
 
     def _append(self, record: CycleRecord, faults: tuple[str, ...]) -> None:
         if not self._runs or self._runs[-1].toggles != record.toggles:
             if self._runs:
-                self._change, self._milestone = None, 0
+                self._change = None
                 if len(self._runs[-1].timed) >= EARLY_CYCLES:  # no earlier run can be `before` again
                     self._runs = deque([self._runs[-1]], maxlen=_RUNS_KEPT)
-            self._runs.append(_Run(record.toggles, record.cycle, record.leader, faults))
+            self._runs.append(_Run(record.toggles, record.condition, leader=record.leader, faults=faults))
         run = self._runs[-1]
         run.cycles += not record.numpy_kernels  # a speed-up from compilation is not the toggle's effect
         (run.timed if run.cycles > WARM_UP_CYCLES and not record.numpy_kernels else run.untimed).append(record)
@@ -369,39 +347,74 @@ class EffectTracker:
         before = next(long_enough, earlier[-1])
         if before.toggles == now.toggles:
             return None
-        measured = len(now.timed)
-        is_rough = min(measured, len(before.timed)) < CYCLES_NEEDED
-        if self._change is not None and (measured < 2 * self._milestone or self._milestone >= max(LOOKS)):
-            return self._change
-        self._milestone = measured if measured >= CYCLES_NEEDED else 0
-        change = Change(
-            before.toggles, now.toggles, changed_keys(before.toggles, now.toggles), len(before.timed), measured, None
-        )
-        seed = self._seed + now.first_cycle
-        confidence = LOOKS[max((look for look in LOOKS if look <= measured), default=CYCLES_NEEDED)]
-        if is_rough:
-            change = replace(change, early=early_ratio(before.wall_ms, now.wall_ms))
-        else:
-            found = effect(before.wall_ms, now.wall_ms, seed=seed, confidence=confidence)
-            change = replace(change, effect=found, wander=wander(before.wall_ms))
-        self._change = replace(change, figures=_figures(before, now, change.keys, seed, confidence))
+        if self._change is None or self._change.measured_cycles < CYCLES_FINAL:
+            self._change = _compare_runs(before, now)
         return self._change
 
 
-def _figures(before: _Run, now: _Run, keys: Sequence[str], seed: int, confidence: float) -> KeyFigures | None:
-    first, second = before.shown, now.shown
+def _compare_runs(before: _Run, now: _Run) -> Change:
+    keys = changed_keys(before.toggles, now.toggles)
+    timed_cycles = min(len(before.timed), len(now.timed))
+    outcome = Outcome.of(before.shown, now.shown)
+    if timed_cycles < EARLY_CYCLES:
+        outcome = _without_intervals(outcome)
+    interval = outcome.cycle_time.interval
+    is_early = timed_cycles < CYCLES_NEEDED
+    return Change(
+        before=before.toggles,
+        after=now.toggles,
+        keys=keys,
+        before_cycles=len(before.timed),
+        measured_cycles=len(now.timed),
+        effect=None if is_early else _effect_on_medians(before.wall_ms, now.wall_ms, interval),
+        early=interval if is_early else None,
+        wander=0.0 if is_early else wander(before.wall_ms),
+        figures=_figures(before, now, keys),
+        outcome=outcome,
+        condition=now.condition,
+    )
+
+
+def _without_intervals(outcome: Outcome) -> Outcome:
+    if outcome.fill_time is not None:
+        outcome = replace(outcome, fill_time=replace(outcome.fill_time, interval=None))
+    return replace(outcome, cycle_time=replace(outcome.cycle_time, interval=None))
+
+
+def _effect_on_medians(before_ms: Sequence[float], after_ms: Sequence[float], of_means: PairedRatio | None) -> Effect:
+    before_p50_ms = median(before_ms)
+    after_p50_ms = median(after_ms)
+    ratio = before_p50_ms / after_p50_ms
+    margin = inf if of_means is None else exp(of_means.half_width)
+    return Effect(
+        ratio=ratio,
+        low=ratio / margin,
+        high=ratio * margin,
+        before_p50_ms=before_p50_ms,
+        after_p50_ms=after_p50_ms,
+        before_cycles=len(before_ms),
+        after_cycles=len(after_ms),
+        confidence=0.95,
+    )
+
+
+def _figures(before: _Run, now: _Run, keys: Sequence[str]) -> KeyFigures | None:
+    first = before.shown
+    second = now.shown
     if not second[-1].tree.is_swarm:
         return None
     stage = stage_of_keys(keys, now.toggles, first)
-    found = timing(stage_times_ms(stage, first), stage_times_ms(stage, second), seed, confidence)
+    found = stage_timing(stage, first, second)
     if min(len(before.timed), len(now.timed)) < EARLY_CYCLES:
-        found = replace(found, interval=None, is_rough=True, is_sure=False)
+        found = replace(found, interval=None)
     is_compiling = bool(first[-1].numpy_kernels or second[-1].numpy_kernels)
     return KeyFigures(typical_cycle(first), typical_cycle(second), stage, found, is_compiling)
 
 
 def _interruption(run: _Run, record: CycleRecord, faults: tuple[str, ...], skipped: bool) -> str:
     """Return what interrupted the measurement between `run` and `record`, such as a new leader; empty if nothing."""
+    if record.condition is not run.condition:
+        return "the condition changed"
     # Switching the consensus protocol elects a new leader, which is part of that key's effect.
     if record.leader != run.leader and record.toggles.consensus is run.toggles.consensus:
         return "the lead changed"

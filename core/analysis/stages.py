@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from statistics import median, median_low
+from statistics import fmean, median_low
 from typing import Final, NamedTuple
 
 from core.analysis.what_if import ACTS_ON
@@ -86,7 +86,7 @@ def stage_times_ms(stage: Stage, cycles: Sequence[CycleRecord]) -> list[float]:
 
 @dataclass(frozen=True, slots=True)
 class TypicalCycle:
-    """Median figures of a set of cycles. Messages and bytes count what the leader sent and received."""
+    """The mean time and the median counts of some cycles. Messages and bytes are the leader's, in both directions."""
 
     cycles: int
     wall_ms: float
@@ -104,7 +104,7 @@ def typical_cycle(cycles: Sequence[CycleRecord]) -> TypicalCycle:
     other = sum(record.untimed_ms for record in cycles) / total_ms
     return TypicalCycle(
         cycles=len(cycles),
-        wall_ms=median(record.wall_ms for record in cycles),
+        wall_ms=fmean(record.wall_ms for record in cycles),
         rounds=median_low(record.rounds for record in cycles),
         messages=median_low(record.messages for record in cycles),
         bytes_on_wire=median_low(record.bytes_on_wire for record in cycles),

@@ -6,14 +6,15 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final, NamedTuple, Protocol
 
 from core.analysis.advice import crowding, overload_share
-from core.analysis.before_after import CYCLES_KEPT, EARLY_CYCLES, WARM_UP_CYCLES, Timing, timing
+from core.analysis.before_after import CYCLES_KEPT, EARLY_CYCLES, WARM_UP_CYCLES
 from core.analysis.experiment_run import SILENCE_MAX_S, Swarm, put_back
 from core.analysis.stages import TypicalCycle, typical_cycle
 from core.analysis.statistics import newer_than
+from core.analysis.verdict.outcome import Fills, Outcome
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, Toggles, with_preset
 
@@ -67,8 +68,9 @@ class TourError(Exception):
 class StepResult:
     step: Step
     cycle: TypicalCycle
-    change: Timing | None
-    """The cycle time compared with the previous step's; None for the first step."""
+    fills: Fills
+    change: Outcome | None
+    """The comparison with the previous step; None for the first step, and if their conditions differ."""
 
 
 def refusal(snapshot: SwarmSnapshot) -> str:
@@ -90,11 +92,14 @@ class Tour:
     def __init__(self, swarm: TouredSwarm, step_s: float = STEP_S) -> None:
         self._swarm = swarm
         self._step_s = step_s
-        self._previous_ms: list[float] = []
+        self._timed: list[list[CycleRecord]] = []
+        """The measured cycles of each finished step."""
         self.number = 1
         """The current step, counted from 1."""
         self.is_restoring = False
         self.results: list[StepResult] = []
+        self.overall: Outcome | None = None
+        """The last optimisation step compared with the first step; None if their conditions differ."""
         self.pause_s: float | None = None
         """The longest time without a cycle after the leader was killed."""
         self.captions: dict[str, None] = {}
@@ -129,15 +134,25 @@ class Tour:
         if step.kills_leader:
             gaps_ms = [(b.started_ns - a.started_ns) / 1e6 - a.wall_ms for a, b in pairwise((last, *cycles))]
             self.pause_s = max(gaps_ms) / 1e3
-        timed = cycles[WARM_UP_CYCLES:][-CYCLES_KEPT:]
+        timed = _under_last_condition(cycles)[WARM_UP_CYCLES:][-CYCLES_KEPT:]
         if any(record.numpy_kernels for record in timed):
             self.caveats["Kernels were still being compiled (first start only), so the times are rough."] = None
         if overload_share(timed, crowding(snapshot)) is not None:
             self.caveats["The machine was overloaded, so the times are inflated."] = None
-        times_ms = [record.wall_ms for record in timed]
-        change = timing(self._previous_ms, times_ms, seed=self.number) if self._previous_ms else None
-        self._previous_ms = times_ms
-        self.results.append(StepResult(step, typical_cycle(timed), change))
+        self._add_result(step, timed)
+
+    def _add_result(self, step: Step, timed: list[CycleRecord]) -> None:
+        change = None
+        if self._timed:
+            previous = self._timed[-1]
+            change = _compare(previous, timed)
+            if change is None:
+                conditions = f"from {previous[-1].condition} to {timed[-1].condition}"
+                self.caveats[f"The condition changed {conditions} at “{step.name}”; do not compare across it."] = None
+            if not step.kills_leader:
+                self.overall = _compare(self._timed[0], timed)
+        self._timed.append(timed)
+        self.results.append(StepResult(step, typical_cycle(timed), fills=Fills.of(timed), change=change))
 
     async def _watch(self, toggles: Toggles, last: CycleRecord, response: str, killed: int | None) -> list[CycleRecord]:
         """Collect the cycles after `last` that run under `toggles`, until this tour step has enough time and cycles."""
@@ -151,6 +166,8 @@ class Tour:
                 raise TourError(reason)
             self.captions |= dict.fromkeys(snapshot.captions)
             for record in newer_than(self._swarm.cycles, last.cycle):
+                if record.condition is not last.condition:
+                    began_s = now_s
                 last = record
                 if record.toggles == toggles:
                     cycles.append(record)
@@ -158,7 +175,20 @@ class Tour:
                 elif cycles:
                     raise TourError("another operator changed the toggles")
             has_leader = killed is None or last.leader != killed or last.term != elected_in
-            if has_leader and now_s - began_s >= self._step_s and len(cycles) >= WARM_UP_CYCLES + EARLY_CYCLES:
+            has_cycles = len(_under_last_condition(cycles)) >= WARM_UP_CYCLES + EARLY_CYCLES
+            if has_leader and has_cycles and now_s - began_s >= self._step_s:
                 return cycles
             if now_s - heard_s > SILENCE_MAX_S:
                 raise TourError(f"no cycle of this step ran for {SILENCE_MAX_S:g} s; the last response was: {response}")
+
+
+def _under_last_condition(cycles: list[CycleRecord]) -> list[CycleRecord]:
+    """Return the cycles since the injected condition last changed."""
+    latest = takewhile(lambda record: record.condition is cycles[-1].condition, reversed(cycles))
+    return list(latest)[::-1]
+
+
+def _compare(before: list[CycleRecord], after: list[CycleRecord]) -> Outcome | None:
+    if before[-1].condition is not after[-1].condition:
+        return None
+    return Outcome.of(before, after)

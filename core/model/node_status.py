@@ -57,6 +57,12 @@ class PeerLink:
     """Number of messages dropped because the peer was too slow or unreachable."""
     refused: str
     """Why the last handshake was refused, empty if it was not."""
+    streams: int | None = None
+    """Number of QUIC streams on which the node has recently sent; None from earlier releases."""
+    reconnects: int = 0
+    """Number of connections to the peer after the first, since the node started."""
+    reconnect_ms: float = 0.0
+    """Time from the last dial to the peer's first frame; 0 on the accepting side."""
 
 
 @dataclass(frozen=True, slots=True)

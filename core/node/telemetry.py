@@ -236,7 +236,17 @@ class NodeReporter:
 
     def _status(self) -> NodeStatus:
         links = tuple(
-            PeerLink(link.peer, link.connected, link.round_trip_ms, link.resumed, link.shed, link.refused)
+            PeerLink(
+                peer=link.peer,
+                connected=link.connected,
+                round_trip_ms=link.round_trip_ms,
+                resumed=link.resumed,
+                shed=link.shed,
+                refused=link.refused,
+                streams=link.streams_in_use,
+                reconnects=link.reconnects,
+                reconnect_ms=link.reconnect_ms,
+            )
             for link in self.endpoint.links(OPERATOR_ID)
             if link.peer in self.replica.nodes or is_gateway(link.peer)
         )

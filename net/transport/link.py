@@ -85,6 +85,7 @@ _OPINION: Final = StreamKind.OPINION
 _ORDERED: Final = frozenset({StreamKind.ORDER, StreamKind.TELEMETRY, StreamKind.CONTROL})
 """Kinds whose receivers rely on the order: a late "venue is down" must not overwrite "venue is connected"."""
 _FIRST_ROUND_STREAM: Final = len(StreamKind)
+_STREAM_IN_USE_S: Final = 3.0
 
 
 class HandshakeRefusal:
@@ -164,6 +165,7 @@ class Link:
         "_multiplexed",
         "_newest_packet",
         "_streams",
+        "_written_at",
         "address",
         "bytes_received",
         "bytes_sent",
@@ -238,6 +240,8 @@ class Link:
         self._framers: dict[int, Framer] = {}
         self._streams: dict[int, int] = {}
         """Ids of the streams opened for multiplexing, keyed by `StreamKind` or, for rounds, by a higher number."""
+        self._written_at: dict[int, float] = {}
+        """For each of `_streams`, by id, the value of `last_sent_at` when it was last written."""
         self._multiplexed: dict[StreamKind, bool] = {}
         """For each message kind that must stay in order, whether it last used its own stream or the control stream."""
 
@@ -479,7 +483,13 @@ class Link:
         stream_id = self._streams.get(key)
         if stream_id is None:
             stream_id = self._streams[key] = quic.get_next_available_stream_id(is_unidirectional=True)
+        self._written_at[stream_id] = self.last_sent_at
         quic.send_stream_data(stream_id, data)
+
+    def streams_in_use(self) -> int:
+        """Return the number of streams that were written recently. The control stream always counts."""
+        since = self.last_sent_at - _STREAM_IN_USE_S
+        return 1 + sum([written_at > since for written_at in self._written_at.values()])
 
     def _switch_in_order(self, kind: StreamKind, wanted: bool) -> bool:
         """Return whether messages of `kind` currently use a separate stream. A change to `wanted` takes effect only

@@ -493,6 +493,7 @@ class Peer:
             datagrams_received=self.datagrams_received + (link.datagrams_received if link else 0),
             bytes_sent=self.bytes_sent + (link.bytes_sent if link else 0),
             bytes_received=self.bytes_received + (link.bytes_received if link else 0),
+            streams_in_use=link.streams_in_use() if link else 0,
         )
 
     def traffic(self) -> tuple[int, int, int]:

@@ -134,6 +134,8 @@ class LinkStatus:
     datagrams_received: int
     bytes_sent: int
     bytes_received: int
+    streams_in_use: int = 0
+    """Number of streams on which this side has recently sent. Unused streams stay open."""
 
 
 class Instrument(Protocol):

@@ -59,10 +59,10 @@ class StaircaseScreen(ModalScreen[None]):
         results = self._tour.results
         longest_ms = max(each.cycle.wall_ms for each in results)
         rows = fold((self._outcome,), width, 0)
-        rows.append((Part(f"{'step':<14}{'cycle':>10}{'rounds':>8}{'bytes':>8}", "muted"),))
+        rows.append((Part(f"{'step':<14}{'cycle':>10}{'to the fill':>13}{'rounds':>8}{'bytes':>8}", "muted"),))
         for result in results:
-            name, time, rounds, size = tour_card.stair(result)
-            head = (Part(f"{name:<14}"), Part(f"{time:>10}", "strong"), Part(f"{rounds:>8}{size:>8}  "))
+            name, time, fill, rounds, size = tour_card.stair(result)
+            head = (Part(f"{name:<14}"), Part(f"{time:>10}{fill:>13}", "strong"), Part(f"{rounds:>8}{size:>8}  "))
             cells = max(1, round((width - row_cells(head)) * result.cycle.wall_ms / longest_ms))
             rows += [(*head, *stacked_bar(result.cycle.shares, cells)), *[()] * (self.app.size.height >= 30)]
         rows += [legend(0), ()]

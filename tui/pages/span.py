@@ -141,9 +141,9 @@ def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
                 parts.append(Part(f"; {plain(state.overload_warning)}", "warning"))
             return tuple(parts)
     change = view.change
-    if change is not None and change.keys == (key,) and change.effect is not None:
-        found = change.effect
-        times = f"{milliseconds(found.before_p50_ms)} → {milliseconds(found.after_p50_ms)} ms"
+    if change is not None and change.keys == (key,) and change.cycle_time is not None and not change.is_measuring:
+        found = change.cycle_time
+        times = f"{milliseconds(found.before_ms)} → {milliseconds(found.after_ms)} ms"
         return (Part(f"since the key was pressed a cycle takes {times}", "muted"),)
     limit = project(view, (key,)).ratio
     if limit <= 1.0:

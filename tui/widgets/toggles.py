@@ -7,7 +7,10 @@ from typing import Final
 
 from textual.geometry import Size
 
-from core.analysis.before_after import Change, Timing
+from core.analysis.before_after import Change
+from core.analysis.bootstrap import PairedRatio
+from core.analysis.verdict.means import Timing
+from core.analysis.verdict.outcome import factor, rounded
 from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
@@ -139,30 +142,31 @@ def change_label(change: Change, own: Sequence[OwnSwitch], is_short: bool) -> st
     return f"{key}, {name}{value_name(change.before, key, own)} → {value_name(change.after, key, own)}"
 
 
-def speed_parts(found: Timing, is_measuring: bool) -> list[Part]:
-    """Format a speed-up with its interval, such as `2.6× faster (2.3–3.0)`; `?` marks possible noise."""
+def speed_parts(found: Timing, is_measuring: bool, words: tuple[str, str] = ("faster", "slower")) -> list[Part]:
+    """Format a speed-up with its interval, such as `2.6× faster (2.3–3.0)`. `words` name a gain and a loss."""
     interval = found.interval
-    if min(found.before_ms, found.after_ms) == 0.0:
+    if not found.before_ms and not found.after_ms:
         return [Part("did not run", "muted")]
+    if not found.before_ms:
+        return [Part("ran only after", "muted")]
+    if not found.after_ms:
+        return [Part("ran only before", "muted")]
     if interval is None:
         return [Part("measuring…" if is_measuring else "too few cycles", "muted")]
-    if is_measuring and found.is_rough and not interval.excludes_one:
-        return [Part(f"{_factor(interval.ratio)} so far", "muted")]
-    if not interval.excludes_one:
-        return [Part("no clear change", "muted"), Part(f" ({interval.low:.2f}–{interval.high:.2f})", "muted")]
-    is_faster = interval.ratio > 1.0
-    low, high = (interval.low, interval.high) if is_faster else (1.0 / interval.high, 1.0 / interval.low)
-    style = ("good" if is_faster else "loss") if found.is_sure else "plain"
-    verdict = f"{'≈' * found.is_rough}{_factor(interval.ratio)}{'?' * (not found.is_sure)}"
-    return [Part(verdict, style), Part(f" ({_number(low)}–{_number(high)})", "muted")]
+    if found.is_faster:
+        return [Part(f"{factor(found)} {words[0]}", "good"), _interval_part(interval.low, interval.high)]
+    if found.is_slower:
+        return [Part(f"{factor(found)} {words[1]}", "loss"), _interval_part(1.0 / interval.high, 1.0 / interval.low)]
+    return [Part("unclear", "muted"), _interval_part(interval.low, interval.high)]
 
 
-def _factor(ratio: float) -> str:
-    return f"{_number(ratio)}× faster" if ratio >= 1.0 else f"{_number(1.0 / ratio)}× slower"
+def _interval_part(low: float, high: float) -> Part:
+    return Part(f" ({rounded(low)}–{rounded(high)})", "muted")
 
 
-def _number(factor: float) -> str:
-    return f"{factor:,.{0 if factor >= 9.95 else 1 if factor >= 1.15 else 2}f}"
+def settle_offer() -> Row:
+    """Return the offer to settle an unclear verdict by alternating the toggle."""
+    return (key_part("A", "app.settle"), Part(" settles it.", "muted"))
 
 
 def effect_rows(change: Change | None, width: int, own: Sequence[OwnSwitch] = ()) -> list[Row]:
@@ -171,9 +175,12 @@ def effect_rows(change: Change | None, width: int, own: Sequence[OwnSwitch] = ()
         return [(Part("effect of a change:", "muted"),), (Part("press a key to measure one", "muted"),)]
     head = first_fitting(width, *((Part(change_label(change, own, is_short), "strong"),) for is_short in (False, True)))
     found = change.cycle_time
+    if found is None and change.effect is not None:  # a `Change` that a program built has no outcome
+        medians = change.effect
+        interval = PairedRatio(medians.ratio, medians.low, medians.high)
+        found = Timing(medians.before_p50_ms, medians.after_p50_ms, interval)
     if found is None and change.early is not None:
-        found = Timing(change.early.ratio, 1.0, change.early, True, change.early.excludes_one)
-    parts = [Part("too few cycles", "muted")] if found is None else speed_parts(found, change.is_measuring)
-    if found is not None and found.interval is not None and found.interval.excludes_one and not found.is_sure:
-        parts.append(Part(", may be machine noise", "muted"))
-    return [head, tuple(parts)]
+        found = Timing(change.early.ratio, 1.0, change.early)
+    if found is None:
+        return [head, (Part("too few cycles", "muted"),)]
+    return [head, tuple(speed_parts(found, change.is_measuring))]

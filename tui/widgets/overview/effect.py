@@ -1,18 +1,24 @@
-"""What the last key did: rounds, messages and bytes per cycle, the time of its stage, and that of the whole cycle."""
+"""What the last key did: one sentence, then the cycle time, the time to the fill, and the key's own figures."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from enum import IntEnum, auto
+from typing import Final, NamedTuple
 
-from core.analysis.advice import unmet_condition
-from core.analysis.before_after import Change, KeyFigures, Timing
+from core.analysis.advice import condition_to_try, unmet_condition
+from core.analysis.before_after import Change, KeyFigures
 from core.analysis.stages import WHOLE
+from core.analysis.verdict.links import LinkChange, LinkFigures
+from core.analysis.verdict.means import Timing
+from core.analysis.verdict.outcome import Outcome, speed
+from core.model.toggles import BASELINE, word_of
 from core.runtime.plain_text import byte_count, duration
 from tui.figures import percent, time_change
 from tui.view import View
 from tui.widgets.chrome import Mode
-from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, fold, key_part
-from tui.widgets.toggles import change_label, speed_parts
+from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, fold, key_part, row_cells
+from tui.widgets.toggles import change_label, settle_offer, speed_parts
 
 NAME_CELLS: Final = 12
 SMALL_SHARE: Final = 0.1
@@ -21,6 +27,34 @@ COUNT_NOISE: Final = 0.05
 """Messages and bytes vary by about this much with the number of orders."""
 TRAFFIC_KEYS: Final = frozenset("bmo")
 """The keys that are meant to change the number of messages."""
+FILL_NAME: Final = "to the fill"
+UNKNOWN: Final = "unknown"
+
+
+class Rank(IntEnum):
+    """The order in which lines get room in a panel that is too low for all of them."""
+
+    VERDICT = auto()
+    OWN_FIGURE = auto()
+    ADVICE = auto()
+    STAGE = auto()
+    COUNT = auto()
+    METHOD = auto()
+    DETAIL = auto()
+
+
+class Block(NamedTuple):
+    """Lines that are shown together or not at all."""
+
+    rank: Rank
+    rows: list[Row]
+
+
+class Figure(NamedTuple):
+    rank: Rank
+    name: str
+    values: str
+    verdict: list[Part]
 
 
 class EffectPanel(Panel):
@@ -45,14 +79,29 @@ class EffectPanel(Panel):
             )
         if change is None:
             return _invitation(self.mode, width)
-        rows = [] if change.figures is None else _figure_rows(change, change.figures, width)
-        notes = [fold(note, width, 0) for note in _notes(view, change, self.mode)]
-        if rows and len(rows) + sum(map(len, notes)) < height:
-            rows.append(())
-        for note in notes:
-            if len(rows) + len(note) <= height:
-                rows += note
-        return rows
+        may_press = not (self.mode.read_only or view.tour)
+        sentence: Row = (_sentence(change),)
+        notes = list(_notes(view, change, may_press))
+        if may_press and _is_unsettled(change):
+            with_offer = (*sentence, Part(" "), *settle_offer())
+            if row_cells(with_offer) <= width:
+                sentence = with_offer
+            else:
+                notes.insert(0, (Rank.ADVICE, settle_offer()))
+        blocks = [Block(Rank.VERDICT, fold(sentence, width, 0))]
+        blocks += _aligned(list(_figures(change)), width)
+        blocks += [Block(rank, fold(note, width, 0)) for rank, note in notes]
+        return _most_important(blocks, height)
+
+
+def _most_important(blocks: list[Block], height: int) -> list[Row]:
+    """Return the rows of the highest-ranking blocks that fit into `height`, in their given order."""
+    kept = []
+    for block in sorted(blocks, key=lambda each: each.rank):
+        if len(block.rows) <= height:
+            kept.append(block)
+            height -= len(block.rows)
+    return [row for block in blocks if block in kept for row in block.rows]
 
 
 def _invitation(mode: Mode, width: int) -> list[Row]:
@@ -65,25 +114,118 @@ def _invitation(mode: Mode, width: int) -> list[Row]:
     return [*rows, (), *fold(keys, width, 0), tour * (mode.own_keys.get("app.guide") != NO_KEY)]
 
 
-def _figure_rows(change: Change, figures: KeyFigures, width: int) -> list[Row]:
-    before, after = figures.before, figures.after
+def _sentence(change: Change) -> Part:
+    outcome = change.outcome
+    figures = change.figures
+    if outcome is None or figures is None:
+        return Part(f"Not measured: {change.ended or 'no cycle has ended'}.", "warning")
+    if outcome.sentence:
+        return Part(outcome.sentence, "warning" if outcome.harm else "strong")
+    if figures.stage_time.is_sure:
+        return Part(
+            f"{figures.stage.name.capitalize()} got {speed(figures.stage_time)}; the cycle is unclear.", "strong"
+        )
+    if outcome.cycle_time.interval is None:
+        return Part("Measuring…" if change.is_measuring else "Too few cycles to tell.", "strong")
+    if change.is_measuring:
+        return Part("No clear change so far.", "strong")
+    return Part("Cannot tell a change from noise.", "strong")
+
+
+def _is_unsettled(change: Change) -> bool:
+    """Return whether the verdict leaves a question that alternating the toggle can answer."""
+    outcome = change.outcome
+    if outcome is None:
+        return True
+    if outcome.cycle_time.interval is None:
+        return not change.is_measuring
+    if outcome.harm:
+        return not all(each.is_sure for each in outcome.timings)
+    return not outcome.cycle_time.is_sure
+
+
+def _figures(change: Change) -> Iterator[Figure]:
+    outcome = change.outcome
+    figures = change.figures
+    if outcome is None or figures is None:
+        return
+    cycle = outcome.cycle_time
+    yield Figure(Rank.VERDICT, WHOLE.name, _times(cycle), speed_parts(cycle, change.is_measuring))
+    yield _fill_figure(outcome, change.is_measuring)
+    stage = figures.stage_time
+    rank = Rank.OWN_FIGURE if change.keys in (("s",), ("d",)) else Rank.STAGE
+    yield Figure(rank, figures.stage.name, _times(stage), speed_parts(stage, change.is_measuring))
+    if change.links is not None and change.keys == ("x",):
+        yield _stream_figure(change.links)
+    if change.links is not None and change.keys == ("z",):
+        yield from _handshake_figures(change.links)
+    yield from _count_figures(change, figures)
+
+
+def _fill_figure(outcome: Outcome, is_measuring: bool) -> Figure:
+    found = outcome.fill_time
+    sides = (outcome.fills_before, outcome.fills_after)
+    before, after = (side.text for side in sides)
+    values = f"{before} → {after}"
+    if found is None:
+        return Figure(Rank.VERDICT, FILL_NAME, before if before == after else values, [])
+    if not any(side.summary and side.summary.lost for side in sides):
+        values = _times(found)
+    verdict = speed_parts(found, is_measuring, ("sooner", "later"))
+    return Figure(Rank.VERDICT, FILL_NAME, values, verdict)
+
+
+def _stream_figure(links: LinkChange) -> Figure:
+    values = " → ".join(str(side.streams or UNKNOWN) for side in links)
+    return Figure(Rank.OWN_FIGURE, "streams", values, [Part("in use on a link", "muted")])
+
+
+def _handshake_figures(links: LinkChange) -> Iterator[Figure]:
+    resumed = " → ".join(map(_resumed, links))
+    if not any(side.reconnects for side in links):
+        yield Figure(Rank.OWN_FIGURE, "resumed", resumed, [Part("no reconnect seen", "muted")])
+        return
+    yield Figure(Rank.OWN_FIGURE, "resumed", resumed, [Part("reconnects", "muted")])
+    yield Figure(Rank.OWN_FIGURE, "handshake", " → ".join(map(_handshake_time, links)), [])
+
+
+def _resumed(side: LinkFigures) -> str:
+    if side.streams is None:  # a release that does not report streams does not count reconnects either
+        return UNKNOWN
+    return f"{side.resumed} of {side.reconnects}"
+
+
+def _handshake_time(side: LinkFigures) -> str:
+    if not side.reconnects:
+        return "none"
+    return duration(side.reconnect_total_ms / side.reconnects)
+
+
+def _count_figures(change: Change, figures: KeyFigures) -> Iterator[Figure]:
+    before = figures.before
+    after = figures.after
     counts = (
-        ("rounds", before.rounds, after.rounds, "{:,}".format),
-        ("messages", before.messages, after.messages, "{:,}".format),
-        ("bytes", before.bytes_on_wire, after.bytes_on_wire, byte_count),
+        ("b", "rounds", before.rounds, after.rounds, "{:,}".format),
+        ("s", "bytes", before.bytes_on_wire, after.bytes_on_wire, byte_count),
+        ("m", "messages", before.messages, after.messages, "{:,}".format),
     )
-    cells = [(name, f"{show(old)} → {show(new)}", [_count_change(old, new)]) for name, old, new, show in counts]
-    times = [(figures.stage.name, figures.stage_time), (WHOLE.name, change.cycle_time)]
-    cells += [(name, _times(found), speed_parts(found, change.is_measuring)) for name, found in times if found]
-    name_cells = max(NAME_CELLS, *(len(name) + 1 for name, _, _ in cells))
-    value_cells = max(len(value) for _, value, _ in cells) + (1 if width < 56 else 3)
-    rows = []
-    for name, value, verdict in cells:
-        head = (Part(name.ljust(name_cells)), Part(value.ljust(value_cells), "strong"))
-        # If the interval does not fit, drop the word "faster" first.
-        brief = [part._replace(text=part.text.replace(" faster", "")) for part in verdict]
-        rows.append(first_fitting(width, (*head, *verdict), (*head, *brief), (*head, *verdict[:1])))
-    return rows
+    for key, name, old, new, show in counts:
+        rank = Rank.COUNT
+        if change.keys == (key,):
+            rank = Rank.STAGE if key == "m" else Rank.OWN_FIGURE
+        yield Figure(rank, name, f"{show(old)} → {show(new)}", [_count_change(old, new)])
+
+
+def _aligned(figures: list[Figure], width: int) -> Iterator[Block]:
+    """Lay the figures out as a table, with one block for each."""
+    name_cells = max([NAME_CELLS, *(len(each.name) + 1 for each in figures)])
+    gap_cells = 1 if width < 56 else 3
+    value_cells = max((len(each.values) for each in figures if each.verdict), default=0) + gap_cells
+    for rank, name, values, verdict in figures:
+        head = (Part(name.ljust(name_cells)), Part(values.ljust(value_cells), "strong"))
+        # If the interval does not fit, drop the word for a gain first.
+        brief = [part._replace(text=part.text.removesuffix(" faster").removesuffix(" sooner")) for part in verdict]
+        yield Block(rank, [first_fitting(width, (*head, *verdict), (*head, *brief), (*head, *verdict[:1]))])
 
 
 def _times(found: Timing) -> str:
@@ -103,33 +245,45 @@ def _count_change(before: int, after: int) -> Part:
     return Part(f"{percent(abs(change))} {'fewer' if change < 0.0 else 'more'}", "good" if change < 0.0 else "loss")
 
 
-def _notes(view: View, change: Change, mode: Mode) -> list[Row]:
-    """Return the caveats needed to interpret the figures, the most important first."""
-    texts, figures = [], change.figures
-    if len(change.keys) == 1:
-        texts.append(unmet_condition(change.keys[0], view.snapshot))
-    cycle = change.cycle_time
-    if change.ended and (cycle is None or cycle.is_rough):
-        texts.append(f"Measuring stopped early: {change.ended}.")
-    if figures is None or cycle is None:
-        return [(Part(text, "warning"),) for text in texts if text]
+def _notes(view: View, change: Change, may_press: bool) -> Iterator[tuple[Rank, Row]]:
+    """Yield the advice and the caveats that belong to the figures, the most important first."""
+    outcome = change.outcome
+    figures = change.figures
+    if outcome is None or figures is None:
+        return
+    warnings = []
     if figures.is_compiling:
-        texts.append("Kernels were still compiling, so the times are rough.")
-    notes: list[Row] = [(Part(text, "warning"),) for text in texts if text]
-    stage = figures.stage_time
-    share = max(stage.before_ms, stage.after_ms) / cycle.before_ms
-    if 0.0 < share < SMALL_SHARE and not cycle.is_sure:
-        text = f"{figures.stage.name.capitalize()} is only {percent(share)} of the cycle."
-        notes.append((Part(text, "muted"),))
-    is_doubtful = any(each.interval and each.interval.excludes_one and not each.is_sure for each in (stage, cycle))
-    measure = (
-        () if mode.read_only or view.tour else (Part(" "), key_part("a", "app.experiment"), Part(" tests it.", "muted"))
-    )
-    if is_doubtful:
-        notes.append((Part("A ratio with ? may be machine noise.", "muted"), *measure))
-    elif cycle.is_rough and not (change.is_measuring or change.ended):
-        notes.append((Part("≈ Few cycles ran before the key.", "muted"), *measure))
+        warnings.append("Kernels were still compiling: times are rough.")
+    if change.condition is not view.snapshot.condition:
+        warnings.append("Measured before the condition changed.")
+    else:
+        if change.ended and change.effect is None:
+            warnings.append(f"Measuring stopped early: {change.ended}.")
+        warnings += _remedies(view, change, may_press)
+    for text in filter(None, warnings):
+        yield Rank.ADVICE, (Part(text, "warning"),)
+    stage_ms = max(figures.stage_time.before_ms, figures.stage_time.after_ms)
+    cycle = outcome.cycle_time
+    if 0.0 < stage_ms < SMALL_SHARE * cycle.before_ms and not cycle.is_sure:
+        text = f"{figures.stage.name.capitalize()} is only {percent(stage_ms / cycle.before_ms)} of the cycle."
+        yield Rank.STAGE, (Part(text, "muted"),)
     if not TRAFFIC_KEYS.intersection(change.keys) and abs(figures.after.messages - figures.before.messages) > 1:
-        notes.append((Part("Messages also vary with the machine's load.", "muted"),))
-    sizes = f"Medians of {figures.before.cycles} → {figures.after.cycles} cycles; (95 % interval)."
-    return [*notes, (Part(sizes, "muted"),)]
+        yield Rank.DETAIL, (Part("Messages also vary with the machine's load.", "muted"),)
+    sizes = f"Mean times of {figures.before.cycles} → {figures.after.cycles} cycles (95 % interval)."
+    yield Rank.METHOD, (Part(sizes, "muted"),)
+
+
+def _remedies(view: View, change: Change, may_press: bool) -> list[str]:
+    """Return why a single toggle showed no gain, and the condition to try. Either sentence may be empty."""
+    if len(change.keys) != 1 or change.outcome is None:
+        return []
+    (key,) = change.keys
+    is_switched_off = word_of(change.after, key) == word_of(BASELINE, key)
+    has_gain = any(each.is_slower if is_switched_off else each.is_faster for each in change.outcome.timings)
+    if has_gain:
+        return []
+    reason = unmet_condition(key, view.snapshot)
+    is_too_early = change.is_measuring and not reason
+    if is_too_early or not may_press:
+        return [reason]
+    return [reason, condition_to_try(key, view.snapshot)]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from core.analysis.advice import suggestion
-from core.analysis.before_after import LOOKS
+from core.analysis.before_after import CYCLES_FINAL
 from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES, NO_TRACES, Tail, tail
 from core.analysis.stages import CONSENSUS, STAGES, Group
@@ -130,7 +130,7 @@ def _bars(view: View, width: int) -> list[Row]:
     key = change.keys[0] if change is not None and len(change.keys) == 1 else ""
     if figures is not None:
         bars.append((f"before {key}", figures.before.wall_ms, figures.before.shares))
-    if change is not None and figures is not None and not change.ended and change.measured_cycles < max(LOOKS):
+    if change is not None and figures is not None and not change.ended and change.measured_cycles < CYCLES_FINAL:
         # While the effect is being measured, the bars show the same figures as its panel.
         bars.append((f"after {key}", figures.after.wall_ms, figures.after.shares))
     elif table.cycles:
@@ -138,7 +138,10 @@ def _bars(view: View, width: int) -> list[Row]:
         for row in table.rows:
             if row.name in STAGES:
                 shares[STAGES[row.name].group] += row.inclusive_ms / table.wall_ms
-        bars.append(("now" if bars else "one cycle", table.root.p50_ms, shares))
+        if bars:  # the bar above is a mean
+            bars.append(("now", table.wall_ms / table.cycles, shares))
+        else:
+            bars.append(("one cycle", table.root.p50_ms, shares))
     longest_ms = max((wall_ms for _, wall_ms, _ in bars), default=0.0) or 1.0
     rows: list[Row] = []
     for at, (name, wall_ms, parts) in enumerate(bars, 1):

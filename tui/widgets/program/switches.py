@@ -6,6 +6,9 @@ from typing import Final, NamedTuple
 
 from textual.geometry import Size
 
+from core.analysis.before_after import Change
+from core.analysis.rhythm import HeavyCycles
+from core.analysis.verdict.means import VALUES_MIN
 from core.analysis.what_if import is_sequential
 from core.model.loop import SpanTree
 from core.model.records import SwarmSnapshot
@@ -17,7 +20,7 @@ from tui.widgets.panel import Part, Row, key_part, row_of
 from tui.widgets.program.words import label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.toggles import effect_rows, switch_parts
+from tui.widgets.toggles import effect_rows, settle_offer, switch_parts
 
 SPEED_STYLES: Final = {"faster": "good", "slower": "error"}
 SHORT_ROWS: Final = 30
@@ -143,8 +146,15 @@ def _effect(view: View, width: int) -> Row:
         )
     if view.change is None:
         return ()
-    if view.heavy is not None:
-        text = "cycles are too uneven for a quick comparison  "
-        return (Part(text, "muted"), Part(" a ", "key", "app.experiment"), Part(" measures total time", "muted"))
+    if view.heavy is not None and not _has_seen_heavy_cycles(view.change, view.heavy):
+        return (Part("cycles are too uneven for a quick comparison  ", "muted"), *settle_offer())
     keys = " ".join(view.change.keys)
-    return (Part(f"cycles since {keys} was pressed: ", "muted"), *effect_rows(view.change, width - 30)[1])
+    row = (Part(f"mean cycle since {keys} was pressed: ", "muted"), *effect_rows(view.change, width - 30)[1])
+    if view.change.is_sure:
+        return row
+    return (*row, Part("  "), *settle_offer())
+
+
+def _has_seen_heavy_cycles(change: Change, heavy: HeavyCycles) -> bool:
+    """Return whether both sides of `change` are long enough to contain several of the program's heavy cycles."""
+    return min(change.before_cycles, change.measured_cycles) >= VALUES_MIN * heavy.period
