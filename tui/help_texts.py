@@ -207,7 +207,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
          "likely to shorten it. If the latest cycles waited for a CPU for over 20 % of their time, and "
          "clearly longer than they computed and than the swarm's own processes explain, it says "
-         "instead that the machine is overloaded. The bars show the median cycle before the last key and after it, "
+         "instead that the machine is overloaded. The bars show the mean cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
         ("Bar close to order", "On a live market, the top of this screen and the timeline (6) run from the bar's close "
          "until the exchange acknowledges the step's first order: waiting for the bars, analysis, consensus, the "
@@ -224,13 +224,16 @@ SCREENS: Final[dict[str, Rows]] = {
          "and never mix two settings."),
         ("Optimisations", "Each toggle is a switch in its present position; ○ is off, or the default. A change "
          "takes effect on every node at the next cycle."),
-        ("Last key", "This panel compares the cycles after the last change with those just before it. Rounds, messages "
-         "and bytes are medians per cycle, counted at the leader; only messages vary much with the load. Below are "
-         "the times of the stage that the key acts on, and of the whole cycle. With 30 cycles on each side, a time has "
-         "a ratio of medians with a confidence interval (block bootstrap), recomputed after 60, 120 and 240 cycles "
-         "with 95 % coverage across all four. “≈” marks a rough ratio from fewer cycles. “?” means that a change in "
-         "the machine's own speed could explain the ratio; an experiment (a) decides that. A new leader, a fault or a "
-         "profile ends the comparison. If the toggle cannot pay under the present conditions, the panel says why."),
+        ("Last key", "This panel compares the cycles after the last change with those just before it. Its first "
+         "sentence is the verdict, and says so if fills came later or orders were lost. Below are the mean times of "
+         "the whole cycle, of an order until its fill, and of the stage that the key acts on; “≥” means that some "
+         "orders expired or were overdue. Each ratio has a 95 % interval that allows for changes in the machine's "
+         "own speed, and is final after 240 cycles. “Unclear” means that the interval contains 1; A then settles it "
+         "by alternating the toggle. Rounds, bytes and messages are medians per cycle, counted at the leader. For x, "
+         "the panel shows the streams in use on the leader's busiest link. For z, it shows how many reconnects were "
+         "resumed, and their mean time; kill node 1 (f) to cause some. A new leader, a fault, another condition or a "
+         "profile ends the comparison of cycles. If a toggle shows no gain, the panel says why, or names the "
+         "condition to try (i). A low panel omits the least important rows."),
         ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started; “+” "
          "means that those of a node that restarted before this monitor opened would be missing. "
          "Concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "

@@ -48,6 +48,7 @@ LOOKS = {CYCLES_NEEDED: 0.999, 60: 0.998, 120: 0.99, 240: 0.955}
 """Confidence levels for calling `effect` four times with a joint error rate of 5 %, by the number of cycles."""
 WARM_UP_CYCLES = 3
 _RUNS_KEPT = 16
+_GROWTH = 1.15
 
 
 @dataclass(frozen=True, slots=True)
@@ -347,9 +348,18 @@ class EffectTracker:
         before = next(long_enough, earlier[-1])
         if before.toggles == now.toggles:
             return None
-        if self._change is None or self._change.measured_cycles < CYCLES_FINAL:
+        if self._change is None or _is_outdated(self._change, len(now.timed)):
             self._change = _compare_runs(before, now)
         return self._change
+
+
+def _is_outdated(change: Change, measured_cycles: int) -> bool:
+    """Return whether to compare again. Doing so for every cycle would load the machine, and only after the key."""
+    if change.measured_cycles < CYCLES_NEEDED:
+        return True
+    if change.measured_cycles >= CYCLES_FINAL:
+        return False
+    return measured_cycles >= min(CYCLES_FINAL, _GROWTH * change.measured_cycles)
 
 
 def _compare_runs(before: _Run, now: _Run) -> Change:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from dataclasses import replace
 from xml.etree import ElementTree
 
 import pytest
 
 from core.analysis import tour
+from core.model.conditions import Condition
+from core.model.order_times import OrderTimes
 from core.model.toggles import parse_toggles
+from core.report import tour_card
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.dialogs.guide import StaircaseScreen, TourQuestion
 
@@ -143,3 +147,47 @@ def test_only_y_confirms_the_tour_of_an_existing_session():
         assert app.guide.work is None
 
     drive(SIZES[0], body)
+
+
+def toured(change_record):
+    """Return the Markdown of a tour in which `change_record` edits every cycle."""
+    texts = []
+
+    async def body(app, client, pilot):
+        prepare(app, client)
+        guided = tour.Tour(client, step_s=0.0)
+        running = asyncio.create_task(guided.run(print))
+        while not running.done():
+            client.session.advance(1)
+            client.session.cycles[-1] = change_record(client.session.cycles[-1])
+            await asyncio.sleep(0.002)
+        await running
+        texts.append(tour_card.as_markdown(guided))
+
+    drive(SIZES[0], body)
+    return texts[0]
+
+
+def test_the_first_sentence_of_a_tour_says_that_fills_came_later():
+    def queue_orders(record):
+        if record.toggles.async_confirmation:
+            return replace(record, wall_ms=10.0, order_times=OrderTimes((900.0,)))
+        return replace(record, wall_ms=100.0, order_times=OrderTimes((100.0,)))
+
+    text = toured(queue_orders)
+    assert "\n\nAll on, with Raft, cycles are 10× faster, but fills come 9.0× later. At “the rest on”" in text
+    assert "| 900 ms | 0.11× (" in text
+
+
+def test_a_tour_neither_mixes_nor_compares_two_conditions():
+    batched = itertools.count()
+
+    def move_apart(record):
+        if record.toggles.batching and next(batched) >= 4:
+            return replace(record, wall_ms=500.0, condition=Condition.CONTINENTS)
+        return record
+
+    text = toured(move_apart)
+    assert "There is no overall result" in text
+    assert "The condition changed from none to two continents at “b batching”" in text
+    assert "| b batching | 500 ms | 1 | 8.9 kB |  |" in text

@@ -96,13 +96,15 @@ def test_a_change_is_counted_and_then_measured(size):
         assert "Last key: b, batching off → on" in text
         assert re.search(r"rounds +20 → 1 +95% fewer", text)
         assert re.search(r"bytes +26 kB → 8.9 kB", text)
-        assert re.search(r"consensus +[\d.]+ → [\d.]+ ms +≈[\d.]+× faster", text)
-        assert "Medians of 117 → 12 cycles" in text
+        assert re.search(r"consensus +[\d.]+ → [\d.]+ ms +[\d.]+× faster", text)
+        assert re.search(r"Cycles are [\d.]+× faster", text)
+        has_room_for_sizes = size[1] >= 40
+        assert ("Mean times of 117 → 12 cycles" in text) == has_room_for_sizes
         assert re.search(r"before b +[\d.]+ ms .* consensus█", text)
         client.session.advance(60)
         text = await settle(app, pilot)
         assert re.search(r"whole cycle +[\d.]+ → [\d.]+ ms +[23]\.\d× faster \([\d.]+–[\d.]+\)", text)
-        assert "Medians of 117 → 72 cycles" in text
+        assert ("Mean times of 117 → 72 cycles" in text) == has_room_for_sizes
         assert "↑b" in text or "b↑" in text
 
     drive(size, body)

@@ -293,9 +293,9 @@ def test_a_switch_with_too_few_cycles_before_it_leads_to_an_experiment():
             client.session.advance(100)
             text = await settle(app, pilot)
             assert "Last key: 9, all on" in text
-            assert "Medians of 7 → 97 cycles" in text
-            assert re.search(r"whole cycle .* ≈[\d.]+× faster \(", text)
-            assert "Few cycles ran before the key.  a  tests it" in text
+            assert "Mean times of 7 → 97 cycles" in text
+            assert re.search(r"whole cycle .* [\d.]+× faster \(", text)
+            assert re.search(r"Cycles are [\d.]+× faster", text)
             await pilot.press("a", "enter")
             assert app._experiments.running.experiment.design.cells == (pressed(BASELINE, "9"), BASELINE)
 

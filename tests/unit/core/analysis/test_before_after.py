@@ -7,7 +7,16 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from core.analysis.before_after import CYCLES_NEEDED, LOOKS, WARM_UP_CYCLES, EffectTracker, changed_keys, effect, timing
+from core.analysis.before_after import (
+    CYCLES_FINAL,
+    CYCLES_NEEDED,
+    WARM_UP_CYCLES,
+    EffectTracker,
+    changed_keys,
+    effect,
+    timing,
+)
+from core.model.conditions import Condition
 from core.model.toggles import BASELINE, OPTIMISED, pressed
 from tests.support.recorded.noise import recorded_ms
 from tests.support.tui.fixtures import FakeSession
@@ -102,6 +111,7 @@ def test_tracker_gives_the_same_answer_however_the_stream_is_cut():
     [
         (lambda record: replace(record, leader=record.leader + 1), "the lead changed"),
         (lambda record: replace(record, cycle=record.cycle + 40), "a gap in the cycles"),
+        (lambda record: replace(record, condition=Condition.REGION), "the condition changed"),
     ],
 )
 def test_an_interruption_ends_a_comparison_and_what_was_found_stays(breaks, ended):
@@ -151,48 +161,21 @@ def test_keys_pressed_in_quick_succession_are_reported_together():
     assert change.before == BASELINE
 
 
-def verdicts_over_all_looks(toggles: int, cost: float) -> tuple[float, float]:
-    """For seeded toggles that make a cycle take `cost` times as long: the share that some look calls faster or
-    slower, and the share that the last one does. Noise: cycle times of a real swarm, drawn one by one.
-    """
-    recorded = recorded_ms()
-    template = FakeSession(seed=1, cycles=1).snapshot().cycles[0]
-    ever = last = 0
-    for seed in range(toggles):
-        wall = np.random.default_rng(seed).choice(recorded, 500 + max(LOOKS) + 2 * WARM_UP_CYCLES)
-        tracker, verdicts = EffectTracker(seed), []
-        for k, ms in enumerate(wall.tolist(), 1):
-            after = k > 500 + WARM_UP_CYCLES
-            record = replace(
-                template, cycle=k, toggles=BATCHED if after else BASELINE, wall_ms=ms * (cost if after else 1.0)
-            )
-            change = tracker.update([record])
-            if change is not None and change.effect is not None:
-                verdicts.append(change.effect.verdict)
-        assert len(verdicts) == max(LOOKS) - CYCLES_NEEDED + 1
-        ever += set(verdicts) != {"no clear difference"}
-        last += verdicts[-1] != "no clear difference"
-    return ever / toggles, last / toggles
-
-
-@pytest.mark.prove
-def test_of_a_thousand_toggles_without_effect_at_most_five_percent_are_called_one():
-    """4.7 %; with 95 % at each look and 240 cycles before the change it was 14.0 %."""
-    assert verdicts_over_all_looks(1_000, 1.0)[0] <= 0.05
-
-
-@pytest.mark.prove
-def test_ten_percent_are_found_as_often_as_by_an_interval_of_95_percent_at_each_look():
-    """95.7 % of the time by some look and 95.2 % by the last; it was 92.2 and 90.1 %."""
-    ever, last = verdicts_over_all_looks(1_000, 1 / 1.1)
-    assert ever >= 0.922
-    assert last >= 0.901
-
-
 @pytest.mark.slow
-def test_a_few_toggles_over_all_looks():
-    assert verdicts_over_all_looks(60, 1.0)[0] <= 0.1
-    assert verdicts_over_all_looks(20, 1 / 1.1)[0] >= 0.8
+@pytest.mark.parametrize("before", [10, 100, 480])
+def test_the_intervals_of_a_key_without_effect_contain_one_on_noise_in_time_order(before):
+    """The recording has no CPU times, so the tracker cannot see its changes of load."""
+    template = FakeSession(seed=1, cycles=1).snapshot().cycles[0]
+    off = [replace(template, cycle=n, wall_ms=ms) for n, ms in enumerate(recorded_ms().tolist(), 1)]
+    on = [replace(each, toggles=BATCHED) for each in off]
+    missed = []
+    for at in range(before, len(off) - CYCLES_FINAL - WARM_UP_CYCLES, 30):
+        tracker = EffectTracker()
+        tracker.update(off[at - before : at])
+        looks = (tracker.update(on[at : at + WARM_UP_CYCLES + after]) for after in (3, 10, 30, 100, CYCLES_FINAL))
+        missed.append([change.cycle_time.interval.excludes_one for change in looks])
+    assert np.mean(missed) <= 0.05
+    assert np.mean(missed, axis=0).max() <= 0.1
 
 
 def test_a_key_pressed_and_taken_back_at_once_is_no_change():
@@ -253,9 +236,10 @@ def test_the_leader_that_another_protocol_elects_does_not_end_the_comparison():
     assert (change.keys, change.ended, change.measured_cycles) == (("m",), "", 40 - WARM_UP_CYCLES)
 
 
-def test_a_rough_ratio_is_that_of_the_times_that_are_shown():
-    found = timing([10.0] * 9 + [900.0] * 3, [12.0] * 12, seed=0)
-    assert found.interval.ratio == pytest.approx(10 / 12)
+def test_a_ratio_is_that_of_the_means_that_are_shown():
+    found = timing([10.0] * 9 + [90.0] * 3, [12.0] * 12)
+    assert (found.before_ms, found.after_ms) == (30.0, 12.0)
+    assert found.interval.ratio == pytest.approx(30 / 12)
     assert not found.is_sure
 
 

@@ -1,0 +1,110 @@
+"""The verdict of the panel "Last key", at its size in a window of 80x24."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from core.analysis.before_after import timing
+from core.model.conditions import Condition
+from core.model.order_times import OrderTimes
+from core.model.toggles import parse_toggles
+from tests.support.tui.fixtures import FakeSession
+from tui.view import ViewBuilder
+from tui.widgets.chrome import Mode
+from tui.widgets.overview.effect import EffectPanel
+from tui.widgets.panel import row_cells
+from tui.widgets.toggles import speed_parts
+
+FILLED = OrderTimes((600.0, 600.0))
+
+
+def verdict(key, after=None, *, read_only=False, **snapshot_changes):
+    """Return the panel's text if cycles take 100 ms and fills 600 ms, and `key` changes the fields in `after`."""
+    session = FakeSession(cycles=43, toggles=parse_toggles("b"))
+    session.press(key)
+    session.advance(43)
+    cycles = [replace(each, wall_ms=100.0, order_times=FILLED) for each in session.cycles]
+    cycles[43:] = [replace(each, **(after or {})) for each in cycles[43:]]
+    snapshot = replace(session.snapshot(), cycles=tuple(cycles), **snapshot_changes)
+    panel = EffectPanel()
+    panel.mode = Mode(read_only=read_only)
+    rows = panel.rows(ViewBuilder().build(snapshot, session.now_ns), 51, 6)
+    assert len(rows) <= 6
+    assert max(map(row_cells, rows)) <= 51
+    return " ".join(" ".join("".join(part.text for part in row) for row in rows).split())
+
+
+@pytest.mark.parametrize(
+    ("wall_ms", "order_times", "sentence"),
+    [
+        (25.0, FILLED, "Cycles are 4.0× faster."),
+        (25.0, OrderTimes((200.0,)), "Cycles are 4.0× faster, and fills come 3.0× sooner."),
+        (25.0, OrderTimes((7200.0,)), "Cycles are 4.0× faster, but fills come 12× later."),
+        (25.0, OrderTimes((720.0,)), "Cycles are 4.0× faster, but fills may come later."),
+        (25.0, OrderTimes((9.0,), expired_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 80 orders expired."),
+        (25.0, OrderTimes(waiting_ms=(9e3,)), "Cycles are 4.0× faster, but 40 of 40 orders expired or are overdue."),
+        (25.0, OrderTimes(unfilled_ms=(9.0,)), "Cycles are 4.0× faster, but 40 of 40 orders did not fill."),
+        (400.0, OrderTimes((200.0,)), "Cycles are 4.0× slower, but fills come 3.0× sooner."),
+        (100.0, OrderTimes((1800.0,)), "Fills come 3.0× later."),
+    ],
+)
+def test_the_first_sentence_says_what_became_of_the_fills(wall_ms, order_times, sentence):
+    assert verdict("c", {"wall_ms": wall_ms, "order_times": order_times}).startswith(sentence)
+
+
+@pytest.mark.parametrize(
+    ("after", "row"),
+    [
+        ({"order_times": OrderTimes((200.0,))}, "600 → 200 ms 3.0× sooner ("),
+        ({"order_times": OrderTimes(expired_ms=(900.0,))}, "600 ms → ≥900 ms"),
+        ({"order_times": None}, "600 ms → not recorded"),
+        ({"order_times": OrderTimes(), "orders_sent": 0}, "600 ms → no orders"),
+    ],
+)
+def test_the_time_to_the_fill_has_a_row(after, row):
+    assert f"to the fill {row}" in verdict("p", after)
+
+
+def test_an_unclear_verdict_offers_only_keys_that_work():
+    assert verdict("z").startswith("Cannot tell a change from noise. A settles it.")
+    assert "settles" not in verdict("z", read_only=True)
+    assert "press i" not in verdict("p", read_only=True)
+
+
+def test_only_a_toggle_without_gain_names_a_condition():
+    assert "Try it with a slow exchange" in verdict("p")
+    assert "Try it" not in verdict("p", {"wall_ms": 25.0})
+
+
+def test_a_verdict_from_another_condition_says_so():
+    assert "Measured before the condition changed." in verdict("p", condition=Condition.REGION)
+
+
+def test_a_key_that_comes_with_another_condition_is_not_judged():
+    text = verdict("p", {"wall_ms": 900.0, "condition": Condition.REGION})
+    assert text.startswith("Not measured: the condition changed.")
+
+
+@pytest.mark.parametrize(
+    ("key", "row"),
+    [
+        ("s", " bytes "),
+        ("s", " encoding "),
+        ("d", " pattern matching "),
+        ("x", "streams unknown"),
+        ("z", "resumed unknown"),
+    ],
+)
+def test_a_key_that_leaves_the_cycle_alone_shows_its_own_figure(key, row):
+    assert row in verdict(key)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "words"),
+    [(0.0, 0.0, "did not run"), (9.0, 0.0, "ran only before"), (0.0, 9.0, "ran only after"), (9.0, 1.0, "9.0× faster")],
+)
+def test_a_stage_that_ran_in_some_cycles_did_run(before, after, words):
+    found = timing([0.0, 0.0, before] * 30, [0.0, 0.0, after] * 30)
+    assert speed_parts(found, False)[0].text == words
