@@ -73,12 +73,12 @@ class Condition(StrEnum):
 
 
 # The event loop's timers cannot delay by less than 1 ms. The longest delay is limited by the baseline: its 20 Byzantine
-# rounds of six delays each, and then its orders one by one, must end within an order's lifetime of 8 s.
+# rounds of six delays each, and then its orders one by one, must end within an order's 8 s, even on a busy machine.
 _EFFECTS: Final = {
     Condition.NONE: ConditionEffect(),
     Condition.DATA_CENTRE: ConditionEffect(delay_ms=1, favours=("b", "m")),
     Condition.REGION: ConditionEffect(delay_ms=4, favours=("b", "m", "o")),
-    Condition.CONTINENTS: ConditionEffect(delay_ms=30, favours=("b", "m", "o", "p", "c")),
+    Condition.CONTINENTS: ConditionEffect(delay_ms=20, favours=("b", "m", "o", "p", "c")),
     Condition.LOSSY_LINK: ConditionEffect(delay_ms=4, loss=0.02, favours=("b", "m")),
     Condition.SLOW_EXCHANGE: ConditionEffect(venue_latency_ms=20, favours=("p", "c")),
 }

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from core.model.conditions import Condition
 from core.model.messages import NodeReport, plain_number
 from core.model.records import EventRow
 from core.node.orders.fill_timer import FillTimer
@@ -85,12 +86,13 @@ class ControlPages:
         metrics.add("tradetui_decisions_total", "counter", "Decisions committed.", report.decisions_total)
         metrics.add("tradetui_decisions_denied_total", "counter", "Decisions denied.", report.denied_total)
         metrics.add("tradetui_equity", "gauge", "Equity, quote currency.", report.equity)
+        metrics.add("tradetui_condition", "gauge", "The injected condition.", 1, condition=report.condition.value)
         if self.latency is not None:
             text = "Time from the close of a bar to the exchange's first acknowledgement of an order."
-            metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.histogram)
+            metrics.add_histogram("tradetui_bar_to_order_seconds", text, self.latency.histogram, report.condition)
         if self.fills is not None:
             text = "Time from the start of a cycle, or the close of a live bar, until the gateway had an order's fill."
-            metrics.add_histogram("tradetui_fill_latency_seconds", text, self.fills.histogram)
+            metrics.add_histogram("tradetui_fill_latency_seconds", text, self.fills.histogram, report.condition)
             text = "Orders of this node's cycles that never reached the venue."
             metrics.add("tradetui_orders_expired_total", "counter", text, self.fills.expired)
         replica = report.status.replica
@@ -137,12 +139,17 @@ class _Metrics:
         quoted = ",".join(f'{label}="{_escaped(content)}"' for label, content in labels.items())
         lines.append(f"{name}{{{quoted}}} {value}" if quoted else f"{name} {value}")
 
-    def add_histogram(self, name: str, text: str, histogram: Histogram) -> None:
-        """Add a histogram in seconds."""
+    def add_histogram(self, name: str, text: str, histogram: Histogram, condition: Condition = Condition.NONE) -> None:
+        """Add a histogram in seconds. An injected condition becomes a label."""
         counts = histogram.cumulative_counts()
         lines = self._samples[name] = [f"# HELP {name} {text}", f"# TYPE {name} histogram"]
-        lines += [f'{name}_bucket{{le="{ms / 1e3 if ms < inf else "+Inf"}"}} {count}' for ms, count in counts.items()]
-        lines += [f"{name}_sum {histogram.total_ms / 1e3}", f"{name}_count {counts[inf]}"]
+        label = "" if condition is Condition.NONE else f'condition="{condition}"'
+        for ms, count in counts.items():
+            bound = ms / 1e3 if ms < inf else "+Inf"
+            labels = ",".join(filter(None, (label, f'le="{bound}"')))
+            lines.append(f"{name}_bucket{{{labels}}} {count}")
+        suffix = f"{{{label}}}" if label else ""
+        lines += [f"{name}_sum{suffix} {histogram.total_ms / 1e3}", f"{name}_count{suffix} {counts[inf]}"]
 
     def text(self) -> str:
         return "".join("\n".join(lines) + "\n" for lines in self._samples.values())

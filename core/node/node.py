@@ -44,6 +44,7 @@ from core.node.members.first_start import DiskRegister
 from core.node.members.following import NodeMembers, claim_log
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.optimistic.single_round import SingleRound
+from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.parts.background import ALONE_INTERVALS as ALONE_INTERVALS
 from core.node.parts.background import LEARN_INTERVAL_S as LEARN_INTERVAL_S
 from core.node.parts.background import (
@@ -292,7 +293,9 @@ class Node(FormerNodeMethods):
             on_trading=lambda change: self._background.spawn(self._operators.commit_trading(change)),
             event=self._event,
         )
+        self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
         self._observer = NodeObserver(
+            boundary=self._boundary,
             members=self._members,
             resignation=self._resignation,
             gateways=self._gateways,
@@ -528,7 +531,7 @@ class Node(FormerNodeMethods):
                 self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
     def _on_cycle(self, record: CycleRecord) -> None:
-        """Add a cycle to the trace, and send its record to the monitors unless the profiler slowed the cycle."""
+        """Add a cycle to the trace, and send its record to the monitors unless statistics must exclude it."""
         if self._state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
             record = replace(record, market_ns=self._market_ns(record.step))
         start_ns, end_ns, intervals = self._tracer.last_intervals
@@ -542,7 +545,7 @@ class Node(FormerNodeMethods):
             own=self._tracer.last_own,
         )
         self._trace.cycles.append(trace)
-        if self._profiler.slowed(record):
+        if self._profiler.slowed(record) or self._boundary.excludes(record):
             self._orders.fills.discard(record.step)
             return
         if self._orders.latency is not None and self._state.rules >= RULES_OF_LIVE_TIMES:

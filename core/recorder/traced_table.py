@@ -14,6 +14,7 @@ import duckdb
 import msgspec
 import numpy as np
 
+from core.model.conditions import Condition
 from core.model.traced_cycles import LATEST_KEPT, SLOWEST_KEPT, USUAL_KEPT, CycleCause, TracedCycle, Verdict
 from core.runtime.masking import mask_values
 
@@ -137,6 +138,13 @@ class TracedReader:
     def count_after(self, cycle: int) -> None:
         """Leave the cycles up to `cycle` out of the totals and causes."""
         self._counted = f"(FROM {TRACED_TABLE} WHERE cycle > {cycle:d})"
+
+    def count_only(self, condition: Condition) -> None:
+        """Also leave out the cycles that ran under another injected condition."""
+        columns = "FROM system.main.duckdb_columns() WHERE table_name = 'cycles' AND column_name = 'condition'"
+        if self._query(columns):  # recordings of earlier releases lack the column
+            others = f"SELECT cycle FROM cycles WHERE coalesce(condition, '{Condition.NONE}') != '{condition}'"
+            self._counted = f"(FROM {self._counted} WHERE cycle NOT IN ({others}))"
 
     def totals(self) -> tuple[int, int, int]:
         """Return the first traced cycle (0 if none), the number of stored slow cycles, and of skipped ones."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from statistics import median
+
 from core.analysis.stages import STAGES
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.spans import NAMES, ROOT
@@ -95,7 +97,20 @@ def _summary(report: Report) -> Section:
             "experiment to compare them."
         )
         blocks.append(ReportTable(("toggles", "cycles", "p50 ms", "p99 ms"), settings, caption))
-    return Section("Summary", tuple(blocks))
+    return Section("Summary", (*blocks, *_other_conditions(report)))
+
+
+def _other_conditions(report: Report) -> list[Block]:
+    """Return a table of the cycles that ran under other injected conditions than the report's, if there are any."""
+    evidence = report.evidence
+    rows = []
+    for (condition, toggles), cycles in evidence.by_other_condition.items():
+        median_ms = median(record.wall_ms for record in cycles)
+        rows.append((f"{condition}: {evidence.in_words(toggles)}", f"{len(cycles):,}", f"{median_ms:.2f}"))
+    if not rows:
+        return []
+    caption = f"This report's times are those under the condition “{evidence.condition}”. It leaves out these cycles."
+    return [ReportTable(("condition and toggles", "cycles", "p50 ms"), tuple(rows), caption)]
 
 
 def _measured_under(report: Report) -> Section:

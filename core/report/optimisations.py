@@ -13,6 +13,7 @@ from typing import Any
 
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.what_if import acts_on, batch_of, family, remaining, what_if
+from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
@@ -213,6 +214,8 @@ def _experiment(evidence: Evidence, keys: tuple[str, ...]) -> Mapping[str, Any] 
     for values in map(stored_from_off_to_on, reversed(evidence.experiments)):
         cells = values.get("cells", [])
         if values["failure"] or len(cells) != 2 or not values["contrasts"] or cells[0]["toggles"] != base:
+            continue
+        if values.get("condition", Condition.NONE) != evidence.condition:
             continue
         after = cells[1]["toggles"]
         if after == together if len(keys) > 1 else _changed(base, after) == {ANY_FIELD_OF_KEY[keys[0]]}:

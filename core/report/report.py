@@ -165,6 +165,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "machine": evidence.machine,
         "settings": evidence.settings.model_dump(),
         "captions": list(evidence.captions),
+        "condition": evidence.condition.value,
         "cycles_under_captions": evidence.caption_history.cycles_under(evidence.cycles),
         "toggles": evidence.toggles.as_dict(),
         "confidence": 0.95,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name, sentence
+from core.model.conditions import Condition
 from core.model.traced_cycles import CycleCause
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
@@ -86,13 +87,16 @@ class SlowCauses:
     """The causes, largest share first."""
 
 
-def read_slow_causes(session: Session, after_cycle: int = 0) -> SlowCauses | None:
-    """Rank the causes in a session's recording; return None if it predates tracing. Raises RecordingError."""
+def read_slow_causes(
+    session: Session, after_cycle: int = 0, condition: Condition = Condition.NONE
+) -> SlowCauses | None:
+    """Rank the causes under `condition`; return None if the recording predates tracing. Raises RecordingError."""
     with closing(SessionRecording(recording_file(session), read_only=True)) as recording:
         table, remedies = recording.traced, _SWARM_REMEDIES if recording.tree.is_swarm else _REMEDIES
         if not table.exists():
             return None
         table.count_after(after_cycle)
+        table.count_only(condition)
         totals, excess, main = table.totals(), table.excess_ms(), table.main_causes()
         traces = table.read([slowest for _, slowest, _, _ in main.values()])
     excess = {cause: ms for cause, ms in excess.items() if ms > 0}

@@ -55,6 +55,11 @@ class OrderLatency:
         if self._held is not None and self._held[0].step == first.step:
             self.release()
 
+    def restart(self) -> None:
+        """Publish the waiting record, if any, and empty the histogram."""
+        self.release()
+        self.histogram = Histogram(BOUNDS_MS)
+
     def release(self) -> None:
         """Publish the waiting record, if any, with the times that are known by now."""
         if self._held is None:

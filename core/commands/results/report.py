@@ -74,7 +74,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
     with gathered(session, (*trading_parts(session), Part.RECORDING), console, local=arguments.local) as found:
         found.warn(console)
         evidence = read_evidence(found.session, toggles_of(arguments.toggles))
-        slow = read_slow_causes(found.session)
+        slow = read_slow_causes(found.session, condition=evidence.condition)
         try:
             earned = equity_curve(found.session)
         except (SessionError, MarketDataError, RecordingError):  # The trades or the market data are unavailable.

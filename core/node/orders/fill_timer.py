@@ -111,6 +111,12 @@ class FillTimer:
     def give_up_all(self) -> None:
         self.give_up(tuple(self._cycle_of))
 
+    def restart(self) -> None:
+        """Publish the held records, and let no earlier order count for a later record or in the histogram."""
+        self.give_up_all()
+        self._cycles.clear()
+        self.histogram = Histogram(BOUNDS_MS)
+
     def _transit_ns(self, names: Sequence[str], ends: OrderEnds, now_ns: int) -> int:
         """Return how long the gateway's report was under way.
 

@@ -25,6 +25,7 @@ from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.node.parts.market import ExchangeAccess
 from core.node.prices import Prices
@@ -169,12 +170,19 @@ class NodeOrders(OrderFlow):
 
 
 class NodeObserver(ConsensusObserver):
-    """An observer that also keeps the roster and the resignation policy up to date with the log."""
+    """An observer that also keeps the roster, the resignation policy and the orders' timing up to date with the log."""
 
-    def __init__(self, *, members: NodeMembers, resignation: ResignationPolicy, **observer_arguments: Any) -> None:
+    def __init__(
+        self,
+        *,
+        members: NodeMembers,
+        resignation: ResignationPolicy,
+        boundary: ConditionBoundary,
+        **observer_arguments: Any,
+    ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers.append(resignation)
+        self.followers += [resignation, boundary]
 
 
 class NodePages(ControlPages):

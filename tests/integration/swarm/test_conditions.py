@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from core.client.client import attached
+from core.commands.hosts.status import read_status
 from core.model.conditions import Condition
 from core.model.messages import Control
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
+from core.recorder.process import recording_file
+from core.recorder.recording import SessionRecording
+from core.report.evidence import read_evidence
 from core.runtime.session import SessionError
 from core.state.signed_changes import encode_change, sign_condition
 from tests.support.processes.swarm import RunningSwarm, running_session
@@ -75,7 +81,7 @@ def test_the_baseline_keeps_its_leader_and_its_orders(tmp_path: Path, condition:
             await swarm.cycles(4)
             assert len({(each.leader, each.term) for each in swarm.client.cycles}) == 1
             assert max(each.wall_ms for each in swarm.client.cycles) < 6_000
-            assert not [order for order in swarm.snapshot().orders if "deadline" in order.reason]
+            assert not any(each.order_times.expired_ms or each.order_times.waiting_ms for each in swarm.client.cycles)
             assert not [event for event in swarm.events() if "lost" in event]
 
     asyncio.run(trade())
@@ -106,3 +112,34 @@ def test_a_session_that_older_members_may_join_refuses(tmp_path: Path) -> None:
             assert "older release" in response["text"]
 
     asyncio.run(trade())
+
+
+def test_orders_in_flight_end_under_their_own_condition_and_the_recording_keeps_it(tmp_path: Path) -> None:
+    slow = Condition.SLOW_EXCHANGE
+
+    async def trade() -> RunningSwarm:
+        async with virtual_swarm(tmp_path, toggles="b,s,m,c") as swarm:
+            await swarm.cycles(5)
+            await swarm.client.set_condition(slow)
+            await swarm.cycles(30)
+            assert (await read_status(swarm.session))["condition"] == slow
+            await swarm.client.set_condition(Condition.NONE)
+            await swarm.cycles(5)
+        return swarm
+
+    swarm = asyncio.run(trade())
+    cycles = swarm.client.cycles
+    assert [each.cycle for each in cycles] == list(range(1, len(cycles) + 1))
+    changes = [(last, first) for last, first in pairwise(cycles) if last.condition is not first.condition]
+    assert [first.condition for _, first in changes] == [slow, Condition.NONE]
+    with closing(SessionRecording(recording_file(swarm.session), read_only=True)) as recording:
+        for last, first in changes:
+            assert not last.order_times.waiting_ms
+            assert last.started_ns + 1e6 * max(last.order_times.all_ms, default=0) < first.started_ns
+            replayed = recording.snapshot(recording.end_of_cycle_ns(first.cycle), 10, 0, 0)
+            assert replayed.condition is first.condition
+            assert (slow.captions[0] in replayed.captions) == (first.condition is slow)
+    evidence = read_evidence(swarm.session)
+    assert {each.condition for each in evidence.cycles} == {slow}
+    assert evidence.caption_history.told(evidence.cycles)[:1] == slow.captions
+    assert [condition for condition, _ in evidence.by_other_condition] == [Condition.NONE]
