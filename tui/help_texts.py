@@ -45,13 +45,13 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " it: `tradetui bench toggles z`",
             "zero_rtt"),
         Key("p", "parallel orders",
-            "parallel orders: one after another, or 8 in flight. Pays with a slow venue while `c` is off. To measure"
+            "parallel orders: one after another, or 8 in flight. Pays with a slow venue. To measure"
             " it: `tradetui bench toggles p`",
             "parallel_orders"),
         Key("c", "async confirmation",
             "asynchronous confirmation: wait for each fill, or start the next cycle while the gateway journals and"
-            " sends the orders. Pays when the venue takes milliseconds to respond. To measure it:"
-            " `tradetui bench toggles c`",
+            " sends the orders, as soon as it has room for more. Pays when both deciding and the venue take time."
+            " To measure it: `tradetui bench toggles c`",
             "async_confirmation"),
         Key("d", "DTW kernel",
             "DTW kernel: SIMD batch, pruned top-k, auto (the faster of the two), plain Python, or scalar numba."

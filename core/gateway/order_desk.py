@@ -288,6 +288,8 @@ class OrderDesk:
         """Trace the venue's response to an order, and report the times of a live step's first acknowledgement."""
         self._trace.answered(request, sent_ns, answer)
         trip_ms = (time.perf_counter_ns() - sent_ns) / 1e6
+        if isinstance(answer, VenueUpdate) and answer.state in CLOSED_STATES:
+            self._end_times.ended(request.step, request.client_order_id)
         if not isinstance(answer, NoAnswer):
             self._track_round_trip(trip_ms)
         if self._quotes is None or request.step in self._acknowledged:

@@ -154,7 +154,7 @@ def test_an_experiment_is_chosen_run_shown_kept_and_leaves_the_toggles_as_they_w
             (kept,) = client.kept
             assert kept["label"] == "b batching off→on"
             assert kept["contrasts"][0]["ratio"] > 2.0
-            assert len(kept["spans"]) == 30
+            assert len(kept["spans"]) == 31
 
     asyncio.run(session())
 

@@ -29,9 +29,10 @@ class EndTimes:
             self._steps.popitem(last=False)
 
     def ended(self, step: int, name: str) -> None:
+        """Note that an order has ended. The first call counts: the venue's response arrives before it is journalled."""
         if step in self._steps:
             _, ended_ns = self._steps[step]
-            ended_ns[name] = time.perf_counter_ns()
+            ended_ns.setdefault(name, time.perf_counter_ns())
 
     def report(self, orders: Sequence[Order], round_trip_ms: float | None) -> OrderEnds:
         """Describe the ends of at least one order. An end whose time is no longer known is reported as just now."""
