@@ -10,9 +10,9 @@ from core.node.agreement import Agreement as NodeAgreement
 from core.node.agreement import Decided, Traffic
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle as NodeCycle
-from core.node.execution import OrderFlow
 from core.node.leader import Leader as NodeLeader
 from core.node.observer import ConsensusObserver
+from core.node.parts.components import NodeOrders
 from core.node.telemetry import NodeTelemetry
 from core.runtime.settings import Settings
 from core.state.entries import Applied, ReportBatch
@@ -110,7 +110,7 @@ class FormerNodeMethods:
 
     _agreement: NodeAgreement
     _checkpoint: NodeCheckpoint
-    _orders: OrderFlow
+    _orders: NodeOrders
     _state: SwarmState
 
     agree = delegated("_agreement", NodeAgreement.agree)

@@ -61,7 +61,8 @@ class Outbox:
             movable.append(last)
             self._queue.pop()
         movable.reverse()
-        self._queue += sorted(movable, key=lambda each: each[0].request.instrument not in urgent)
+        movable.sort(key=lambda each: each[0].request.instrument not in urgent)
+        self._queue += movable
         self.pump()
 
     def widen(self, left_ms: Callable[[EncodedOrder], int | None], round_trip_ms: float, limit_max: int) -> int | None:
