@@ -6,7 +6,7 @@ interval's half-width, on the log scale, therefore has four parts. The first thr
 1. Scatter: the sampling error of the two means. Only this part shrinks as cycles arrive.
 2. Seen spells: how much consecutive windows of one side differ beyond their scatter.
 3. Unseen spells: an allowance for a spell that began at about the time of the change.
-4. Load: the measured difference between the two sides' waits for a CPU.
+4. Load: how much slower the side that waited less for a CPU could have been under the other side's load.
 
 The last two apply only to the share of the time that depends on the machine, so cycles that mostly wait for a distant
 peer get a narrow interval. The constants are empirical; docs/measuring.md has the coverage on other recordings.
@@ -165,7 +165,9 @@ def _reach(before: Sample, after: Sample, confidence: float) -> float:
     if load_before is None or load_after is None:
         return hypot(scatter, spells, share * UNSEEN_SPELL_AND_LOAD)
     load = LOAD_FACTOR * max(0.0, abs(log(load_before / load_after)) - OWN_LOAD)
-    return hypot(scatter, spells, share * UNSEEN_SPELL) + share * load
+    less_loaded = before if load_before < load_after else after
+    slowdown = 1.0 + _machine_share(less_loaded) * (exp(load) - 1.0)
+    return hypot(scatter, spells, share * UNSEEN_SPELL) + log(slowdown)
 
 
 def _scatter(first: NDArray[np.float64], second: NDArray[np.float64], confidence: float) -> float:

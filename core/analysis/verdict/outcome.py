@@ -14,7 +14,7 @@ from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
 
 SUSPECT_DELAY: Final = 1.15
-"""Fills that are this many times later are mentioned with a faster cycle, even if noise could explain the delay."""
+"""Fills that are this many times later are mentioned with a gain, even if noise could explain the delay."""
 UNFILLED_ERRORS: Final = 3.0
 """Standard errors by which the share of unfilled orders must rise to count, because a venue always leaves some."""
 
@@ -68,6 +68,11 @@ class Outcome:
         return (self.cycle_time, self.fill_time)
 
     @property
+    def may_delay_fills(self) -> bool:
+        fill = self.fill_time
+        return fill is not None and fill.after_ms > SUSPECT_DELAY * fill.before_ms
+
+    @property
     def harm(self) -> str:
         """A clause that says how the change lost or delayed fills; empty if there is no sign of that."""
         if loss := _loss(self.fills_before.summary, self.fills_after.summary):
@@ -77,7 +82,7 @@ class Outcome:
             return ""
         if fill.is_slower:
             return f"fills come {factor(fill)} later"
-        if self.cycle_time.is_faster and fill.after_ms > SUSPECT_DELAY * fill.before_ms:
+        if self.cycle_time.is_faster and self.may_delay_fills:
             return "fills may come later"
         return ""
 

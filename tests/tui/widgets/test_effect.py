@@ -67,6 +67,12 @@ def test_the_time_to_the_fill_has_a_row(after, row):
     assert f"to the fill {row}" in verdict("p", after)
 
 
+def test_a_faster_stage_does_not_hide_later_fills():
+    text = verdict("c", {"order_times": OrderTimes((780.0,))})
+    assert text.startswith("Orders got ")
+    assert "× faster, but fills may come later." in text
+
+
 def test_an_unclear_verdict_offers_only_keys_that_work():
     assert verdict("z").startswith("Cannot tell a change from noise. A settles it.")
     assert "settles" not in verdict("z", read_only=True)

@@ -122,9 +122,10 @@ def _sentence(change: Change) -> Part:
     if outcome.sentence:
         return Part(outcome.sentence, "warning" if outcome.harm else "strong")
     if figures.stage_time.is_sure:
-        return Part(
-            f"{figures.stage.name.capitalize()} got {speed(figures.stage_time)}; the cycle is unclear.", "strong"
-        )
+        stage = f"{figures.stage.name.capitalize()} got {speed(figures.stage_time)}"
+        if figures.stage_time.is_faster and outcome.may_delay_fills:
+            return Part(f"{stage}, but fills may come later.", "warning")
+        return Part(f"{stage}; cycle unclear.", "strong")
     if outcome.cycle_time.interval is None:
         return Part("Measuring…" if change.is_measuring else "Too few cycles to tell.", "strong")
     if change.is_measuring:
