@@ -13,7 +13,7 @@ from core.analysis.designs import Design, pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.analysis.rhythm import plan_for, shortest_s
+from core.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
 from core.analysis.what_if import Projection, batch_of, limit_without, what_if
 from core.model.loop import function_of
 from core.model.toggles import OwnSwitch, Toggles
@@ -35,6 +35,7 @@ class Started:
     captions: tuple[str, ...]
     started_ns: int
     switches: tuple[OwnSwitch, ...] = ()
+    is_stopped_by_hand: bool = False
 
     def saw(self, captions: tuple[str, ...]) -> None:
         self.captions = with_captions(self.captions, captions)
@@ -72,10 +73,6 @@ def _whole(value: object, default: int) -> int:
     return value if isinstance(value, int) else default
 
 
-def _plan(view: View) -> Plan:
-    return Plan() if view.snapshot.loop.is_swarm else plan_for(view.snapshot.cycles)
-
-
 class Experiments:
     """The finished experiments of a session, and at most one running experiment."""
 
@@ -97,12 +94,14 @@ class Experiments:
     def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
         """Create an experiment on `keys` and make it the running one. Raises ValueError if a key is not a toggle."""
         design = toggle_design(view.snapshot.toggles, keys)
-        return self._start(view, design, _plan(view), projection=project(view, keys), now_ns=now_ns)
+        cycles = view.snapshot.cycles
+        plan = swarm_plan(cycles) if view.snapshot.loop.is_swarm else plan_for(cycles)
+        return self._start(view, design, plan, projection=project(view, keys), now_ns=now_ns)
 
     def start_settling(self, view: View, before: Toggles, now_ns: int) -> Started:
         """Create a short experiment that compares the current toggles with `before`, and make it the running one."""
         design = pair_design(view.snapshot.toggles, before)
-        plan = _plan(view)
+        plan = settling_plan(view.snapshot.cycles, design.cells)
         return self._start(view, design, plan, projection=Projection(nan, ""), now_ns=now_ns)
 
     def _start(self, view: View, design: Design, plan: Plan, *, projection: Projection, now_ns: int) -> Started:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.designs import pair_design
-from core.analysis.experiment_log import ExperimentState, label_of
+from core.analysis.experiment_log import ExperimentState, fills_from, fills_to_dict, label_of
 from core.analysis.interleaved import Place, Result, SpanResult, SpeedVerdict
 from core.analysis.overload import ProcessorUse
 from core.analysis.what_if import Projection, rank
@@ -71,18 +71,32 @@ def stored_from_off_to_on(values: Mapping[str, Any]) -> Mapping[str, Any]:
     ratio = inverse(PairedRatio(found["ratio"], found["ratio_lo"], found["ratio_hi"]))
     verdict = _OPPOSITE.get(found["verdict"], found["verdict"])
     contrast = {**found, "ratio": ratio.ratio, "ratio_lo": ratio.low, "ratio_hi": ratio.high, "verdict": str(verdict)}
-    first, second = "first_own_ms_p50", "second_own_ms_p50"
-    spans = [{"name": each["name"], first: each[second], second: each[first]} for each in values["spans"]]
+    if (fills := fills_from(found)) is not None:
+        contrast["fills"] = fills_to_dict(fills.turned())
+    spans = list(map(_turned_own_times, values["spans"]))
     return {**values, "cells": cells[::-1], "contrasts": [contrast], "spans": spans}
+
+
+def _turned_own_times(span: Mapping[str, Any]) -> dict[str, Any]:
+    turned = {"name": span["name"]}
+    for time in ("own_ms_p50", "own_ms_mean"):
+        if f"first_{time}" in span and f"second_{time}" in span:
+            turned[f"first_{time}"] = span[f"second_{time}"]
+            turned[f"second_{time}"] = span[f"first_{time}"]
+    return turned
 
 
 def _turned(result: Result) -> Result:
     design = pair_design(*result.design.cells[::-1])
-    main = result.main
+    contrasts = tuple(
+        replace(each, contrast=design.contrasts[0], ratio=inverse(each.ratio), fills=each.fills and each.fills.turned())
+        for each in result.contrasts
+    )
     return replace(
         result,
         design=design,
-        contrasts=(replace(main, contrast=design.contrasts[0], ratio=inverse(main.ratio)),),
+        contrasts=contrasts,
+        medians=None if result.medians is None else _turned(result.medians),
         spans=tuple(map(_turned_span, result.spans)),
         cell_ms=result.cell_ms[::-1],
         p99_ms=result.p99_ms[::-1],

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import io
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from math import inf, isfinite, isinf
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.captions import CaptionKind
 from core.analysis.designs import Contrast, pair_design, toggle_design
+from core.analysis.experiments.fills import FillEffect, OrderTotals
 from core.analysis.interleaved import (
     ContrastResult,
     InterleavedExperiment,
@@ -22,6 +25,7 @@ from core.analysis.interleaved import (
 )
 from core.analysis.overload import ProcessorUse
 from core.analysis.what_if import Projection
+from core.model.conditions import Condition
 from core.model.toggles import ANY_FIELD_OF_KEY, OwnSwitch, Toggles, name_of, word_of
 from core.model.toggles import from_dict as toggles_from_dict
 from net.bounded import MIB, LimitError, parse_json, read_bytes
@@ -60,6 +64,8 @@ class ExperimentState:
     """While the experiment runs, the setting that is significantly faster, if any. The user may accept it early."""
     accepted: Toggles | None = None
     """The setting that the user accepted and kept, ending the experiment early."""
+    condition: Condition = Condition.NONE
+    """The injected condition under which all counted cycles ran."""
 
     @property
     def faster(self) -> Toggles | None:
@@ -123,6 +129,9 @@ def state_of(
     found = experiment.result if by_itself else experiment.watched
     if ended_ns and found is not None and isinf(found.main.ratio.high):
         found = None  # too few replicates for an interval
+    # The records name their condition; the swarm may already report the next one.
+    others = (each for each in captions if CaptionKind.of(each) is not CaptionKind.CONDITION)
+    captions = (*others, *experiment.condition.captions)
     if found is not None and found.processor is not None and found.processor.warning:
         captions = (*captions, found.processor.warning)  # captions accompany a result wherever it is shown
     return ExperimentState(
@@ -145,6 +154,7 @@ def state_of(
         replicates_expected=experiment.replicates_expected,
         certain=None if ended_ns else experiment.certain,
         accepted=experiment.accepted,
+        condition=experiment.condition,
     )
 
 
@@ -152,7 +162,7 @@ def to_dict(state: ExperimentState) -> dict[str, Any]:
     """Return `state` as JSON-ready values. Times are in ms; a ratio is first / second, so above 1 the second is faster.
 
     The `…_ms_p50` values are each block's `block_statistic`, averaged over the replicates as described in
-    `core.analysis.interleaved.SpanResult`.
+    `core.analysis.interleaved.SpanResult`. If `ratios_of` is `means`, the ratios divide the `…_ms_mean` values.
     """
     result = state.result
     values: dict[str, Any] = {
@@ -161,6 +171,7 @@ def to_dict(state: ExperimentState) -> dict[str, Any]:
         "started_ns": state.started_ns,
         "ended_ns": state.ended_ns,
         "captions": list(state.captions),
+        "condition": str(state.condition),
         "failure": state.failure,
         "accepted": state.accepted.as_dict() if state.accepted is not None else None,
         "replicates": state.replicates,
@@ -174,35 +185,50 @@ def to_dict(state: ExperimentState) -> dict[str, Any]:
         "spans": [],
     }
     if result is not None:
-        values["cycles"] = result.cycles
-        values["block_statistic"] = "mean" if result.by_means else "median"
-        values["cells"] = [
-            {"toggles": toggles.as_dict(), "cycle_ms_p50": ms}
-            for toggles, ms in zip(result.design.cells, result.cell_ms, strict=True)
-        ]
-        for cell, ms in zip(values["cells"], result.p99_ms, strict=False):
-            cell["cycle_ms_p99"] = ms
-        values["p99"] = _ratio(result.p99_ratio)
-        values["processor"] = None if result.processor is None else _processor(result.processor)
-        values["contrasts"] = [_contrast(each) for each in result.contrasts]
-        values["spans"] = [
-            {
-                "name": span.name,
-                "first_ms_p50": span.first_ms,
-                "second_ms_p50": span.second_ms,
-                "first_own_ms_p50": span.first_own_ms,
-                "second_own_ms_p50": span.second_own_ms,
-                **_ratio(span.ratio),
-            }
-            for span in result.spans
-        ]
+        values |= _result(result)
     return values
+
+
+def _result(result: Result) -> dict[str, Any]:
+    typical = result.medians or result
+    values: dict[str, Any] = {
+        "cycles": result.cycles,
+        "block_statistic": "mean" if typical.by_means else "median",
+        "ratios_of": "means" if result.by_means else "medians",
+        "cells": [{"toggles": toggles.as_dict()} for toggles in result.design.cells],
+        "p99": _ratio(result.p99_ratio),
+        "processor": None if result.processor is None else _processor(result.processor),
+        "contrasts": [_contrast(each) for each in result.contrasts],
+        "spans": [{"name": span.name, **_ratio(span.ratio)} for span in result.spans],
+    }
+    for cell, ms in zip(values["cells"], result.p99_ms, strict=False):
+        cell["cycle_ms_p99"] = ms
+    _add_times(values, typical, "p50")
+    if result.by_means:
+        _add_times(values, result, "mean")
+    return values
+
+
+def _add_times(values: dict[str, Any], result: Result, suffix: str) -> None:
+    for cell, ms in zip(values["cells"], result.cell_ms, strict=True):
+        cell[f"cycle_ms_{suffix}"] = ms
+    for stored, span in zip(values["spans"], result.spans, strict=True):
+        for name in ("first_ms", "second_ms", "first_own_ms", "second_own_ms"):
+            stored[f"{name}_{suffix}"] = getattr(span, name)
+    if result.processor is not None:
+        values["processor"][f"cpu_ms_{suffix}"] = list(result.processor.cpu_ms)
+
+
+def compared_ms(values: Mapping[str, Any], name: str) -> float:
+    """Return the time `name` of a stored cell or span that its experiment compared: the mean, or else the median."""
+    return float(values.get(f"{name}_mean", values[f"{name}_p50"]))
 
 
 def from_dict(values: Mapping[str, Any]) -> ExperimentState:
     """Rebuild a state from the output of `to_dict`. Raises KeyError, TypeError or ValueError for malformed values.
 
-    Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0.
+    Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0. `Result.medians` is not
+    restored.
     """
     found, cells = values["projection"], values.get("cells", ())
     toggles = [toggles_from_dict(cell["toggles"]) for cell in cells]
@@ -214,13 +240,13 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
             design,
             tuple(map(_contrast_from, design.contrasts, values["contrasts"])),
             tuple(map(_span_from, values["spans"])),
-            tuple(cell["cycle_ms_p50"] for cell in cells),
+            tuple(compared_ms(cell, "cycle_ms") for cell in cells),
             values["replicates"],
             values["cycles"],
             tuple(cell["cycle_ms_p99"] for cell in cells if "cycle_ms_p99" in cell),
             _ratio_from(values.get("p99") or {}),
             _processor_from(values["processor"]) if values.get("processor") else None,
-            values.get("block_statistic") == "mean",
+            values.get("ratios_of") == "means" or values.get("block_statistic") == "mean",
         )
     return ExperimentState(
         keys=tuple(values["keys"]),
@@ -239,21 +265,43 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
         captions=tuple(values["captions"]),
         cells=tuple(toggles),
         accepted=toggles_from_dict(values["accepted"]) if values.get("accepted") else None,
+        condition=Condition(values.get("condition", Condition.NONE)),
     )
 
 
 def _contrast_from(contrast: Contrast, values: Mapping[str, Any]) -> ContrastResult:
     ratio = PairedRatio(values["ratio"], values["ratio_lo"], values["ratio_hi"])
-    return ContrastResult(contrast, ratio, values["verdict"] == SpeedVerdict.NO_DIFFERENCE)
+    return ContrastResult(contrast, ratio, values["verdict"] == SpeedVerdict.NO_DIFFERENCE, fills_from(values))
+
+
+def fills_from(contrast: Mapping[str, Any]) -> FillEffect | None:
+    """Return a stored contrast's effect on the orders; None if it was not recorded. Raises like `from_dict`."""
+    values = contrast.get("fills")
+    if values is None:
+        return None
+    try:
+        first, second = (msgspec.convert(values[side], OrderTotals) for side in ("first", "second"))
+    except msgspec.ValidationError as error:
+        raise ValueError(f"invalid orders in a stored experiment: {error}") from None
+    ratio = _ratio_from(values)
+    if ratio is not None and not min(ratio.ratio, ratio.low, ratio.high) > 0.0:
+        raise ValueError("invalid time to the fill in a stored experiment: expected positive ratios")
+    return FillEffect(first, second, ratio)
+
+
+def fills_to_dict(fills: FillEffect | None) -> dict[str, Any] | None:
+    if fills is None:
+        return None
+    return {"first": asdict(fills.first), "second": asdict(fills.second), **_ratio(fills.ratio)}
 
 
 def _span_from(values: Mapping[str, Any]) -> SpanResult:
     return SpanResult(
         name=values["name"],
-        first_ms=values["first_ms_p50"],
-        second_ms=values["second_ms_p50"],
-        first_own_ms=values["first_own_ms_p50"],
-        second_own_ms=values["second_own_ms_p50"],
+        first_ms=compared_ms(values, "first_ms"),
+        second_ms=compared_ms(values, "second_ms"),
+        first_own_ms=compared_ms(values, "first_own_ms"),
+        second_own_ms=compared_ms(values, "second_own_ms"),
         ratio=_ratio_from(values),
         first_whole_ms=0.0,
         second_whole_ms=0.0,
@@ -286,12 +334,16 @@ def read_experiments(file: Path) -> tuple[list[dict[str, Any]], int]:
 
 
 def _contrast(each: ContrastResult) -> dict[str, Any]:
-    return {"name": each.contrast.name, **_ratio(each.ratio), "verdict": str(each.verdict)}
+    return {
+        "name": each.contrast.name,
+        **_ratio(each.ratio),
+        "verdict": str(each.verdict),
+        "fills": fills_to_dict(each.fills),
+    }
 
 
 def _processor(use: ProcessorUse) -> dict[str, Any]:
     return {
-        "cpu_ms_p50": list(use.cpu_ms),
         **_ratio(use.cpu_ratio),
         "run_queue_share": list(use.waiting_share),
         "overloaded": use.is_overloaded,
@@ -299,7 +351,8 @@ def _processor(use: ProcessorUse) -> dict[str, Any]:
 
 
 def _processor_from(values: Mapping[str, Any]) -> ProcessorUse:
-    cpu_ms, shares = (tuple(map(float, values[name])) for name in ("cpu_ms_p50", "run_queue_share"))
+    cpu_ms = tuple(map(float, values.get("cpu_ms_mean", values["cpu_ms_p50"])))
+    shares = tuple(map(float, values["run_queue_share"]))
     return ProcessorUse(cpu_ms, _ratio_from(values), shares, values["overloaded"])
 
 

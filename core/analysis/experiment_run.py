@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
+from itertools import groupby, islice
+from operator import attrgetter
 from typing import Protocol
 
 from core.analysis.interleaved import BLOCK_CYCLES, InterleavedExperiment
+from core.analysis.rhythm import BLOCK_CYCLES_MAX, SETTLE_BLOCK_CYCLES_MIN, trading_period
 from core.analysis.statistics import newer_than
 from core.model.program import ProgramState
 from core.model.records import CycleRecord, SwarmSnapshot
@@ -92,6 +95,9 @@ SILENCE_MAX_S = 60.0
 
 ASK_AGAIN_S = 15.0
 
+STOPPED_BY_HAND = "stopped by hand"
+"""The failure of an experiment whose task was cancelled."""
+
 
 class Swarm(ToggledSwarm, Protocol):
     """The part of a swarm client that an experiment needs."""
@@ -135,7 +141,7 @@ async def run_experiment(
             await asyncio.sleep(poll_s)
     finally:
         if not experiment.finished:
-            experiment.give_up("stopped by hand")
+            experiment.give_up(STOPPED_BY_HAND)
         await put_back(swarm, experiment.toggles_after, tell)
 
 
@@ -144,18 +150,17 @@ def is_switched_in_turn(cycles: Sequence[CycleRecord]) -> bool:
 
     This is how a monitor notices another client's experiment, because nodes do not track experiments.
     """
-    runs, length = 0, 0
-    toggles = cycles[-1].toggles if cycles else None
-    for record in reversed(cycles):
-        if record.toggles == toggles:
-            length += 1
-            if length > RUN_CYCLES_MAX:
-                return False
-            continue
-        if runs and length < BLOCK_CYCLES:  # the latest run is under way
-            return False
-        runs += 1
-        if runs > RUNS_MIN:
-            return True
-        toggles, length = record.toggles, 1
-    return False
+    # The latest run is still under way, and the earliest only has to exist.
+    groups = islice(groupby(reversed(cycles), attrgetter("toggles")), RUNS_MIN + 2)
+    runs = []
+    for toggles, records in groups:
+        length = len(list(islice(records, RUN_CYCLES_MAX + 2 * BLOCK_CYCLES_MAX + 1)))
+        runs.append((toggles, length))
+        if length > RUN_CYCLES_MAX + 2 * BLOCK_CYCLES_MAX:
+            break
+    if len(runs) < RUNS_MIN + 2:
+        return False
+    settings, lengths = zip(*runs[:-1], strict=True)
+    period = trading_period(cycles) or 1
+    shortest = SETTLE_BLOCK_CYCLES_MIN + 1 if len(set(settings)) == 2 else BLOCK_CYCLES
+    return bool(min(lengths[1:]) >= shortest and max(lengths) <= RUN_CYCLES_MAX + 2 * (period - 1))

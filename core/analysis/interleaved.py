@@ -15,7 +15,7 @@ connects it to a swarm.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache
 from math import ceil
@@ -24,11 +24,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.bootstrap import REPLICATES_MIN as ANALYSED_MIN
-from core.analysis.bootstrap import PairedRatio, p99_ratio, paired_ratios
-from core.analysis.confidence_sequence import watched_ratios
+from core.analysis.bootstrap import PairedRatio, p99_ratio
 from core.analysis.designs import Contrast, Design
+from core.analysis.experiments.fills import FillEffect, FillLog
+from core.analysis.experiments.means import Estimator, occurs_often_enough
 from core.analysis.overload import ProcessorLog, ProcessorUse
 from core.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns, tree_of
+from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
@@ -56,7 +58,7 @@ STRAY_CYCLES_MAX = 400
 
 
 RatiosOf = Callable[[NDArray[np.float64]], list[PairedRatio]]
-"""Computes one ratio with its interval per column of log ratios, shape (replicates, columns)."""
+"""Computes one ratio with its interval per column of log ratios, shape (replicates, columns). From release 0.2."""
 
 
 @lru_cache(maxsize=2)
@@ -87,7 +89,7 @@ class Plan:
     replicates_max: int = REPLICATES_MAX
     half_width_max: float = HALF_WIDTH_MAX
     by_means: bool = False
-    """Summarise each block by its means instead of its medians, so that rare heavy cycles count."""
+    """Compare the means of all cycles instead of the blocks' medians, so that rare heavy cycles count."""
     stray_cycles_max: int | None = None
     """Overrides `STRAY_CYCLES_MAX` if set."""
 
@@ -109,6 +111,8 @@ class ContrastResult:
     contrast: Contrast
     ratio: PairedRatio
     tight: bool
+    fills: FillEffect | None = None
+    """The effect on the orders; None if their times were not recorded, as for a program."""
 
     @property
     def verdict(self) -> SpeedVerdict:
@@ -126,7 +130,8 @@ class SpanResult:
     inclusive time if calls overlap.
 
     Times with a ratio are geometric means of the block medians over all replicates, so that first / second equals the
-    ratio. Exclusive times, and times without a ratio, are medians over the replicates.
+    ratio. Exclusive times, and times without a ratio, are medians over the replicates. With `Plan.by_means`, all times
+    are means.
     """
 
     name: str
@@ -144,8 +149,8 @@ class SpanResult:
 class Result:
     """An experiment's interim or final result.
 
-    `cell_ms` is the cycle time under each setting: the geometric mean of the block medians over all replicates. The
-    ratios are quotients of these times.
+    `cell_ms` is the cycle time under each setting: the geometric mean of the block medians over all replicates or,
+    with `by_means`, the mean. The ratios are quotients of these times.
     """
 
     design: Design
@@ -165,7 +170,9 @@ class Result:
     processor: ProcessorUse | None = None
     """None if the cycles reported neither their processor time nor their run-queue wait."""
     by_means: bool = False
-    """True if all times are based on the blocks' means instead of their medians."""
+    """True if all times are means."""
+    medians: Result | None = None
+    """For a swarm that is compared by means, the same cycles summarised by medians, without contrasts."""
 
     @property
     def main(self) -> ContrastResult:
@@ -202,6 +209,8 @@ class InterleavedExperiment:
         self.design = design
         self.plan = plan
         self._seed = seed
+        self._final = Estimator(seed=seed, is_watched=False)
+        self._interim = Estimator(seed=seed, is_watched=True)
         self._random = np.random.default_rng(seed)
         self._visits = design.visits(self._random)
         self._block = _Block(self._visits[0])
@@ -210,13 +219,12 @@ class InterleavedExperiment:
         self._stray = 0
         self._answer = ""
         self._leader: int | None = None
-        self._log_ms: list[NDArray[np.float64]] = []
-        """Per replicate, the log times from `_block_times`, shape (cells, columns)."""
-        self._own_ms: list[NDArray[np.float64]] = []
-        self._own_names: tuple[str, ...] | None = None
-        """The spans of the user's strategy, fixed by the first replicate."""
-        self._tree = SWARM_SPANS
-        """The loop's spans, fixed by the first replicate."""
+        self._times = _TimeLog(design, by_means=plan.by_means)
+        self._medians = _TimeLog(design, by_means=False)
+        """Filled only for a swarm that is compared by means, whose stored results also have medians."""
+        self._fills = FillLog(len(design.cells))
+        self.condition = Condition.NONE
+        """The injected condition under which all counted cycles ran."""
         self.started_again = 0
         """Number of replicates restarted because of a new leader, a foreign toggle change or uncompiled kernels."""
         self.discarded = 0
@@ -229,7 +237,6 @@ class InterleavedExperiment:
         self._cycle_ms: list[NDArray[np.float64]] = []
         """Cycle times when two settings are compared: one array of shape (2, cycles) per replicate."""
         self._p99: tuple[tuple[float, ...], PairedRatio | None] = (), None
-        self._processor = ProcessorLog(design, plan.by_means)
         self.accepted: Toggles | None = None
         """The setting chosen by `accept`, if the experiment ended that way."""
         self.finished = False
@@ -242,7 +249,7 @@ class InterleavedExperiment:
 
     @property
     def replicates(self) -> int:
-        return len(self._log_ms)
+        return self._times.replicates
 
     @property
     def progress(self) -> float:
@@ -260,7 +267,7 @@ class InterleavedExperiment:
         least = min(max(self.plan.replicates_min, self.replicates + 1), self.plan.replicates_max)
         if self.replicates < 3:
             return least
-        logs = self._log_ratios()
+        logs = self._times.log_ratios()
         allowed = np.maximum(self.plan.half_width_max, HALF_WIDTH_OF_EFFECT * np.abs(logs.mean(axis=0)))
         needed = float(np.max((2.0 * logs.std(axis=0, ddof=1) / allowed) ** 2))
         return max(least, ceil(min(needed, self.plan.replicates_max)))
@@ -272,7 +279,7 @@ class InterleavedExperiment:
         Its intervals are valid only if read once: at the end, or at a time chosen independently of the results.
         """
         if self._contrasts and (self._result is None or self._result.contrasts is not self._contrasts):
-            self._result = self._analyse(self._contrasts, self._paired_ratios)
+            self._result = self._analyse(self._contrasts, self._final)
         return self._result
 
     @property
@@ -280,7 +287,7 @@ class InterleavedExperiment:
         """The interim result; None before the first replicate. Its intervals stay valid however often they are read and
         whenever the experiment is stopped. Before the third replicate they range from 0 to infinity."""
         if self.replicates and (self._watched is None or self._watched.replicates != self.replicates):
-            self._watched = self._analyse(self._judged(watched_ratios), watched_ratios)
+            self._watched = self._analyse(self._judged(self._interim), self._interim)
         return self._watched
 
     @property
@@ -312,6 +319,13 @@ class InterleavedExperiment:
         if self.finished or record.cycle <= self._last_cycle:
             return
         self._last_cycle = record.cycle
+        if record.condition != self.condition:
+            if self.replicates:
+                self.give_up(f"the condition changed from “{self.condition}” to “{record.condition}”")
+                return
+            self.condition = record.condition
+            if self._block.records or self._done:
+                self._start_replicate_again()
         if record.numpy_kernels:
             # Not comparable: the leader has just started, and its kernels are not compiled yet.
             self.discarded += 1
@@ -382,19 +396,11 @@ class InterleavedExperiment:
 
     def _finish_replicate(self) -> None:
         cells = len(self.design.cells)
-        if self._own_names is None:
-            self._own_names = own_span_names([record for block in self._done for record in block.records])
-            self._tree = tree_of(self._done[-1].records)
-        medians = [_block_times(block.records, self._tree, self._own_names, self.plan) for block in self._done]
-        wall = np.empty((cells, medians[0][0].size))
-        own = np.empty((cells, medians[0][1].size))
-        for cell in range(cells):
-            visits = [medians[k] for k, block in enumerate(self._done) if block.cell == cell]
-            wall[cell] = np.mean([visit[0] for visit in visits], axis=0)
-            own[cell] = np.mean([visit[1] for visit in visits], axis=0)
-        self._log_ms.append(wall)
-        self._own_ms.append(own)
-        self._processor.add([(block.cell, block.records) for block in self._done])
+        blocks = [(block.cell, block.records) for block in self._done]
+        self._times.add(blocks)
+        self._fills.add(blocks)
+        if self.plan.by_means and self._times.tree.is_swarm:
+            self._medians.add(blocks)
         if cells == 2:
             times = [
                 [r.wall_ms for block in self._done if block.cell == cell for r in block.records] for cell in (0, 1)
@@ -409,58 +415,129 @@ class InterleavedExperiment:
             self._judge()
 
     def _judge(self) -> None:
-        self._contrasts = self._judged(self._paired_ratios)
+        self._contrasts = self._judged(self._final)
         self.finished = self.replicates >= self.plan.replicates_max or (
             self.replicates >= self.plan.replicates_min and all(each.tight for each in self._contrasts)
         )
         if self.finished and self._cycle_ms and self.replicates >= P99_LOOKS[0]:
             self._p99 = p99_ratio(np.array(self._cycle_ms), self._seed)
 
-    def _log_ratios(self) -> NDArray[np.float64]:
-        """Return the log ratios, shape (replicates, contrasts)."""
-        walls = np.array([replicate[:, 0] for replicate in self._log_ms])
-        return np.asarray(walls @ np.array([contrast.weights for contrast in self.design.contrasts]).T)
-
-    def _paired_ratios(self, log_ratios: NDArray[np.float64]) -> list[PairedRatio]:
-        return paired_ratios(log_ratios, self._seed)
-
-    def _judged(self, ratios_of: RatiosOf) -> tuple[ContrastResult, ...]:
+    def _judged(self, estimator: Estimator) -> tuple[ContrastResult, ...]:
         return tuple(
-            ContrastResult(contrast, ratio, self._is_tight(ratio))
-            for contrast, ratio in zip(self.design.contrasts, ratios_of(self._log_ratios()), strict=True)
+            ContrastResult(contrast, ratio, self._is_tight(ratio), self._fills.effect(contrast, estimator))
+            for contrast, ratio in zip(self.design.contrasts, self._times.ratios(estimator), strict=True)
         )
 
-    def _analyse(self, contrasts: tuple[ContrastResult, ...], ratios_of: RatiosOf) -> Result:
-        table = np.array(self._log_ms)
-        return Result(
-            self.design,
-            contrasts,
-            self._spans(table[:, :, 1:], ratios_of) if len(self.design.cells) == 2 else (),
-            tuple(np.exp(table[:, :, 0].mean(axis=0)).tolist()),
-            self.replicates,
-            self.replicates * len(self._visits) * self.plan.block_cycles,
-            *self._p99,
-            self._processor.result([each.ratio for each in contrasts], ratios_of),
-            self.plan.by_means,
+    def _analyse(self, contrasts: tuple[ContrastResult, ...], estimator: Estimator) -> Result:
+        result = Result(
+            design=self.design,
+            contrasts=contrasts,
+            spans=self._times.spans(estimator),
+            cell_ms=self._times.cell_ms(),
+            replicates=self.replicates,
+            cycles=self.replicates * len(self._visits) * self.plan.block_cycles,
+            p99_ms=self._p99[0],
+            p99_ratio=self._p99[1],
+            processor=self._times.processor.result([each.ratio for each in contrasts], estimator),
+            by_means=self.plan.by_means,
         )
+        if not self._medians.replicates:
+            return result
+        medians = replace(
+            result,
+            contrasts=(),
+            spans=self._medians.spans(estimator),
+            cell_ms=self._medians.cell_ms(),
+            processor=self._medians.processor.result([each.ratio for each in contrasts], estimator),
+            by_means=False,
+        )
+        return replace(result, medians=medians)
 
     def _is_tight(self, ratio: PairedRatio) -> bool:
         effect = abs(float(np.log(ratio.ratio)))
         return ratio.half_width <= max(self.plan.half_width_max, HALF_WIDTH_OF_EFFECT * effect)
 
-    def _spans(self, table: NDArray[np.float64], ratios_of: RatiosOf) -> tuple[SpanResult, ...]:
-        """Compare each span's times under the two settings.
 
-        table: (replicates, 2, columns), logarithms of times in ms; -inf stands for a time of 0.
-        """
-        measured = np.asarray(np.isfinite(table).all(axis=(0, 1)))
-        found = iter(ratios_of(table[:, 0, measured] - table[:, 1, measured]))
-        ratios = [next(found) if each else None for each in measured]
-        # Use geometric means, so that first / second equals the ratio; use medians if some replicate has a time of 0.
-        first_ms, second_ms = np.exp(np.where(measured, table.mean(axis=0), np.median(table, axis=0))).tolist()
-        first_own, second_own = np.median(np.array(self._own_ms), axis=0).tolist()
-        own, spans = self._own_names or (), len(self._tree)
-        names = (*self._tree.names, UNTIMED, *own)
+class _TimeLog:
+    """Collects the times of the cycle and its spans, replicate by replicate, by means or by medians."""
+
+    def __init__(self, design: Design, *, by_means: bool) -> None:
+        self._cells = len(design.cells)
+        self._weights = np.array([contrast.weights for contrast in design.contrasts])
+        self._by_means = by_means
+        self._ms: list[NDArray[np.float64]] = []
+        """Per replicate, the times from `_block_times`, shape (cells, blocks of a cell, columns)."""
+        self._own_ms: list[NDArray[np.float64]] = []
+        self._own_names: tuple[str, ...] = ()
+        """The spans of the user's strategy, fixed by the first replicate."""
+        self.tree = SWARM_SPANS
+        """The loop's spans, fixed by the first replicate."""
+        self.processor = ProcessorLog(design, by_means)
+
+    @property
+    def replicates(self) -> int:
+        return len(self._ms)
+
+    def add(self, blocks: list[tuple[int, list[CycleRecord]]]) -> None:
+        """Add one replicate. Each of `blocks` is a pair: the index of its toggle setting, and its cycles."""
+        if not self._ms:
+            self._own_names = own_span_names([record for _, records in blocks for record in records])
+            self.tree = tree_of(blocks[-1][1])
+        times: list[list[NDArray[np.float64]]] = [[] for _ in range(self._cells)]
+        own: list[list[NDArray[np.float64]]] = [[] for _ in range(self._cells)]
+        for cell, records in blocks:
+            block_ms, block_own_ms = _block_times(records, self.tree, self._own_names, by_means=self._by_means)
+            times[cell].append(block_ms)
+            own[cell].append(block_own_ms)
+        self._ms.append(np.array(times))
+        self._own_ms.append(np.mean(own, axis=1))
+        self.processor.add(blocks)
+
+    def _cycle_ms(self) -> NDArray[np.float64]:
+        """Return the cycle times, shape (replicates, cells)."""
+        return self._average(np.array([replicate[:, :, 0] for replicate in self._ms]), axis=2)
+
+    def _average(self, times_ms: NDArray[np.float64], axis: int) -> NDArray[np.float64]:
+        """Average means arithmetically, and medians geometrically."""
+        if self._by_means:
+            return np.asarray(times_ms.mean(axis=axis))
+        with np.errstate(divide="ignore"):
+            return np.asarray(np.exp(np.log(times_ms).mean(axis=axis)))
+
+    def cell_ms(self) -> tuple[float, ...]:
+        return tuple(self._average(self._cycle_ms(), axis=0).tolist())
+
+    def log_ratios(self) -> NDArray[np.float64]:
+        """Return the log ratios of the cycle times, shape (replicates, contrasts)."""
+        return np.asarray(np.log(self._cycle_ms()) @ self._weights.T)
+
+    def ratios(self, estimator: Estimator) -> list[PairedRatio]:
+        """Return the ratio of cycle times for each contrast."""
+        if not self._by_means:
+            return estimator.of_logs(self.log_ratios())
+        cycle_ms = self._cycle_ms()
+        return [estimator.of_means(cycle_ms, weights) for weights in self._weights]
+
+    def spans(self, estimator: Estimator) -> tuple[SpanResult, ...]:
+        """Compare each span's times under two settings. Return nothing for a factorial design."""
+        if self._cells != 2:
+            return ()
+        table = self._average(np.array(self._ms)[..., 1:], axis=2)
+        times_ms = self._average(table, axis=0)
+        if self._by_means:
+            measured = occurs_often_enough(table)
+            found = [estimator.of_means(table[:, :, column], (1.0, -1.0)) for column in np.flatnonzero(measured)]
+            first_own, second_own = np.mean(self._own_ms, axis=0).tolist()
+        else:
+            measured = np.asarray((table > 0.0).all(axis=(0, 1)))
+            found = estimator.of_logs(np.log(table[:, 0, measured] / table[:, 1, measured]))
+            times_ms = np.where(measured, times_ms, np.median(table, axis=0))
+            first_own, second_own = np.median(self._own_ms, axis=0).tolist()
+        ratios = [found.pop(0) if each else None for each in measured]
+        first_ms, second_ms = times_ms.tolist()
+        own = self._own_names
+        spans = len(self.tree)
+        names = (*self.tree.names, UNTIMED, *own)
         # `untimed` has no nested spans, and a strategy span's inclusive time already covers its nested spans.
         first = table.shape[2] - len(own)
         places = [*range(spans + 1), *range(first, table.shape[2])]
@@ -482,11 +559,11 @@ class InterleavedExperiment:
 
 
 def _block_times(
-    records: list[CycleRecord], tree: SpanTree, own_names: tuple[str, ...], plan: Plan
+    records: list[CycleRecord], tree: SpanTree, own_names: tuple[str, ...], *, by_means: bool
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Summarise one block of cycles by medians or means, and return two 1-D arrays.
 
-    The first array has the logarithms of these times in ms: the cycle, each span (inclusive), `untimed`, each span with
+    The first array has these times in ms: the cycle, each span (inclusive), `untimed`, each span with
     its nested spans, and each strategy span in `own_names` (inclusive). The second has the exclusive ms of each span,
     of `untimed` and of each strategy span.
     """
@@ -498,6 +575,5 @@ def _block_times(
     if own_names:
         own[:, INDEX[OWN_PARENT]] -= strategy[:, :, 2].sum(axis=1)
     own = np.column_stack([own, untimed, strategy[:, :, 2]])
-    middle, own_middle = (each.mean(axis=0) if plan.by_means else np.median(each, axis=0) for each in (times, own))
-    with np.errstate(divide="ignore"):
-        return np.log(np.maximum(middle, 0.0)), own_middle
+    middle, own_middle = (each.mean(axis=0) if by_means else np.median(each, axis=0) for each in (times, own))
+    return np.maximum(middle, 0.0), own_middle

@@ -6,7 +6,7 @@ cycle often fits into one time slice while a longer one is preempted, so wall ti
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from math import log
 from typing import Final
@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.captions import CaptionKind
 from core.analysis.designs import Design
+from core.analysis.experiments.means import Estimator
 from core.model.records import CycleRecord
 
 
@@ -45,8 +46,7 @@ class ProcessorUse:
     """How the cycles of an experiment used the processor. Each tuple has one value per setting."""
 
     cpu_ms: tuple[float, ...]
-    """Processor time per cycle, estimated like the wall time: the geometric mean of the blocks' medians or means.
-    Empty if it was not measured."""
+    """Processor time per cycle, estimated like the wall time. Empty if it was not measured."""
     cpu_ratio: PairedRatio | None
     """Processor time of the first setting divided by that of the second; None for a factorial design or no data."""
     waiting_share: tuple[float, ...]
@@ -69,6 +69,7 @@ class ProcessorLog:
     def __init__(self, design: Design, by_means: bool = False) -> None:
         self._by_means = by_means
         self._design = design
+        self._limits = SWARM_LIMITS
         self._log_ms: list[NDArray[np.float64]] = []
         """Per replicate, a row per setting: the logs of processor time, and of wall time minus run-queue wait."""
         self._total_ms = np.zeros((len(design.cells), 2))
@@ -84,27 +85,35 @@ class ProcessorLog:
             middle = times.mean(axis=1) if self._by_means else np.median(times, axis=1)
             logs[cell].append(np.log(np.maximum(middle, _LEAST_MS)))
             self._total_ms[cell] += waited.sum(), wall.sum()
-        self._log_ms.append(np.array([np.mean(each, axis=0) for each in logs]))
+            self._limits = SWARM_LIMITS if records[0].tree.is_swarm else PROGRAM_LIMITS
+        if self._by_means:
+            self._log_ms.append(np.log(np.exp(logs).mean(axis=1)))
+        else:
+            self._log_ms.append(np.mean(logs, axis=1))
 
-    def result(
-        self, wall_ratios: Sequence[PairedRatio], ratios_of: Callable[[NDArray[np.float64]], list[PairedRatio]]
-    ) -> ProcessorUse | None:
+    def result(self, wall_ratios: Sequence[PairedRatio], estimator: Estimator) -> ProcessorUse | None:
         """Return the experiment's CPU use and whether the machine was overloaded; None if neither was measured.
 
         `wall_ratios` has the wall-time ratio of each contrast, which is checked for distortion by waits for a CPU.
         """
-        cpu, unhindered = np.array(self._log_ms).transpose(2, 0, 1)
+        logs = np.array(self._log_ms)
+        overall = np.log(np.exp(logs).mean(axis=0)) if self._by_means else logs.mean(axis=0)
+        cpu, unhindered = overall.T
         has_cpu = not np.isnan(cpu).any()  # a cycle that awaits has only its run-queue wait
         if not has_cpu and np.isnan(unhindered).any():
             return None
         weights = np.array([contrast.weights for contrast in self._design.contrasts]).T
-        cpu_ms = tuple(np.exp(cpu.mean(axis=0)).tolist()) if has_cpu else ()
-        cpu_ratio = ratios_of(cpu @ weights)[0] if len(cpu_ms) == 2 else None
+        cpu_ms = tuple(np.exp(cpu).tolist()) if has_cpu else ()
+        cpu_ratio = None
+        if len(cpu_ms) == 2 and self._by_means:
+            cpu_ratio = estimator.of_means(np.exp(logs[:, :, 0]), (1.0, -1.0))
+        elif len(cpu_ms) == 2:
+            (cpu_ratio,) = estimator.of_logs(logs[:, :, 0] @ weights)
         if np.isnan(unhindered).any():
             return ProcessorUse(cpu_ms, cpu_ratio, (), None)
         shares = np.minimum(self._total_ms[:, 0] / np.maximum(self._total_ms[:, 1], _LEAST_MS), 1.0)
-        corrected = np.exp(unhindered.mean(axis=0) @ weights).tolist()
-        limits = PROGRAM_LIMITS if self._by_means else SWARM_LIMITS  # only programs are compared by means
+        corrected = np.exp(unhindered @ weights).tolist()
+        limits = self._limits
         is_overloaded = bool(shares.max() > limits.waiting_share_max) or any(
             not wall.low <= other <= wall.high and abs(log(wall.ratio / other)) > log(limits.distortion_max)
             for wall, other in zip(wall_ratios, corrected, strict=True)

@@ -1,20 +1,21 @@
-"""The rhythm of a program's loop: its rate, its rare heavy cycles, and the experiment plan that suits both.
+"""The rhythm of a loop: its rate, its rare heavy cycles, and the experiment plan that suits both.
 
-A candle bot may do its work in one cycle out of twelve, which a median misses. Programs are therefore compared by total
-time, and an experiment's block spans a whole number of periods between heavy cycles.
+A candle bot may do its work in one cycle out of twelve, and a strategy may trade at every fifth step, which a median
+misses. Settings are therefore compared by total time, and a block spans a whole number of periods between such cycles.
 """
 
 from __future__ import annotations
 
 import heapq
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import ceil
 from typing import Final
 
 import numpy as np
 
-from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MIN, WARM_UP_CYCLES, Plan
+from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN, WARM_UP_CYCLES, Plan
 from core.analysis.statistics import by_toggles, under
 from core.model.records import CycleRecord
 from core.model.toggles import Toggles
@@ -34,6 +35,14 @@ LONG_REPLICATE_S: Final = 30.0
 LONG_REPLICATES_MIN: Final = 8
 STRAY_CYCLES_MAX: Final = 10_000
 """Limit on a program's consecutive cycles under the old switches: a fast loop runs hundreds before a change applies."""
+RECENT_CYCLES: Final = 30
+SETTLE_S: Final = 90.0
+"""Time after which a short experiment gives up on a tight interval, provided it has its fewest replicates."""
+SETTLE_BLOCK_S: Final = 0.5
+SETTLE_BLOCK_CYCLES_MIN: Final = 2
+SETTLE_HALF_WIDTH: Final = 0.05
+SWITCH_CYCLES: Final = 1
+"""Estimated number of cycles that still run under the old toggles after a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +116,50 @@ def plan_for(cycles: Sequence[CycleRecord]) -> Plan:
         by_means=True,
         stray_cycles_max=STRAY_CYCLES_MAX,
     )
+
+
+def trading_period(cycles: Sequence[CycleRecord]) -> int | None:
+    """Return the number of cycles from one burst of orders to the next, or 1 if most cycles trade.
+
+    Irregular bursts give their mean distance. Return None before the third burst: the first only opens the positions.
+    """
+    trading = [record.cycle for record in cycles if record.orders_sent]
+    if 2 * len(trading) > len(cycles):
+        return 1
+    starts = sorted(set(trading) - {cycle + 1 for cycle in trading})
+    gaps: list[int] = np.diff(starts[1:]).tolist()
+    if not gaps:
+        return None
+    ((usual, count),) = Counter(gaps).most_common(1)
+    return usual if 2 * count > len(gaps) else ceil(sum(gaps) / len(gaps))
+
+
+def swarm_plan(cycles: Sequence[CycleRecord], block_cycles_min: int = BLOCK_CYCLES) -> Plan:
+    """Return an experiment plan for the swarm that has just run `cycles`, with equally many trades in each block."""
+    period = min(trading_period(cycles) or 1, BLOCK_CYCLES_MAX)
+    return Plan(block_cycles=period * ceil(block_cycles_min / period), by_means=True)
+
+
+def settling_plan(cycles: Sequence[CycleRecord], settings: Sequence[Toggles]) -> Plan:
+    """Return the plan of a short experiment on two `settings`, for a swarm or a program that has just run `cycles`."""
+    recent = [under(cycles, toggles, RECENT_CYCLES) for toggles in settings]
+    record_s = float(np.mean([_seconds_per_cycle(each) for each in recent if each] or [BLOCK_S]))
+    if cycles and not cycles[-1].tree.is_swarm:
+        plan = plan_for(cycles)
+    else:
+        least = min(BLOCK_CYCLES, max(SETTLE_BLOCK_CYCLES_MIN, round(SETTLE_BLOCK_S / record_s)))
+        plan = replace(swarm_plan(cycles, least), warm_up_cycles=min(WARM_UP_CYCLES, least // 2))
+    replicate_s = 4 * (plan.block_cycles + plan.warm_up_cycles + SWITCH_CYCLES) * record_s
+    most = min(REPLICATES_MAX, max(LONG_REPLICATES_MIN, round(SETTLE_S / replicate_s)))
+    fewest = min(REPLICATES_MIN, max(LONG_REPLICATES_MIN, most // 3))
+    return replace(plan, replicates_min=fewest, replicates_max=most, half_width_max=SETTLE_HALF_WIDTH)
+
+
+def _seconds_per_cycle(cycles: Sequence[CycleRecord]) -> float:
+    """Return the time that a cycle takes, with the pause of a pace. `cycles` may have a few gaps."""
+    apart_ns = np.diff([record.started_ns for record in cycles])
+    paced_s = float(np.median(apart_ns)) / 1e9 if apart_ns.size else 0.0
+    return max(paced_s, float(np.mean([record.wall_ms for record in cycles])) / 1e3) or BLOCK_S
 
 
 def shortest_s(plan: Plan, settings: int, cycles: Sequence[CycleRecord]) -> float:

@@ -277,9 +277,7 @@ def _projections(report: Report) -> Section:
     ]
     if reasons:
         blocks.append(
-            Paragraph(
-                "Where projection and measurement differ by over 20 %, these spans explain it (median exclusive time):"
-            )
+            Paragraph("Where projection and measurement differ by over 20 %, these spans explain it (exclusive time):")
         )
         blocks.append(Items(reasons))
     if missing:
@@ -307,18 +305,19 @@ def _experiments(report: Report) -> ReportTable:
             each.change,
             each.began_with,
             f"{each.ratio:.2f} × ({each.low:.2f}–{each.high:.2f})",
-            f"{each.verdict}; ended early: {each.failure}" if each.failure else each.verdict,
+            each.verdict + each.fill_clause + (f"; ended early: {each.failure}" if each.failure else ""),
             f"{each.cycles:,}",
             ", ".join(each.captions) or "none",
+            each.fills,
         )
         for each in report.experiments
     )
     return ReportTable(
-        ("changed", "from", "ratio, 95 %", "verdict", "cycles", "captions"),
+        ("changed", "from", "ratio, 95 %", "verdict", "cycles", "captions", "time to the fill"),
         rows,
         "Every experiment of this session, oldest first. Above 1: faster with the change.",
         text_columns=2,
-        wrapped=(0, 1, 3, 5),
+        wrapped=(0, 1, 3, 5, 6),
     )
 
 

@@ -9,6 +9,7 @@ import numpy as np
 
 from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.direction import stored_from_off_to_on
+from core.analysis.experiment_log import compared_ms, fills_from
 from core.analysis.interleaved import SpeedVerdict
 from core.model.node_status import own_switches
 from core.model.toggles import (
@@ -24,6 +25,7 @@ from core.model.toggles import (
     with_preset,
 )
 from core.report.evidence import CYCLES_MIN, Evidence
+from core.report.experiment_words import fill_words, stored_fill_clause
 
 ALL_NOT_MEASURED = (
     "The combined gain of all optimisations was not measured in this session. To measure it, run `tradetui experiment"
@@ -41,14 +43,15 @@ def headline(evidence: Evidence) -> str:
         (first, was), (second, now), contrast = _from_off_to_on(values)
         if (first, second) == (with_preset(first, BASELINE), with_preset(first, OPTIMISED)):
             ratios = [contrast[name] for name in ("ratio", "ratio_lo", "ratio_hi")]
-            return f"All on: {_took(was, now)}, {_speed(*ratios)}{_under(values['captions'])}."
+            speed = _speed(*ratios) + stored_fill_clause(contrast)
+            return f"All on: {_took(was, now)}, {speed}{_under(values['captions'])}."
     return _one_after_another(evidence)
 
 
 def _from_off_to_on(values: Mapping[str, Any]) -> tuple[tuple[Toggles, float], tuple[Toggles, float], dict[str, Any]]:
-    """Return an A/B experiment as (off, on, comparison). `off` and `on` are (toggles, median cycle time in ms)."""
+    """Return an A/B experiment as (off, on, comparison). `off` and `on` are (toggles, cycle time in ms)."""
     told = stored_from_off_to_on(values)
-    first, second = ((from_dict(cell["toggles"]), cell["cycle_ms_p50"]) for cell in told["cells"])
+    first, second = ((from_dict(cell["toggles"]), compared_ms(cell, "cycle_ms")) for cell in told["cells"])
     return first, second, told["contrasts"][0]
 
 
@@ -91,6 +94,8 @@ def _experiment(values: Mapping[str, Any], evidence: Evidence) -> str:
         changed = listed(differ) if differ else "nothing changed"
         if len(differ) > 1:
             changed = _presets(first, second) or changed
+        if (fills := fills_from(contrast)) is not None:
+            end += f" Time to the fill: {fill_words(fills)}."
         return f"{_capital(changed)}, from {in_words(first, switches)}: {took}, {_found(contrast)}{end}"
     names = {key: name_of(key, switches) for key in ANY_FIELD_OF_KEY}
     single = [each for each in values["contrasts"] if each["name"] in names]
@@ -107,6 +112,10 @@ def _presets(first: Toggles, second: Toggles) -> str:
 
 
 def _found(contrast: Mapping[str, Any]) -> str:
+    return _cycle_verdict(contrast) + stored_fill_clause(contrast)
+
+
+def _cycle_verdict(contrast: Mapping[str, Any]) -> str:
     if contrast["verdict"] == SpeedVerdict.NO_DIFFERENCE:
         return "no difference"
     if contrast["verdict"] == SpeedVerdict.CANNOT_TELL:

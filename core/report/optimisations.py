@@ -12,6 +12,7 @@ from math import isfinite
 from typing import Any
 
 from core.analysis.direction import stored_from_off_to_on
+from core.analysis.experiment_log import compared_ms, fills_from
 from core.analysis.what_if import acts_on, batch_of, family, remaining, what_if
 from core.model.conditions import Condition
 from core.model.node_status import own_switches
@@ -29,6 +30,7 @@ from core.model.toggles import (
     word_of,
 )
 from core.report.evidence import Evidence
+from core.report.experiment_words import fill_words, stored_fill_clause
 from core.report.profile import Profile
 
 DIFFERENCE_MAX = 0.20
@@ -51,7 +53,7 @@ toggles have no estimate; users can give one with `--days x=2`."""
 class Measured:
     """An A/B experiment's result: the first setting's cycle time over the second's, with a 95 % interval.
 
-    `first_ms` and `second_ms` are the median cycle times.
+    `first_ms` and `second_ms` are the mean cycle times; earlier releases stored medians.
     """
 
     ratio: float
@@ -83,6 +85,10 @@ class MeasuredContrast:
     captions: tuple[str, ...]
     failure: str
     """Why the experiment ended early; empty if it completed."""
+    fills: str = "not recorded"
+    """The effect on the time to the fill, in words."""
+    fill_clause: str = ""
+    """The continuation of `verdict` if the fills contradict it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +133,8 @@ def measured_contrasts(evidence: Evidence) -> tuple[MeasuredContrast, ...]:
             cycles=values["cycles"],
             captions=tuple(values["captions"]),
             failure=values["failure"],
+            fills=fill_words(fills_from(contrast)),
+            fill_clause=stored_fill_clause(contrast),
         )
         for values in evidence.experiments
         for contrast in values["contrasts"]
@@ -233,8 +241,8 @@ def _measured(values: Mapping[str, Any]) -> Measured:
         ratio=contrast["ratio"],
         low=contrast["ratio_lo"],
         high=contrast["ratio_hi"],
-        first_ms=values["cells"][0]["cycle_ms_p50"],
-        second_ms=values["cells"][1]["cycle_ms_p50"],
+        first_ms=compared_ms(values["cells"][0], "cycle_ms"),
+        second_ms=compared_ms(values["cells"][1], "cycle_ms"),
         cycles=values["cycles"],
         replicates=values["replicates"],
         verdict=contrast["verdict"],
@@ -247,8 +255,8 @@ def _why(values: Mapping[str, Any], measured: Measured, keys: tuple[str, ...], e
 
     Return "" if the projected ratio is within `DIFFERENCE_MAX` of the measured one.
     """
-    second = {span["name"]: span["second_own_ms_p50"] for span in values["spans"]}
-    own = {span["name"]: span["first_own_ms_p50"] for span in values["spans"]}
+    second = {span["name"]: compared_ms(span, "second_own_ms") for span in values["spans"]}
+    own = {span["name"]: compared_ms(span, "first_own_ms") for span in values["spans"]}
     batch = batch_of(evidence.settings.batch_max, evidence.end)
     left, _ = remaining(own, evidence.toggles, keys, batch, evidence.settings.orders_in_flight)
     total, rest = sum(own.values()), sum(left.values())

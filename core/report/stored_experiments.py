@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from math import nan
 from pathlib import Path
 from typing import Annotated, Any
 
 from pydantic import BaseModel, Field
 
-from core.analysis.experiment_log import read_experiments
+from core.analysis.experiment_log import fills_from, read_experiments
+from core.model.conditions import Condition
 from core.model.toggles import ANY_FIELD_OF_KEY, from_dict
 
 _Positive = Annotated[float, Field(gt=0)]
@@ -24,12 +26,15 @@ class _Contrast(BaseModel):
 class _Cell(BaseModel):
     toggles: dict[str, Any]
     cycle_ms_p50: float
+    cycle_ms_mean: float = nan
 
 
 class _Span(BaseModel):
     name: str
     first_own_ms_p50: float
     second_own_ms_p50: float
+    first_own_ms_mean: float = nan
+    second_own_ms_mean: float = nan
 
 
 class _Experiment(BaseModel):
@@ -62,6 +67,9 @@ def _is_valid(values: dict[str, Any]) -> bool:
         experiment = (_Measured if values.get("contrasts") else _Experiment).model_validate(values, strict=True)
         for cell in experiment.cells:
             from_dict(cell.toggles)
+        for contrast in values["contrasts"]:
+            fills_from(contrast)
+        Condition(values.get("condition", Condition.NONE))
     except (KeyError, TypeError, ValueError):
         return False
     return len(experiment.cells) <= 2 or set(experiment.keys) <= ANY_FIELD_OF_KEY.keys()

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from functools import partial
 
 from textual import work
 from textual.worker import Worker, WorkerError
 
-from core.analysis.before_after import Change, changed_keys
-from core.analysis.experiment_log import to_dict
-from core.analysis.experiment_run import run_experiment
+from core.analysis.before_after import Change
+from core.analysis.experiment_log import ExperimentState, to_dict
+from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
 from core.analysis.interleaved import ContrastResult
 from core.model.program import ProgramState
 from core.model.toggles import Toggles
-from core.report.experiment_words import ratio_words
-from tui.dialogs.experiment import ExperimentDialog
+from core.report.experiment_words import condition_hint, fill_clause, harm_of_keeping, ratio_words
+from tui.dialogs.experiment import ExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_switching_to
 from tui.experiments import Started, plan_words, project
 from tui.figures import with_mode_names
@@ -106,6 +107,10 @@ class ExperimentActions(MonitorBase):
         reason = ""
         try:
             await run_experiment(self._client, started.experiment, self._warn_toggles_not_restored)
+        except asyncio.CancelledError:
+            if started.experiment.failure == STOPPED_BY_HAND and not started.is_stopped_by_hand:
+                started.experiment.give_up("the monitor was closed")
+            raise
         except Exception as error:  # report any error and keep the monitor running
             reason = said_of(error)
             started.experiment.give_up(reason)
@@ -121,18 +126,38 @@ class ExperimentActions(MonitorBase):
         early; if none is running, the last experiment's result is used."""
         running, last = self._experiments.running, self._live.experiment
         if running is None and last is not None and (faster := last.offers(self._live.snapshot.toggles)):
-            after_warning(self, changed_keys(self._live.snapshot.toggles, faster), partial(self._keep, faster))
+            keep = partial(before_switching_to, self, faster, partial(self._keep, faster))
+            self._after_fill_warning(last, faster, keep)
         elif running is None:
             self._say("no experiment is running: press a to start one")
         elif running.experiment.finished:
             self._say("the experiment is over: the toggles are being set")
         elif len(running.experiment.design.cells) != 2:
             self._say("several toggles are being compared: wait for the end, or press a to stop")
-        elif running.experiment.accept():
-            kept = self._live.snapshot.loop.in_words(running.experiment.toggles_after)
-            self._say(f"ending the experiment: keeping {kept}")
+        elif (certain := running.experiment.certain) is not None:
+            self._after_fill_warning(running.state(), certain, partial(self._accept, running, certain))
         else:
             self._say("no significant difference yet")
+
+    def _after_fill_warning(self, state: ExperimentState, toggles: Toggles, keep: Callable[[], object]) -> None:
+        """Call `keep`, but ask first if the experiment found that `toggles` delay or lose fills."""
+
+        def answered(is_confirmed: bool | None) -> None:
+            if is_confirmed:
+                keep()
+
+        if harm := harm_of_keeping(state, toggles):
+            self.push_screen(WorseFillsDialog(harm), answered)
+        else:
+            keep()
+
+    def _accept(self, started: Started, toggles: Toggles) -> None:
+        if self._experiments.running is None:  # it ended while a warning was open
+            self._keep(toggles)
+        elif started.experiment.certain == toggles and started.experiment.accept():
+            self._say(f"ending the experiment: keeping {self._live.snapshot.loop.in_words(toggles)}")
+        else:
+            self._say("nothing kept: the result changed meanwhile; press enter again")
 
     @work(group="keys", exit_on_error=False)
     async def _keep(self, toggles: Toggles) -> None:
@@ -143,6 +168,8 @@ class ExperimentActions(MonitorBase):
                 self._say(said_of(error))
 
     def _end_experiment(self) -> None:
+        if self._experiments.running is not None:
+            self._experiments.running.is_stopped_by_hand = True
         if self._experiment_work is not None:
             self._experiment_work.cancel()
         self._say("ending the experiment: restoring the toggles")
@@ -153,6 +180,8 @@ class ExperimentActions(MonitorBase):
             self.notify(message.reason, title="experiment ended early", severity="warning", timeout=15, markup=False)
         elif state.result is not None:
             text = "\n".join(map(_sentence, state.result.main_effects))
+            if hint := condition_hint(state, self._live.snapshot):
+                text += f"\n{hint}"
             if state.overload_warning:
                 text += f"\n{state.overload_warning}"
             if state.accepted is not None:
@@ -201,4 +230,4 @@ async def _end(worker: Worker[None]) -> None:
 
 
 def _sentence(each: ContrastResult) -> str:
-    return " ".join((f"{each.contrast.name}:", *ratio_words(each)))
+    return " ".join((f"{each.contrast.name}:", *ratio_words(each))) + fill_clause(each.verdict, each.fills)

@@ -17,12 +17,25 @@ from core.analysis.direction import goes_back
 from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed
+from tui.dialogs.new_code import NewCodeDialog
 from tui.widgets.panel import titled_box
 from tui.widgets.program.words import label
 from tui.widgets.toggles import NAME_OF_KEY, value_name
 
 NAME_CELLS = 44
 PRESETS = {"0": "all to the baseline", "9": "all to the optimised preset"}
+
+
+class WorseFillsDialog(NewCodeDialog):
+    """Asks before keeping a setting that shortens the cycle but delays or loses fills. Only `y` confirms."""
+
+    def __init__(self, harm: str) -> None:
+        super().__init__(())
+        self._harm = harm
+
+    def compose(self) -> ComposeResult:
+        with titled_box("Keep it despite its fills?", "y keeps it anyway · escape cancels"):
+            yield Static(Text(f"This setting shortens the cycle, but {self._harm}."))
 
 
 class ExperimentDialog(ModalScreen[tuple[str, ...]]):
@@ -75,7 +88,7 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         projection = self._project(self._chosen)
         cells = len(design.cells)
         kind = "A/B" if cells == 2 else f"factorial, {cells} settings"
-        page.append(f"{kind}: blocks of {BLOCK_CYCLES} cycles, alternating, ")
+        page.append(f"{kind}: blocks of {BLOCK_CYCLES}+ cycles, alternating, ")
         page.append(f"{REPLICATES_MIN} to {REPLICATES_MAX} times\n")
         if cells == 2 and goes_back(*design.cells):
             return page.append("already on: the effect is reported from off to on")

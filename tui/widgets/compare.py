@@ -16,11 +16,24 @@ from core.analysis.interleaved import P99_LOOKS, ContrastResult, Result, SpanRes
 from core.analysis.overload import OVERLOAD_CAPTION
 from core.analysis.statistics import OWN_PARENT
 from core.analysis.what_if import Projection, amdahl, is_sequential
+from core.model.conditions import Condition
 from core.model.loop import UNTIMED, Loop, SpanTree
 from core.model.spans import DEPTH, INDEX
 from core.model.toggles import OwnSwitch, Toggles, differences
 from core.report.experiment_words import SEPARATED as SEPARATED
-from core.report.experiment_words import how_long, interval_line, processor_words, ratio_words, reach_of, setting_words
+from core.report.experiment_words import (
+    condition_hint,
+    fill_clause,
+    fill_harm,
+    fill_words,
+    harm_of_keeping,
+    how_long,
+    interval_line,
+    processor_words,
+    ratio_words,
+    reach_of,
+    setting_words,
+)
 from core.runtime.plain_text import duration
 from tui.figures import age, clock, milliseconds, plain, shortened, time_change, with_mode_names
 from tui.view import View
@@ -42,6 +55,9 @@ def verdict_parts(each: ContrastResult, running: bool = False) -> list[Part]:
     figure, word, interval = ratio_words(each)
     if running and not each.ratio.excludes_one:
         return [Part(f"{figure} so far {interval}", "muted")]
+    is_interaction = "×" in each.contrast.name
+    if not is_interaction and (clause := fill_clause(each.verdict, each.fills)):
+        return [Part(f"{figure} ", "strong"), Part(word, "warning"), Part(f" {interval}"), Part(clause, "warning")]
     return [Part(f"{figure} ", "strong"), Part(word, _STYLE[each.verdict]), Part(f" {interval}")]
 
 
@@ -64,7 +80,7 @@ class ExperimentPanel(Panel):
                 line for row in (_NOTHING_YET if view.snapshot.loop.keys else _NO_SWITCHES) for line in fold(row, width)
             ]
         words = _setting_words(state.cells, view.snapshot.loop.switches)
-        head = (Part(with_mode_names(state.label), "strong"), *_blocks(state, words))
+        head = (Part(with_mode_names(state.label), "strong"), *_condition(state), *_blocks(state, words))
         out = [*fold(head, width), *fold(_progress(state, view, width), width)]
         found: list[list[Row]] = [[]]
         if state.result is not None:
@@ -72,17 +88,26 @@ class ExperimentPanel(Panel):
             if state.result.processor is not None:
                 used = tuple(Part(f"{each}  ", "muted") for each in processor_words(state.result.processor))
                 found.insert(1 if len(state.cells) == 2 else len(found), fold(used, width))
+            if view.snapshot.loop.is_swarm and len(state.cells) == 2:
+                found[0] += fold((Part("time to the fill ", "muted"), Part(fill_words(state.result.main.fills))), width)
+            elif view.snapshot.loop.is_swarm:
+                for each in state.result.main_effects:
+                    name = Part(f"{each.contrast.name}, time to the fill ", "muted")
+                    found.append(fold((name, Part(fill_words(each.fills))), width))
         elif state.running:
             found = [fold((Part("no ratio before the first replicate", "muted"),), width)]
         foot = _under(state, view, width)
+        if hint := condition_hint(state, view.snapshot):
+            foot += fold((Part(hint),), width)
         if (faster := state.offers(view.snapshot.toggles)) is not None:
             slower = words[state.cells.index(view.snapshot.toggles)]
-            foot += fold((*_keep(words[state.cells.index(faster)]), Part(f"now: {slower}", "muted")), width)
+            foot += fold((*_keep(state, faster, words), Part(f"now: {slower}", "muted")), width)
         if state.failure:
             foot += fold((Part(f"ended early: {state.failure}", "warning"),), width)
         elif state.accepted is not None:
             kept = words[state.cells.index(state.accepted)]
-            foot += fold((Part(f"ended early with enter: keeping {kept}, which is faster", "strong"),), width)
+            why = " despite its fills" if harm_of_keeping(state, state.accepted) else ", which is faster"
+            foot += fold((Part(f"ended early with enter: keeping {kept}{why}", "strong"),), width)
         elif state.running:
             foot.append(_keys(state, words))
         out += found[0]
@@ -94,7 +119,14 @@ class ExperimentPanel(Panel):
         room = height - len(out) - len(foot)
         if room < 0:  # warnings and keys matter more than the progress line
             del out[len(fold(head, width))]
+        if room < -1:  # and more than the bars
+            bars = _bars(state.result.cell_ms, words, width) if state.result and len(state.cells) == 2 else []
+            out = [row for row in out if row not in bars]
         return out + (_what_if(state.projection, width, room) if room > 0 else []) + foot
+
+
+def _condition(state: ExperimentState) -> list[Part]:
+    return [] if state.condition is Condition.NONE else [Part(f" with {state.condition}", "warning")]
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
@@ -112,10 +144,13 @@ def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:
 
 def _keys(state: ExperimentState, words: Sequence[str]) -> Row:
     stop = (Part(" a ", "key", "app.experiment"), Part(" stop it", "muted", "app.experiment"))
-    return stop if state.certain is None else (*_keep(words[state.cells.index(state.certain)]), *stop)
+    return stop if state.certain is None else (*_keep(state, state.certain, words), *stop)
 
 
-def _keep(setting: str) -> Row:
+def _keep(state: ExperimentState, toggles: Toggles, words: Sequence[str]) -> Row:
+    setting = words[state.cells.index(toggles)]
+    if harm_of_keeping(state, toggles):
+        setting += " despite its fills"
     accept = "app.accept_experiment"
     return (Part(" enter ", "key", accept), Part(f" keep {setting}   ", "plain", accept))
 
@@ -135,7 +170,7 @@ _NO_SWITCHES: tuple[Row, ...] = (
 
 def _under(state: ExperimentState, view: View, width: int) -> list[Row]:
     """Return warnings about conditions that held during the experiment but have ended, such as an injected fault."""
-    gone = [each for each in state.captions if each not in view.snapshot.captions]
+    gone = [each for each in state.captions if each not in (*view.snapshot.captions, *state.condition.captions)]
     return [line for each in gone for line in fold((Part(plain(each), "warning"),), width)]
 
 
@@ -182,7 +217,7 @@ def _found(result: Result, running: bool, words: Sequence[str], width: int) -> l
     out: list[list[Row]] = []
     for each in result.contrasts:
         said = (Part(f"{shortened(each.contrast.name, name - 1)} ", "strong"), *verdict_parts(each, running))
-        if bar < 9:
+        if bar < 9 or fill_clause(each.verdict, each.fills):
             out.append(fold(said, width))
         else:
             out.append([row_of(said, (Part(interval_line(each.ratio, bar, reach), "accent"),), width)])
@@ -259,7 +294,9 @@ class SpanRatiosPanel(TablePanel):
 
 
 def _cells(result: Result, height: int, loop: Loop) -> list[Row]:
-    head = "median cycle ms" if loop.is_swarm else "mean cycle"
+    head = "mean cycle" if result.by_means else "median cycle"
+    if loop.is_swarm:
+        head += " ms"
     rows = [(Part(f"{head:>15}  the first setting, then changes from it", "muted"),)]
     first = result.design.cells[0]
     return rows + [
@@ -411,7 +448,11 @@ def _result_row(state: ExperimentState, width: int) -> Row:
     head.append(Part("!" if faults else " ", "warning"))
     if state.result is None:
         return (*head, Part(state.failure or "no result", "warning"))
-    if len(state.result.design.cells) == 2:
+    main = state.result.main
+    if len(state.result.design.cells) == 2 and fill_clause(main.verdict, main.fills):
+        fills = "worse" if fill_harm(main.fills) else "better"
+        head += [Part(f"{main.ratio.ratio:.2f}×", "strong"), Part(f", but {fills} fills", "warning")]
+    elif len(state.result.design.cells) == 2:
         head += verdict_parts(state.result.main)
     else:
         # One line has room only for main effects. The panel above shows the latest experiment's interactions.
@@ -438,4 +479,6 @@ def _brief(each: ContrastResult, wide: bool) -> list[Part]:
 
 def _faults(state: ExperimentState) -> list[str]:
     faults = CaptionKind.FAULT.among(state.captions)
+    if state.condition is not Condition.NONE:
+        faults.append(str(state.condition))
     return [*faults, OVERLOAD_CAPTION] if state.overload_warning else faults

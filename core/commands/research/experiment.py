@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import signal
 import time
+from dataclasses import replace
 from math import isfinite
 from pathlib import Path
 from typing import Any
@@ -18,14 +19,16 @@ from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, state_of, to_dict, with_captions
 from core.analysis.experiment_run import run_experiment
 from core.analysis.interleaved import REPLICATES_MIN, InterleavedExperiment, Plan
+from core.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
 from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
 from core.launch.start import new_session, start_swarm
+from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.phase import RunState
 from core.model.toggles import BASELINE, SWITCH_OF_KEY, TOGGLE_KEYS, toggle_hint, with_keys
-from core.report.experiment_words import processor_words, progress_lines
+from core.report.experiment_words import condition_hint, fill_clause, fill_words, processor_words, progress_lines
 from core.runtime.consoles import remarks
 from core.runtime.output_file import write_json
 from core.runtime.session import Session, SessionError, machine
@@ -35,6 +38,8 @@ from core.runtime.settings import Settings
 FIRST_CYCLES = 30
 """Cycles to wait for before an experiment, because the projected gain is computed from their timings."""
 START_TIMEOUT_S = 180.0
+RHYTHM_TIMEOUT_S = 10.0
+"""Longest further wait for enough orders to tell how often the strategy trades."""
 
 
 def experiment_keys(word: str, settings: Settings) -> str:
@@ -98,9 +103,6 @@ async def _run(
     json_file: Path | None,
     console: Console,
 ) -> bool:
-    plan = Plan()
-    if replicates_max is not None:
-        plan = Plan(replicates_min=min(REPLICATES_MIN, replicates_max), replicates_max=replicates_max)
     started = None
     own = session is None
     if session is None:
@@ -118,6 +120,7 @@ async def _run(
         if not own:  # Take control, so that the monitor that had it shows the new controller.
             remarks(console).print(await client.take_control(), style="dim", highlight=False)
         for keys in experiments:
+            plan = await _plan(client, replicates_max)
             state = await _one(client, settings, keys, plan, console)
             states.append(state)
     finally:
@@ -143,6 +146,18 @@ async def _first_cycles(client: SwarmClient) -> None:
                 f"status: {phase}"
             )
         await asyncio.sleep(0.1)
+
+
+async def _plan(client: SwarmClient, replicates_max: int | None) -> Plan:
+    deadline = time.monotonic() + RHYTHM_TIMEOUT_S
+    while trading_period(client.cycles) is None:
+        if len(client.cycles) > 3 * BLOCK_CYCLES_MAX or time.monotonic() > deadline:
+            break
+        await asyncio.sleep(0.1)
+    plan = swarm_plan(client.cycles)
+    if replicates_max is None:
+        return plan
+    return replace(plan, replicates_min=min(REPLICATES_MIN, replicates_max), replicates_max=replicates_max)
 
 
 def design_of(client: SwarmClient, keys: str) -> Design:
@@ -204,8 +219,11 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
         )
     state = state_of(experiment, projection, captions, started_ns, time.time_ns(), switches)
     client.keep_experiment(to_dict(state))
-    for line in lines_of(from_off_to_on(state, switches)):
+    shown = from_off_to_on(state, switches)
+    for line in lines_of(shown):
         console.print(line, highlight=False)
+    if hint := condition_hint(shown, client.snapshot()):
+        console.print(f"  in the monitor: {hint}", highlight=False)
     return state
 
 
@@ -213,9 +231,14 @@ def lines_of(state: ExperimentState) -> list[str]:
     if state.result is None:
         return [f"{state.label}: {state.failure}"]
     lines = [_line(state, each) for each in state.result.contrasts]
+    for each in state.result.main_effects:
+        name = "" if len(state.result.design.cells) == 2 else f"{each.contrast.name}, "
+        lines.append(f"  {name}time to the fill: {fill_words(each.fills)}")
     if len(state.result.design.cells) > 2 and isfinite(state.projection.ratio):
         together = " ".join(state.keys)
         lines.append(f"  {together} changed together: at most {state.projection.ratio:.2f}× expected")
+    if state.condition is not Condition.NONE:
+        lines.append(f"  injected condition: {state.condition}")
     if (p99 := state.result.p99_ratio) is not None:
         times = " → ".join(f"{ms:.2f}" for ms in state.result.p99_ms)
         lines.append(f"  p99: {p99.ratio:.3f}× ({p99.low:.3f}–{p99.high:.3f})  {times} ms")
@@ -237,8 +260,9 @@ def _line(state: ExperimentState, each: Any) -> str:
     # In a factorial design the projection covers all toggles together, so it applies to no single contrast.
     is_pair = len(result.design.cells) == 2 and isfinite(state.projection.ratio)
     expected = f"at most {state.projection.ratio:.2f}× expected; " if is_pair else ""
+    fills = fill_clause(each.verdict, each.fills) if each in result.main_effects else ""
     return (
-        f"{name}: {each.verdict}, {ratio.ratio:.3f}× ({ratio.low:.3f}–{ratio.high:.3f})  {times}  "
+        f"{name}: {each.verdict}, {ratio.ratio:.3f}× ({ratio.low:.3f}–{ratio.high:.3f}){fills}  {times}  "
         f"{expected}{result.cycles} cycles, {result.replicates} replicates, "
         f"{took_s:.0f} s"
     )

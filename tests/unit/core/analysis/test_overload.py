@@ -13,20 +13,24 @@ from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.overload import processor_totals
 from core.analysis.what_if import Projection
 from core.commands.research.experiment import lines_of
+from core.model.loop import SWARM_SPANS, Span, SpanTree
 from core.model.toggles import BASELINE
 from tests.support.sessions.interleaved import BATCHED, DESIGN, noise, record
 
 GAIN = 1.56
+PROGRAM_SPANS = SpanTree((Span("loop", ""), *(Span(f"stage {n}", "loop") for n in range(1, len(SWARM_SPANS)))))
 
 
-def finished(waited, design=DESIGN, reports_cpu=True, by_means=False):
+def finished(waited, design=DESIGN, reports_cpu=True, is_program=False):
     """Run an experiment in which batching saves processor time; `waited` maps that time to the run-queue wait."""
-    experiment = InterleavedExperiment(design, Plan(replicates_max=12, by_means=by_means))
+    experiment = InterleavedExperiment(design, Plan(replicates_max=12, by_means=True))
     for cycle, work_ms in enumerate(noise(3, 0.02)):
         toggles = experiment.wanted
         cpu_ms = float(work_ms) / (GAIN if toggles.batching else 1.0)
         wait_ms = waited(cpu_ms)
         plain = record(cycle, cpu_ms + (wait_ms or 0.0), toggles)
+        if is_program:
+            plain = replace(plain, tree=PROGRAM_SPANS)
         experiment.observe(replace(plain, cpu_ms=cpu_ms if reports_cpu else None, run_queue_ms=wait_ms))
         if experiment.finished:
             return state_of(experiment, Projection(inf, ""), (), 1, 2)
@@ -60,7 +64,7 @@ def test_an_exaggerated_ratio_is_shown_with_the_true_one_and_a_warning():
     ],
 )
 def test_which_loads_count_as_overload(waited, is_overloaded):
-    state = finished(waited, by_means=True)
+    state = finished(waited, is_program=True)
     assert state.result.processor.is_overloaded is is_overloaded
     assert bool(state.overload_warning) is bool(is_overloaded)
 

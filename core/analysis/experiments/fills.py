@@ -1,0 +1,129 @@
+"""The time to the fill in an experiment, and whether a setting delays or loses fills."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.analysis.bootstrap import PairedRatio
+from core.analysis.designs import Contrast
+from core.analysis.experiments.means import Estimator, occurs_often_enough
+from core.model.records import CycleRecord
+
+SUSPECT_DELAY: Final = 1.25
+"""Factor on the time to the fill from which a delay is mentioned even though it is not significant."""
+LOST_SHARE: Final = 0.01
+"""If both settings lose orders, the difference in their shares that counts."""
+UNFILLED_SHARE: Final = 0.1
+UNFILLED_ORDERS_MIN: Final = 10
+"""The market leaves some orders unfilled under any setting, so only an excess of this share and this number counts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OrderTotals:
+    """The orders under one setting. `core.model.order_times.OrderTimes` explains how each kind of order counts."""
+
+    orders: int
+    unfilled: int
+    expired: int
+    waiting: int
+    mean_ms: float | None
+    """The mean time to the fill; None without orders. It is a lower bound if any order is lost."""
+
+    @property
+    def lost(self) -> int:
+        return self.expired + self.waiting
+
+    @property
+    def not_filled(self) -> int:
+        return self.lost + self.unfilled
+
+    def loses_more_than(self, other: OrderTotals) -> bool:
+        if not self.orders or not other.orders:
+            return self.lost > 0
+        tolerated = other.lost / other.orders + LOST_SHARE if other.lost else 0.0
+        if self.lost / self.orders > tolerated:
+            return True
+        excess = self.not_filled - self.orders * other.not_filled / other.orders
+        return excess >= max(UNFILLED_ORDERS_MIN, UNFILLED_SHARE * self.orders)
+
+
+@dataclass(frozen=True, slots=True)
+class FillEffect:
+    """What a change does to the orders. The properties describe the second setting relative to the first."""
+
+    first: OrderTotals
+    second: OrderTotals
+    ratio: PairedRatio | None
+    """First mean ÷ second mean, so above 1 fills come sooner; None if too few replicates had orders."""
+
+    def turned(self) -> FillEffect:
+        """Return the effect of the opposite change."""
+        if self.ratio is None:
+            return FillEffect(self.second, self.first, None)
+        high = 1.0 / self.ratio.low if self.ratio.low else inf
+        return FillEffect(self.second, self.first, PairedRatio(1.0 / self.ratio.ratio, 1.0 / self.ratio.high, high))
+
+    @property
+    def delay(self) -> float | None:
+        """The factor by which the mean time to the fill grows; None if a setting had no orders."""
+        if not self.first.mean_ms or not self.second.mean_ms:
+            return None
+        return self.second.mean_ms / self.first.mean_ms
+
+    @property
+    def is_later(self) -> bool:
+        return self.ratio is not None and self.ratio.high < 1.0
+
+    @property
+    def may_be_later(self) -> bool:
+        return self.is_later or (self.delay is not None and self.delay >= SUSPECT_DELAY)
+
+    @property
+    def loses_orders(self) -> bool:
+        return self.second.loses_more_than(self.first)
+
+
+class FillLog:
+    """Collects the times and ends of orders, replicate by replicate."""
+
+    def __init__(self, settings: int) -> None:
+        self._settings = settings
+        self._sums: list[NDArray[np.float64]] = []
+        """Per replicate, a row per setting: total ms, and the numbers of all, unfilled, expired and waiting orders."""
+        self._is_recorded = False
+
+    def add(self, blocks: Sequence[tuple[int, Sequence[CycleRecord]]]) -> None:
+        """Add one replicate. Each of `blocks` is a pair: the index of its toggle setting, and its cycles."""
+        sums = np.zeros((self._settings, 5))
+        for cell, records in blocks:
+            for record in records:
+                if (times := record.order_times) is not None:
+                    self._is_recorded = True
+                    kinds = (times.all_ms, times.unfilled_ms, times.expired_ms, times.waiting_ms)
+                    sums[cell] += (sum(times.all_ms), *map(len, kinds))
+        self._sums.append(sums)
+
+    def effect(self, contrast: Contrast, estimator: Estimator) -> FillEffect | None:
+        """Compare the orders on the two sides of `contrast`. Return None if no cycle recorded its orders' times."""
+        if not self._is_recorded:
+            return None
+        sums = np.array(self._sums)
+        is_first = np.array(contrast.weights) > 0.0
+        sides = np.stack([sums[:, is_first].sum(axis=1), sums[:, ~is_first].sum(axis=1)], axis=1)
+        ratio = None
+        if occurs_often_enough(sides[:, :, 0]):
+            ratio = estimator.of_means(sides[:, :, :2].reshape(-1, 4), (1.0, -1.0, -1.0, 1.0))
+        first, second = map(_totals, sides.sum(axis=0))
+        return FillEffect(first, second, ratio)
+
+
+def _totals(sums: NDArray[np.float64]) -> OrderTotals:
+    orders, unfilled, expired, waiting = map(int, sums[1:])
+    mean_ms = float(sums[0]) / orders if orders else None
+    return OrderTotals(orders=orders, unfilled=unfilled, expired=expired, waiting=waiting, mean_ms=mean_ms)
