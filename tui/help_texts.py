@@ -244,13 +244,19 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "compare": (
         ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
-         "B A A B, and discards the first 2 cycles of each block. Each group of four blocks (a replicate) gives one "
-         "ratio of cycle times, A / B, in which steady drift of the machine cancels out; above 1, B is faster. The "
+         "B A A B, and discards 2 cycles after each switch. If few cycles trade, a block spans whole periods between "
+         "trades. Steady drift of the machine cancels out in each group of four blocks (a replicate). The result is "
+         "the ratio of mean cycle times, A / B; above 1, B is faster. The "
          "effect is always reported from off to on, even if the toggle was on at the start. The experiment stops when "
          "the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. If the interval is "
          "still wider after 300 replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's "
          "law gives before the run. Bars A and B show the cycle time under each setting. Beside the ratio, ● is the "
          "estimate, ├─┤ its 95 % interval and ┊ no change."),
+        ("Time to the fill", "The mean time from a cycle's start until its orders are filled is compared in the same "
+         "way. Expired and waiting orders count with at least their lifetime, and “≥” marks such a time. If the faster "
+         "setting delays or loses fills, the verdict says so, and enter asks before keeping it."),
+        ("Settling a key", "The key A alternates the settings before and after the last toggle change. It uses shorter "
+         "blocks if cycles are slow, and stops at ±5 % or after about 90 s, but not before 8 replicates."),
         ("While it runs", "While an experiment runs, the confidence interval of its speed ratio narrows with each "
          "replicate (four blocks of cycles). It is wider than the final interval so that it stays valid however often "
          "you look. Once it excludes 1, one setting is significantly faster: press enter to end the experiment and "

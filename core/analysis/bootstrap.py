@@ -1,6 +1,7 @@
 """The circular block bootstrap: intervals for figures of consecutive cycles, which are not independent.
 
-Whole blocks of about n^(1/3) cycles are drawn, with wrap-around (Politis and Romano 1992).
+Whole blocks of about n^(1/3) cycles are drawn, with wrap-around (Politis and Romano 1992). A machine's slow spells
+outlast such blocks, so on cycle times these intervals describe only the scatter, and must not be labelled "95 %".
 """
 
 from __future__ import annotations

@@ -62,6 +62,7 @@ class Finished:
     replicate: int
     cycle_ms_p50: float
     decisions: int
+    cycle_ms_mean: float | None = None
 
 
 class SweepFile:
@@ -115,21 +116,21 @@ class SweepFile:
     def finished(self) -> list[Finished]:
         """Return the stored runs, ordered by combination of factor levels and then by replicate."""
         rows = self._db.execute(
-            "SELECT cell, replicate, cycle_ms_p50, decisions FROM runs ORDER BY cell, replicate"
+            "SELECT cell, replicate, cycle_ms_p50, decisions, 1e3 / cycles_per_s FROM runs ORDER BY cell, replicate"
         ).fetchall()
         return [
-            Finished(tuple(map(int, cell.split())), replicate, ms, int(decisions))
-            for cell, replicate, ms, decisions in rows
+            Finished(tuple(map(int, cell.split())), replicate, ms, int(decisions), mean_ms)
+            for cell, replicate, ms, decisions, mean_ms in rows
         ]
 
     def write_effects(self) -> list[EffectEstimate]:
-        """Estimate and store the effects on the median cycle time from all finished runs. Raises ValueError."""
+        """Estimate and store the effects on the mean cycle time from all finished runs. Raises ValueError."""
         done = self.finished()
         factors = [(factor.name, [str(level) for level in factor.labels]) for factor in self._spec.factors]
         found = effects(
             np.array([each.cell for each in done], np.int64).reshape(-1, len(factors)),
             np.array([each.replicate for each in done], np.int64),
-            np.array([each.cycle_ms_p50 for each in done], np.float64),
+            np.array([each.cycle_ms_mean for each in done], np.float64),
             factors,
         )
         self._db.execute("DELETE FROM effects")

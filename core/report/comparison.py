@@ -2,29 +2,35 @@
 
 The cycles of each side are resampled in blocks, all spans of a cycle together (the circular block bootstrap). The
 largest studentised deviation of any span sets the width of all intervals: the single-step max-T adjustment (Westfall
-and Young 1993), which accounts for spans that move together. So the chance of a false alarm is 5 % for all 30 spans
-together, not for each. A span that did not run in most cycles of a side has no ratio and is judged by the difference
+and Young 1993), which accounts for spans that move together. On a steady machine, a false alarm in any span has a
+chance of 5 %. A span that did not run in most cycles of a side has no ratio and is judged by the difference
 of its means. A profiled program is compared by means throughout, so that its rare heavy cycles count.
 
-Two sessions are not interleaved: if the machine changed between them, that is part of the ratio. The interval covers
-only the noise within each session, so a threshold covers what may have changed between them.
+Two sessions are not interleaved: if the machine changed between them, that is part of the ratio. The reported ranges
+therefore add the drift within each session (`core.analysis.experiments.sessions`). `overall` compares the mean cycle
+time and the time to the fill, which count the cycles that trade even if they are few.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import exp
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from core.analysis.bootstrap import drawn_indices
+from core.analysis.bootstrap import PairedRatio, drawn_indices
+from core.analysis.experiments.fills import FillEffect, OrderSums, order_sums, order_totals
+from core.analysis.experiments.sessions import DEVIATIONS, LOAD_DIFFERENCE_MAX, ratio_of_means, waiting_share, windows
+from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
+from core.analysis.rhythm import heavy_cycles, trading_period
 from core.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns
+from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, UNTIMED, Span, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import NAMES
@@ -50,11 +56,13 @@ MATERIAL_SHARE = 0.01
 SPANS_CYCLES_MIN = 30
 
 _CHUNK = 25
+_WINDOW_SHARE_MIN = 0.1
+"""Floor on a window's time, relative to the session's, because a span may not have run in that window."""
 
 
 @dataclass(frozen=True, slots=True)
 class SpanChange:
-    """The change in one span's exclusive time, in ms per cycle, with its simultaneous 95 % interval.
+    """The change in one span's exclusive time, in ms per cycle, with a range that allows for the machine's drift.
 
     If the span ran in most cycles of both profiles, the times are medians and `ratio` is after / before, so above 1 is
     slower; `low` and `high` bound it. Otherwise a ratio is undefined, the times are means, and `difference_ms` is after
@@ -68,12 +76,20 @@ class SpanChange:
     low: float | None
     high: float | None
     significant: bool
+    """Whether the change exceeds the scatter of the cycles. The machine's drift may still explain it."""
     slowdown: bool
     """Whether the span is significantly slower, by at least the threshold. A difference of means must also reach
     `MATERIAL_SHARE` of the cycle."""
     difference_ms: float | None = None
     difference_low_ms: float | None = None
     difference_high_ms: float | None = None
+
+    @property
+    def exceeds_drift(self) -> bool:
+        """Whether the range excludes "no change"."""
+        if self.low is not None and self.high is not None:
+            return not self.low <= 1.0 <= self.high
+        return not (self.difference_low_ms or 0.0) <= 0.0 <= (self.difference_high_ms or 0.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,11 +114,13 @@ def compare(
     resamples: int = RESAMPLES,
     own_names: Sequence[str] = (),
     program_rows: Sequence[str] = (),
+    period: int = 1,
 ) -> Regression:
     """Compare two tables of exclusive times in ms, float64 (cycles, columns), span by span.
 
     The columns are `ROWS` followed by `own_names` (see `side_by_side`), or `program_rows` for a profiled program. The
-    same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles or other columns.
+    same seed gives the same result. Raises ValueError if a table has fewer than 30 cycles or other columns. `period`
+    is the number of cycles from one heavy cycle to the next.
     """
     rows, by_means = program_rows or (*ROWS, *own_names), bool(program_rows)
     for side, table in (("before", before_ms), ("after", after_ms)):
@@ -125,23 +143,34 @@ def compare(
     error = np.maximum(drawn.std(axis=0, ddof=1), 1e-12)
     largest = np.abs((drawn - estimate) / error).max(axis=1)
     reach = float(np.quantile(largest, 1.0 - FAMILY_ERROR)) * error
+    drifts = (_drift(windows(table, period), has_ratio, by_means) for table in (before_ms, after_ms))
+    wide = np.hypot(reach, DEVIATIONS * np.hypot(*drifts))
     material_ms = MATERIAL_SHARE * float(mean[0, 0])
     changes = []
     for k, name in enumerate(rows):
-        at, low, high = (float(value) for value in (estimate[k], estimate[k] - reach[k], estimate[k] + reach[k]))
-        significant = low > 0.0 or high < 0.0
+        at, low, high = (float(value) for value in (estimate[k], estimate[k] - wide[k], estimate[k] + wide[k]))
+        significant = abs(at) > float(reach[k])
+        has_grown = significant and at > 0.0
         if has_ratio[k]:
             ratio = exp(at)
-            slowdown = low > 0.0 and ratio >= 1.0 + threshold
+            slowdown = has_grown and ratio >= 1.0 + threshold
             before, after = middle[:, k].tolist()
             changes.append(SpanChange(name, before, after, ratio, exp(low), exp(high), significant, slowdown))
             continue
         before, after = mean[:, k].tolist()
-        slowdown = low > 0.0 and at >= material_ms and after >= before * (1.0 + threshold)
+        slowdown = has_grown and at >= material_ms and after >= before * (1.0 + threshold)
         ran = before > 0.0 or after > 0.0
         difference = (at, low, high) if ran else (None, None, None)
         changes.append(SpanChange(name, before, after, None, None, None, ran and significant, slowdown, *difference))
     return Regression(tuple(changes), len(before_ms), len(after_ms), threshold)
+
+
+def _drift(parts: list[NDArray[np.float64]], has_ratio: NDArray[np.bool_], by_means: bool) -> NDArray[np.float64]:
+    """Return each span's standard deviation over the windows: on the log scale if it has a ratio, else in ms."""
+    means = np.array([part.mean(axis=0) for part in parts])
+    middles = means if by_means else np.array([np.median(part, axis=0) for part in parts])
+    floor_ms = np.maximum(_WINDOW_SHARE_MIN * middles.mean(axis=0), 1e-12)
+    return np.asarray(np.where(has_ratio, np.log(np.maximum(middles, floor_ms)), means).std(axis=0, ddof=1))
 
 
 def _resampled(
@@ -180,6 +209,27 @@ FILE_STRATEGY_SPANS_MAX = 256
 """Limit on a file's strategy spans. The file's size does not bound the table, since omitted spans become zeros."""
 
 
+class RunFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """What a profile knows beyond its spans. Profiles that earlier releases saved have the defaults."""
+
+    condition: Condition = Condition.NONE
+    waiting_share: Annotated[float, msgspec.Meta(ge=0.0, le=1.0)] | None = None
+    """Share of the cycles' time spent waiting for a CPU; None if it was not measured."""
+    period: Annotated[int, msgspec.Meta(ge=1)] = 1
+    """Number of cycles from one burst of orders, or one heavy cycle of a program, to the next."""
+    orders: tuple[OrderSums, ...] = ()
+    """One entry per cycle; empty if the time to the fill was not recorded."""
+
+    @classmethod
+    def of(cls, cycles: Sequence[CycleRecord]) -> RunFacts:
+        period = trading_period(cycles) or 1
+        if not cycles[-1].tree.is_swarm and (heavy := heavy_cycles(cycles)) is not None:
+            period = heavy.period
+        is_timed = any(record.order_times is not None for record in cycles)
+        orders = tuple(map(order_sums, cycles)) if is_timed else ()
+        return cls(condition=cycles[-1].condition, waiting_share=waiting_share(cycles), period=period, orders=orders)
+
+
 @dataclass(frozen=True, slots=True)
 class ProfileSeries:
     """A profile's exclusive times in ms.
@@ -197,11 +247,60 @@ class ProfileSeries:
     """The names of the user strategy's spans, which are the last columns of `own_ms`."""
     tree: SpanTree = SWARM_SPANS
     """The profile's span tree: the swarm's spans, or a profiled program's own."""
+    facts: RunFacts = field(default_factory=RunFacts)
 
     @property
     def rows(self) -> tuple[str, ...]:
         """The names of the columns of `own_ms`."""
         return (*self.tree.names, UNTIMED, *self.own_names)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Overall:
+    """The change in the mean cycle time and in the time to the fill. Ratios are before ÷ after."""
+
+    before_ms: float
+    after_ms: float
+    ratio: PairedRatio | None
+    fills: FillEffect | None
+    """None unless both profiles recorded the time to the fill."""
+
+    def is_slower(self, threshold: float) -> bool:
+        """Return whether the mean cycle time grew by `threshold` or more, and by more than the machine's drift."""
+        return self.ratio is not None and self.ratio.high < 1.0 and self.after_ms >= self.before_ms * (1.0 + threshold)
+
+
+def common_period(before: ProfileSeries, after: ProfileSeries) -> int:
+    return max(before.facts.period, after.facts.period)
+
+
+def overall(before: ProfileSeries, after: ProfileSeries) -> Overall:
+    period = common_period(before, after)
+    fills = None
+    if before.facts.orders and after.facts.orders:
+        first, second = (np.array(side.facts.orders, np.float64) for side in (before, after))
+        ratio = ratio_of_means(first[:, :2], second[:, :2], period)
+        fills = FillEffect(order_totals(first.sum(axis=0)), order_totals(second.sum(axis=0)), ratio)
+    first, second = (np.column_stack([side.own_ms[:, 0], np.ones(len(side.own_ms))]) for side in (before, after))
+    return Overall(
+        before_ms=float(first[:, 0].mean()),
+        after_ms=float(second[:, 0].mean()),
+        ratio=ratio_of_means(first, second, period),
+        fills=fills,
+    )
+
+
+def load_warning(before: ProfileSeries, after: ProfileSeries) -> str:
+    """Return a warning if the machine's load differed between the profiles or was high; otherwise an empty string."""
+    first = before.facts.waiting_share
+    second = after.facts.waiting_share
+    if first is None or second is None:
+        return ""
+    waited = f"cycles waited {100 * first:.0f} %, then {100 * second:.0f} % of their time for a CPU"
+    if abs(first - second) > LOAD_DIFFERENCE_MAX:
+        return f"not the same machine load: {waited}"
+    limits = SWARM_LIMITS if before.tree.is_swarm else PROGRAM_LIMITS
+    return f"overloaded machine: {waited}" if max(first, second) > limits.waiting_share_max else ""
 
 
 def common_stages(
@@ -270,7 +369,7 @@ def load_series(path: Path) -> dict[Toggles, ProfileSeries]:
         raise SessionError(f"{path}: {error.strerror}; expected a session directory or a saved profile") from None
     except LimitError as error:
         raise SessionError(str(error)) from None
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
+    except (ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError) as error:
         raise SessionError(f"{path} is not a saved profile ({FORMAT}): {shorten(error, 200)}") from None
     return {series.toggles: series}
 
@@ -289,6 +388,7 @@ def _of_session(session: Session) -> dict[Toggles, ProfileSeries]:
             evidence.machine,
             evidence.caption_history.during(cycles[-CYCLES_KEPT:]),
             *strategy_times(cycles[-CYCLES_KEPT:]),
+            facts=RunFacts.of(cycles[-CYCLES_KEPT:]),
         )
         for toggles, cycles in evidence.by_toggles.items()
         if len(cycles) >= CYCLES_MIN
@@ -305,7 +405,7 @@ def _of_program(session: Session) -> dict[Toggles, ProfileSeries]:
             own_ms[:, 0] = [each.wall_ms for each in cycles]
             settings = {"command": run.program.command}
             found[toggles] = ProfileSeries(
-                name, toggles, settings, session.machine(), run.end.captions, own_ms, (), tree
+                name, toggles, settings, session.machine(), run.end.captions, own_ms, (), tree, RunFacts.of(cycles)
             )
     if not found:
         raise SessionError(
@@ -343,6 +443,9 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
         raise ValueError(
             f"invalid profile: expected at least {CYCLES_MIN} cycles, and times that are non-negative numbers"
         )
+    facts = msgspec.convert(values.get("facts", {}), RunFacts)
+    if len(facts.orders) not in (0, len(own_ms)) or not all(0 <= each < 1e15 for row in facts.orders for each in row):
+        raise ValueError("invalid profile: expected non-negative totals of the orders of every cycle")
     return ProfileSeries(
         values.get("name", name),
         from_dict(values["toggles"]),
@@ -352,6 +455,7 @@ def _of_file(values: Any, name: str) -> ProfileSeries:
         own_ms,
         own_names,
         tree,
+        facts,
     )
 
 
@@ -374,4 +478,6 @@ def save_series(series: ProfileSeries, path: Path) -> None:
     rows = series.rows
     # One line per span keeps diffs of the file readable.
     spans = ",\n".join(f"  {json.dumps(row)}: {json.dumps(own_ns[:, k].tolist())}" for k, row in enumerate(rows))
-    path.write_text(json.dumps(head, indent=1)[:-2] + f',\n "own_ns": {{\n{spans}\n }}\n}}\n', encoding="utf-8")
+    facts = msgspec.json.encode(series.facts).decode()
+    tail = f',\n "facts": {facts},\n "own_ns": {{\n{spans}\n }}\n}}\n'
+    path.write_text(json.dumps(head, indent=1)[:-2] + tail, encoding="utf-8")

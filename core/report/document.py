@@ -142,7 +142,7 @@ def _ranking(report: Report) -> Section:
         for row in report.profile.ranking
     )
     columns = (
-        "#", "operation", "calls", "exclusive ms", "share", "95 %", "inclusive ms", "of wall", "flat sum",
+        "#", "operation", "calls", "exclusive ms", "share", "scatter", "inclusive ms", "of wall", "flat sum",
         "p99 ms", "background ms", "verdict",
     )  # fmt: skip
     note = (
@@ -156,7 +156,7 @@ def _ranking(report: Report) -> Section:
     return Section(
         f"Ranking of all {len(NAMES) - len(report.profile.table.idle)} operations",
         (
-            Figure("ranking", f"Exclusive share of wall time with its 95 % interval. {_footing(report)}."),
+            Figure("ranking", f"Exclusive share of wall time with its scatter. {_footing(report)}."),
             ReportTable(columns, rows, caption, text_columns=2, wrapped=(11,)),
             Paragraph(note),
         ),
@@ -175,7 +175,7 @@ def _trace(report: Report) -> Section:
         "The cycle in eight steps",
         (
             Figure("trace", f"The mean cycle from left to right. {_footing(report)}."),
-            ReportTable(("step", "from ms", "ms", "95 %", "share"), tuple(rows), f"Mean; {_footing(report)}."),
+            ReportTable(("step", "from ms", "ms", "scatter", "share"), tuple(rows), f"Mean; {_footing(report)}."),
         ),
     )
 

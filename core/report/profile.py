@@ -55,7 +55,7 @@ def verdict_of(share: float) -> Verdict:
 class RankedSpan:
     """One row of the ranking: a span, or `untimed`.
 
-    Times are in ms per cycle and shares are 0 to 1. `low` and `high` are the 95 % interval of `exclusive_share`.
+    Times are in ms per cycle and shares are 0 to 1. `low` and `high` bound the scatter of `exclusive_share`.
     """
 
     rank: int
@@ -77,7 +77,7 @@ class RankedSpan:
 @dataclass(frozen=True, slots=True)
 class Step:
     """The mean time per cycle that a top-level span, including its nested spans, spends on the critical path.
-    `low_ms` and `high_ms` are the 95 % confidence interval."""
+    `low_ms` and `high_ms` bound the scatter of the mean."""
 
     name: str
     ms: float
@@ -88,7 +88,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Totals over all profiled cycles, with a 95 % interval for the median cycle time."""
+    """Totals over all profiled cycles, with the scatter of the median cycle time."""
 
     cycles: int
     wall_s: float

@@ -150,8 +150,8 @@ def under_what(evidence: Evidence) -> dict[str, str]:
             if machine
             else "not recorded by this session"
         ),
-        "intervals": "95 %; shares and medians use a circular block bootstrap over cycles, experiments keep their own"
-        " intervals",
+        "intervals": "95 % for experiments; the scatter of shares and medians comes from resampling these cycles in"
+        " blocks, and another run can differ by much more",
         **skipped,
     }
 

@@ -1,1 +1,1 @@
-"""The estimates of an interleaved experiment: ratios of means, and the time to the fill."""
+"""Estimates for comparing two settings or sessions: ratios of means, and the time to the fill."""

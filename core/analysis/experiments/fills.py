@@ -13,7 +13,11 @@ from numpy.typing import NDArray
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.designs import Contrast
 from core.analysis.experiments.means import Estimator, occurs_often_enough
+from core.model.order_times import OrderTimes
 from core.model.records import CycleRecord
+
+OrderSums = tuple[float, int, int, int, int]
+"""The total time to the fill in ms, and the numbers of all, unfilled, expired and waiting orders."""
 
 SUSPECT_DELAY: Final = 1.25
 """Factor on the time to the fill from which a delay is mentioned even though it is not significant."""
@@ -95,7 +99,7 @@ class FillLog:
     def __init__(self, settings: int) -> None:
         self._settings = settings
         self._sums: list[NDArray[np.float64]] = []
-        """Per replicate, a row per setting: total ms, and the numbers of all, unfilled, expired and waiting orders."""
+        """Per replicate, the total `OrderSums` of each setting."""
         self._is_recorded = False
 
     def add(self, blocks: Sequence[tuple[int, Sequence[CycleRecord]]]) -> None:
@@ -103,10 +107,8 @@ class FillLog:
         sums = np.zeros((self._settings, 5))
         for cell, records in blocks:
             for record in records:
-                if (times := record.order_times) is not None:
-                    self._is_recorded = True
-                    kinds = (times.all_ms, times.unfilled_ms, times.expired_ms, times.waiting_ms)
-                    sums[cell] += (sum(times.all_ms), *map(len, kinds))
+                self._is_recorded |= record.order_times is not None
+                sums[cell] += order_sums(record)
         self._sums.append(sums)
 
     def effect(self, contrast: Contrast, estimator: Estimator) -> FillEffect | None:
@@ -119,11 +121,17 @@ class FillLog:
         ratio = None
         if occurs_often_enough(sides[:, :, 0]):
             ratio = estimator.of_means(sides[:, :, :2].reshape(-1, 4), (1.0, -1.0, -1.0, 1.0))
-        first, second = map(_totals, sides.sum(axis=0))
+        first, second = map(order_totals, sides.sum(axis=0))
         return FillEffect(first, second, ratio)
 
 
-def _totals(sums: NDArray[np.float64]) -> OrderTotals:
+def order_sums(record: CycleRecord) -> OrderSums:
+    times = record.order_times or OrderTimes()
+    return sum(times.all_ms), len(times.all_ms), len(times.unfilled_ms), len(times.expired_ms), len(times.waiting_ms)
+
+
+def order_totals(sums: NDArray[np.float64]) -> OrderTotals:
+    """Convert the total of some cycles' `OrderSums`."""
     orders, unfilled, expired, waiting = map(int, sums[1:])
     mean_ms = float(sums[0]) / orders if orders else None
     return OrderTotals(orders=orders, unfilled=unfilled, expired=expired, waiting=waiting, mean_ms=mean_ms)

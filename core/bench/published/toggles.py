@@ -54,7 +54,7 @@ def task_of(key: str, short: bool) -> Task:
         {"toggles": "optimised"} | condition.settings,
         condition.instruments,
         condition.patterns,
-        QUICK if short else FULL,
+        replace(QUICK if short else FULL, by_means=True),
         8.0 if short else 45.0,
     )
 

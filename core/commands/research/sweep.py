@@ -96,11 +96,11 @@ def _show(spec: SweepSpec, file: SweepFile, arguments: argparse.Namespace, conso
 
 
 def table_of(spec: SweepSpec, found: list[EffectEstimate], together: bool) -> Table:
-    """Return a table of the effects on the median cycle time. Set `together` if workers shared a machine."""
+    """Return a table of the effects on the mean cycle time. Set `together` if workers shared a machine."""
     count = len(spec.cells()) * spec.replicates
     note = (
         "above 1: faster; × marks an interaction: the factor by which one effect changes when the other is on;"
-        " least squares on logarithms"
+        " least squares on the logarithms of mean cycle times"
     )
     if together:
         note += "; workers on the same machine slow each other down"

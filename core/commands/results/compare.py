@@ -5,13 +5,14 @@ from __future__ import annotations
 import argparse
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 from rich.table import Table
 
 from core.commands.arguments import Commands, add_number
 from core.commands.session_argument import session_directory
+from core.model.conditions import Condition
 from core.model.toggles import SWITCH_OF_KEY, Toggles, in_words, listed, parse_toggles
 from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
@@ -20,10 +21,11 @@ from core.runtime.plain_text import duration, is_plain_ms
 from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
-    from core.report.comparison import ProfileSeries, Regression, SpanChange
+    from core.report.comparison import Overall, ProfileSeries, Regression, SpanChange
 
 SEED = 1
 MOST_MOVED = 3
+RANGE_NOTE = "a range allows for the drift within each session; ?: that drift could explain the change"
 MACHINE_KEYS = ("processor", "cores", "python", "system")
 NOT_COMPARED = frozenset(("toggles", "cycles", "recording_mb_max"))
 """Settings whose differences are not reported. Two do not affect a cycle; toggles are read from the cycles instead."""
@@ -77,7 +79,16 @@ def add_compare_command(commands: Commands) -> None:
 
 
 def _compare(arguments: argparse.Namespace, console: Console) -> int:
-    from core.report.comparison import common_stages, compare, load_series, save_series, side_by_side
+    from core.report.comparison import (
+        common_period,
+        common_stages,
+        compare,
+        load_series,
+        load_warning,
+        overall,
+        save_series,
+        side_by_side,
+    )
 
     if arguments.by == "profit":
         return _compare_profit(arguments, console)
@@ -95,20 +106,33 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.after is None:
         return 0
     before, after = chosen
+    period = common_period(before, after)
     try:
         if before.tree.is_swarm:
             before_ms, after_ms, own_names = side_by_side(before, after)
-            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, own_names=own_names)
+            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, own_names=own_names, period=period)
         else:
             before_ms, after_ms, rows = common_stages(before, after)
-            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, program_rows=rows)
+            found = compare(before_ms, after_ms, SEED, arguments.threshold / 100.0, program_rows=rows, period=period)
     except ValueError as error:
         raise SessionError(str(error)) from None
     for line in differences(before, after):
         console.print(line, style="yellow", highlight=False)
+    if None in (before.facts.waiting_share, after.facts.waiting_share):
+        console.print("the waits for a CPU were not recorded in both sessions", style="dim")
+    means = overall(before, after)
     console.print(table_of(found, before, after))
     console.print(where_it_went(found), highlight=False)
-    console.print(verdict(found), style="bold", highlight=False)
+    for line in _overall_lines(means, before, after):
+        console.print(line, highlight=False)
+    console.print(_whole_verdict(found, means), style="bold", highlight=False)
+    is_slower = means.is_slower(found.threshold)
+    is_sure = is_slower or any(change.exceeds_drift for change in found.slowdowns)
+    is_worse = is_slower or bool(found.slowdowns)
+    if load_warning(before, after):
+        console.print("cannot tell the code's effect from the load's: repeat both on an idle machine", style="yellow")
+    elif is_worse and not is_sure:
+        console.print("cannot tell this from drift: the speed varied as much within the sessions", style="yellow")
     if arguments.json is not None:
         document = {
             "before": before.name,
@@ -117,10 +141,56 @@ def _compare(arguments: argparse.Namespace, console: Console) -> int:
             "threshold": found.threshold,
             "cycles": [found.before_cycles, found.after_cycles],
             "differences": differences(before, after),
-            "spans": [asdict(change) for change in found.changes],
+            "spans": [asdict(change) | {"exceeds_drift": change.exceeds_drift} for change in found.changes],
+            "conditions": [str(side.facts.condition) for side in chosen],
+            "run_queue_share": [side.facts.waiting_share for side in chosen],
+            **_overall_values(means, found.threshold),
         }
         write_json(arguments.json, document)
-    return 1 if found.slowdowns and not arguments.print_only else 0
+    return 1 if is_worse and not arguments.print_only else 0
+
+
+def _overall_lines(means: Overall, before: ProfileSeries, after: ProfileSeries) -> list[str]:
+    from core.report.experiment_words import fill_words
+
+    cycle = f"{duration(means.before_ms)} → {duration(means.after_ms)}"
+    if (ratio := means.ratio) is not None:
+        cycle = f"{ratio.ratio:.2f}× ({ratio.low:.2f}–{ratio.high:.2f}), {cycle}"
+    lines = [f"mean cycle time: {cycle}"]
+    if before.tree.is_swarm:
+        lines.append(f"mean time to the fill: {fill_words(means.fills)}")
+    if before.facts.condition is after.facts.condition is not Condition.NONE:
+        lines.append(f"injected condition: {before.facts.condition}")
+    return lines
+
+
+def _whole_verdict(found: Regression, means: Overall) -> str:
+    """Return the verdict on the spans, with what their medians hide: rare heavy cycles, and late or lost fills."""
+    from core.report.experiment_words import fill_harm
+
+    hidden = []
+    if means.is_slower(found.threshold) and not found.changes[0].slowdown:
+        hidden.append(f"the mean cycle takes {means.after_ms / means.before_ms:.2f}× as long")
+    if harm := fill_harm(means.fills):
+        hidden.append(harm)
+    if not hidden:
+        return verdict(found)
+    return f"{verdict(found)}, {'and' if found.slowdowns else 'but'} {' and '.join(hidden)}"
+
+
+def _overall_values(means: Overall, threshold: float) -> dict[str, Any]:
+    """Return `means` for the JSON result. Like those of the spans, the ratios are after ÷ before."""
+    from core.analysis.bootstrap import PairedRatio
+    from core.analysis.direction import inverse
+
+    def bounds(ratio: PairedRatio | None) -> dict[str, float | None]:
+        return dict.fromkeys(("ratio", "low", "high")) if ratio is None else asdict(inverse(ratio))
+
+    cycle = {"before_ms": means.before_ms, "after_ms": means.after_ms, **bounds(means.ratio)}
+    values: dict[str, Any] = {"mean_cycle": cycle | {"slowdown": means.is_slower(threshold)}, "fills": None}
+    if (fills := means.fills) is not None:
+        values["fills"] = {"before": asdict(fills.first), "after": asdict(fills.second), **bounds(fills.ratio)}
+    return values
 
 
 def _compare_profit(arguments: argparse.Namespace, console: Console) -> int:
@@ -201,12 +271,18 @@ def _setting(series: ProfileSeries) -> str:
 
 
 def differences(before: ProfileSeries, after: ProfileSeries) -> list[str]:
-    """Describe the differences in machine, settings, captions and spans, which may explain a change in timing."""
+    """Describe the differences in machine, load, settings, captions and spans, which may explain a change."""
+    from core.report.comparison import load_warning
+
     found = [
         f"not the same {name}: {before.machine.get(name, 'unknown')}, then {after.machine.get(name, 'unknown')}"
         for name in MACHINE_KEYS
         if before.machine.get(name) != after.machine.get(name)
     ]
+    if warning := load_warning(before, after):
+        found.append(warning)
+    if before.facts.condition is not after.facts.condition:
+        found.append(f"not the same injected condition: {before.facts.condition}, then {after.facts.condition}")
     names = {*before.settings, *after.settings} - NOT_COMPARED
     found += [
         f"not the same {name}: {before.settings.get(name)!r}, then {after.settings.get(name)!r}"
@@ -227,14 +303,14 @@ def table_of(found: Regression, before: ProfileSeries, after: ProfileSeries) -> 
     title = f"{before.name} → {after.name}, {found.before_cycles} and {found.after_cycles} cycles"
     note = (
         f"{in_words(before.toggles)}; median exclusive time per cycle; ratio: before ÷ after, above 1 is"
-        " faster, as in experiments; spans absent from most cycles show means and their difference; the"
-        " intervals are simultaneous"
+        " faster, as in experiments; spans absent from most cycles show means and their difference;"
+        f" {RANGE_NOTE}"
     )
     if not before.tree.is_swarm:
         return _table_of_stages(found, title, _setting(before))
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("span", no_wrap=True)
-    for column in ("ms before", "ms after", "ratio", "95 %", ""):
+    for column in ("ms before", "ms after", "ratio", "range", ""):
         table.add_column(column, justify="right", no_wrap=bool(column))
     has_strategy = bool(before.own_names or after.own_names)
     for change in found.changes:
@@ -249,11 +325,11 @@ def _table_of_stages(found: Regression, title: str, setting: str) -> Table:
     """Return the comparison table for a profiled program. It allows long span names and times of any magnitude."""
     note = (
         f"{setting}; mean own time per cycle, and the whole cycle in the first row; ratio: before ÷ after, above 1 is"
-        " faster; the intervals are simultaneous"
+        f" faster; {RANGE_NOTE}"
     )
     table = Table(title=title, caption=note, show_edge=False, pad_edge=False)
     table.add_column("stage", overflow="fold")
-    for column in ("before", "after", "ratio (95 %)"):
+    for column in ("before", "after", "ratio (range)"):
         table.add_column(column, justify="right", no_wrap=True)
     table.add_column("", max_width=9)
     for change in found.changes:
@@ -270,7 +346,7 @@ def _signed(value_ms: float, cycle_ms: float) -> str:
 
 
 def size(change: SpanChange) -> tuple[str, str]:
-    """Format a span's change and its confidence interval: as the ratio before ÷ after if there is one, else in ms."""
+    """Format a span's change and its range: as the ratio before ÷ after if there is one, else in ms."""
     if change.ratio is not None and change.low is not None and change.high is not None:
         return f"{1 / change.ratio:.3f}", f"{1 / change.high:.3f}–{1 / change.low:.3f}"
     if change.difference_ms is not None:
@@ -282,11 +358,12 @@ def word(change: SpanChange) -> str:
     """Return the verdict shown for a span, such as "faster"; empty if the change is not significant."""
     if not _has_run(change):
         return "did not run"
+    doubt = "" if change.exceeds_drift else "?"
     if change.slowdown:
-        return "SLOWER"
+        return f"SLOWER{doubt}"
     if not change.significant:
         return ""
-    return "faster" if _is_faster(change) else "slower, below threshold"
+    return f"faster{doubt}" if _is_faster(change) else f"slower, below threshold{doubt}"
 
 
 def _has_run(change: SpanChange) -> bool:
@@ -298,6 +375,8 @@ def _is_faster(change: SpanChange) -> bool:
 
 
 def _style(change: SpanChange) -> str:
+    if not change.exceeds_drift:
+        return "yellow" if change.slowdown else ""
     return "bold red" if change.slowdown else "green" if change.significant and _is_faster(change) else ""
 
 

@@ -109,7 +109,7 @@ def _stages(report: ProgramReport) -> Section:
         (
             Figure("ranking", f"Own share of the total time. {_footing(report)}."),
             ReportTable(
-                ("stage", "share", "95 %", "own", "running", "÷2"), rows, f"Mean per cycle; {_footing(report)}."
+                ("stage", "share", "scatter", "own", "running", "÷2"), rows, f"Mean per cycle; {_footing(report)}."
             ),
             Paragraph(note),
         ),
@@ -188,5 +188,5 @@ def _measured_under(report: ProgramReport) -> Section:
         items.append(f"Cycles before {program.counted_from_cycle:,} are left out: not all stages were timed yet.")
     if machine:
         items.append(f"Machine: {', '.join(str(machine.get(name)) for name in ('processor', 'system'))}")
-    items.append("Intervals are 95 %, from a circular block bootstrap over cycles.")
+    items.append("Scatter comes from resampling these cycles in blocks; another run can differ by much more.")
     return Section("How it was measured", (Items(tuple(items)),))

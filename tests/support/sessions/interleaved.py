@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 import numpy as np
 
 from core.analysis.designs import pair_design
+from core.analysis.experiment_log import ExperimentState, state_of
 from core.analysis.interleaved import (
     InterleavedExperiment,
 )
+from core.analysis.what_if import Projection
+from core.model.order_times import OrderTimes
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, NAMES
 from core.model.toggles import BASELINE, Toggles
@@ -43,3 +47,19 @@ def watch(experiment: InterleavedExperiment, cost_b: float, replicates: int, see
         wall_ms = float(times[cycle % len(times)]) * (cost_b if toggles.batching else 1.0)
         experiment.observe(record(cycle, wall_ms, toggles))
         cycle += 1
+
+
+def ended(experiment: InterleavedExperiment, cycle_of: Callable[[int, Toggles], CycleRecord]) -> ExperimentState:
+    """Run an experiment to its end on the cycles that `cycle_of` makes from their numbers and toggles."""
+    cycle = 0
+    while not experiment.finished:
+        cycle += 1
+        experiment.observe(cycle_of(cycle, experiment.wanted))
+    return state_of(experiment, Projection(np.inf, ""), (), 1, 2)
+
+
+def with_late_fills(cycle: int, toggles: Toggles) -> CycleRecord:
+    """Return a cycle that batching makes four times as fast, while one of its two orders expires."""
+    if toggles.batching:
+        return replace(record(cycle, 10.0, toggles), order_times=OrderTimes((400.0,), expired_ms=(8_000.0,)))
+    return replace(record(cycle, 40.0, toggles), order_times=OrderTimes((500.0, 700.0)))

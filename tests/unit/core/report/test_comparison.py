@@ -4,19 +4,32 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, replace
+from itertools import combinations
 from pathlib import Path
 
 import numpy as np
 import pytest
 
 from core.commands.results.compare import size, verdict, word
+from core.model.conditions import Condition
 from core.model.spans import INDEX
 from core.model.toggles import BASELINE, OPTIMISED
-from core.report.comparison import FORMAT, ROWS, Regression, SpanChange, compare, load_series, own_times, save_series
+from core.report.comparison import (
+    FORMAT,
+    ROWS,
+    ProfileSeries,
+    Regression,
+    RunFacts,
+    SpanChange,
+    compare,
+    load_series,
+    own_times,
+    save_series,
+)
 from core.runtime.session import SessionError
 from tests.support.command_line import said
 from tests.support.recorded.sitting import load
-from tests.support.recorded.spans import drawn_own_ms, slowed
+from tests.support.recorded.spans import drawn_own_ms, recorded_own_ms, slowed
 from tests.support.sessions.recorded import recorded_session
 
 CYCLES = 300
@@ -143,6 +156,8 @@ def test_a_kept_profile_says_the_same_as_its_session(tmp_path):
         ({"own_ns": {}}, "the profile's span names do not match"),
         ({"own_ns": {row: [1] * 5 for row in ROWS}}, "at least 20 cycles"),
         ({"own_ns": {row: [-1] * 50 for row in ROWS}}, "non-negative numbers"),
+        ({"facts": {"period": 0}}, "period"),
+        ({"facts": {"orders": [[1, 1, 0, 0, 0]]}}, "orders of every cycle"),
         ({"toggles": {"turbo": True}}, "turbo"),
     ],
 )
@@ -221,3 +236,43 @@ def test_the_command_says_what_it_cannot_compare(tmp_path, run):
     code, said = run(tmp_path / "nothing.json", session.directory)
     assert code == 2
     assert "No such file" in said
+
+
+@pytest.mark.slow
+def test_the_ranges_hold_on_noise_in_time_order():
+    held = []
+    for before, after in combinations(np.array_split(recorded_own_ms(), 4), 2):
+        held += [not each.exceeds_drift for each in compare(before, after, 1, resamples=200).changes if each.ratio]
+    assert np.mean(held) >= 0.95
+
+
+def saved(path, own_ms, **facts):
+    save_series(ProfileSeries(path.name, BASELINE, {}, {}, (), own_ms, facts=RunFacts(**facts)), path)
+    return path
+
+
+@pytest.mark.slow
+def test_another_load_or_condition_and_worse_fills_are_named_without_changing_the_exit_code(tmp_path, run):
+    own_ms = recorded_own_ms()[:60]
+    before = saved(tmp_path / "a", own_ms, waiting_share=0.1, orders=((20.0, 2, 0, 0, 0),) * 60)
+    late = ((8_020.0, 2, 0, 1, 0),) * 60
+    after = saved(tmp_path / "b", own_ms, waiting_share=0.4, orders=late, condition=Condition.REGION)
+    code, text = run(before, after)
+    assert code == 0
+    assert "not the same machine load: cycles waited 10 %, then 40 %" in text
+    assert "not the same injected condition: none, then one region" in text
+    assert "but fills take 401.00× as long and 60 of 120 orders did not fill" in text
+    assert "load" not in run(before, before)[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("period", [5, 7, 20])
+def test_slower_trading_cycles_count_even_if_they_are_few(tmp_path, run, period):
+    paths = []
+    for orders_ms in (150.0, 1_000.0):
+        own_ms = recorded_own_ms()[:140] / 20
+        own_ms[::period, [0, ROWS.index("order_placement")]] += orders_ms
+        paths.append(saved(tmp_path / str(orders_ms), own_ms, period=period))
+    code, text = run(*paths)
+    assert code == 1
+    assert "but the mean cycle takes" in text

@@ -1,0 +1,79 @@
+"""The key that settles the last toggle change, and the ways in which an experiment ends."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model.toggles import BASELINE, DtwKernel, pressed
+from tests.support.sessions.interleaved import BATCHED, ended, with_late_fills
+from tests.support.tui.pilot import SIZES, drive, settle
+from tui.dialogs.new_code import PlainPythonDialog
+
+pytestmark = pytest.mark.slow
+
+
+def test_settling_alternates_before_and_after_until_the_monitor_closes():
+    async def body(app, client, pilot):
+        await pilot.press("A")
+        assert "nothing to settle" in await settle(app, pilot)
+        await pilot.press("m")
+        await settle(app, pilot)
+        client.session.advance(20)
+        await settle(app, pilot)
+        await pilot.press("A")
+        assert "Byzantine→Raft" in await settle(app, pilot)
+        assert app._experiments.running.experiment.design.cells == (pressed(BASELINE, "m"), BASELINE)
+        await pilot.press("A")
+        assert "already running" in await settle(app, pilot)
+        await app.settle()
+        assert client.kept[0]["failure"] == "the monitor was closed"
+        assert client.session.toggles == pressed(BASELINE, "m")
+
+    drive(SIZES[1], body)
+
+
+def test_settling_asks_before_it_returns_to_the_plain_python_kernel():
+    async def body(app, client, pilot):
+        for kernel in (DtwKernel.PYTHON, DtwKernel.NUMBA):
+            client.session.toggles = replace(BASELINE, dtw_kernel=kernel)
+            client.session.advance(20)
+            await settle(app, pilot)
+        await pilot.press("A")
+        assert isinstance(app.screen, PlainPythonDialog)
+
+    drive(SIZES[1], body)
+
+
+@pytest.mark.parametrize("size", SIZES[:2])
+def test_enter_asks_before_it_keeps_worse_fills(size):
+    async def body(app, client, pilot):
+        ended(app._experiments.start(app._live, ("b",), 1).experiment, with_late_fills)
+        app._experiments.end(2)
+        await pilot.press("2")
+        text = await settle(app, pilot)
+        for words in ("but fills take 7.00× as long", "expired 0 → 192", "keep on despite its fills"):
+            assert words in text
+        await pilot.press("enter")
+        assert "shortens the cycle, but fills" in await settle(app, pilot)
+        await pilot.press("enter")
+        await settle(app, pilot)
+        assert client.session.toggles == BASELINE
+        await pilot.press("enter", "y")
+        await settle(app, pilot)
+        assert client.session.toggles == BATCHED
+
+    drive(size, body)
+
+
+def test_enter_also_asks_while_the_experiment_runs():
+    async def body(app, client, pilot):
+        experiment = app._experiments.start(app._live, ("b",), 1).experiment
+        for cycle in range(200):
+            experiment.observe(with_late_fills(cycle, experiment.wanted))
+        await pilot.press("2", "enter")
+        assert experiment.accepted is None
+        await pilot.press("y")
+        await settle(app, pilot)
+        assert experiment.accepted == BATCHED
+
+    drive(SIZES[1], body)
