@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from math import inf, isfinite, isinf
 from pathlib import Path
 from typing import Any
@@ -227,8 +227,7 @@ def compared_ms(values: Mapping[str, Any], name: str) -> float:
 def from_dict(values: Mapping[str, Any]) -> ExperimentState:
     """Rebuild a state from the output of `to_dict`. Raises KeyError, TypeError or ValueError for malformed values.
 
-    Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0. `Result.medians` is not
-    restored.
+    Each span's `first_whole_ms` and `second_whole_ms` are not stored, and are restored as 0.
     """
     found, cells = values["projection"], values.get("cells", ())
     toggles = [toggles_from_dict(cell["toggles"]) for cell in cells]
@@ -248,6 +247,8 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
             _processor_from(values["processor"]) if values.get("processor") else None,
             values.get("ratios_of") == "means" or values.get("block_statistic") == "mean",
         )
+        if result.by_means and values.get("block_statistic") == "median":
+            result = replace(result, medians=_medians_from(values, result))
     return ExperimentState(
         keys=tuple(values["keys"]),
         label=values["label"],
@@ -266,6 +267,20 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
         cells=tuple(toggles),
         accepted=toggles_from_dict(values["accepted"]) if values.get("accepted") else None,
         condition=Condition(values.get("condition", Condition.NONE)),
+    )
+
+
+def _medians_from(values: Mapping[str, Any], result: Result) -> Result:
+    def without_means(fields: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: fields[name] for name in fields if not name.endswith("_mean") and name != "ratio"}
+
+    return replace(
+        result,
+        contrasts=(),
+        spans=tuple(_span_from(without_means(span)) for span in values["spans"]),
+        cell_ms=tuple(cell["cycle_ms_p50"] for cell in values["cells"]),
+        processor=_processor_from(without_means(values["processor"])) if result.processor else None,
+        by_means=False,
     )
 
 

@@ -12,13 +12,15 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from core.analysis.bootstrap import quotient_intervals
+from core.analysis.bootstrap import block_length, quotient_intervals
+from core.analysis.designs import student_t_quantile
 from core.analysis.equity import drawdowns, sharpe_ratio, step_returns
 from core.runtime.session import Session, SessionError
 from core.runtime.session.market import market_data
 
 STEPS_MIN = 30
 SEED = 1
+NORMAL_QUANTILE = 1.96
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -155,4 +157,14 @@ def profit_difference(first: EquityCurve, second: EquityCurve) -> ProfitDifferen
     difference = profits[1] - profits[0]
     n = len(difference)
     low, high = quotient_intervals(difference[:, None], np.ones(n), SEED)
-    return ProfitDifference(n, float(profits[0].sum()), float(profits[1].sum()), float(low[0]) * n, float(high[0]) * n)
+    # The bootstrap is too narrow for a few blocks, so widen it as Student's t widens a normal interval.
+    blocks = n // block_length(n)
+    widening = (blocks / (blocks - 1)) ** 0.5 * student_t_quantile(0.975, blocks - 1) / NORMAL_QUANTILE
+    total = difference.sum()
+    return ProfitDifference(
+        steps=n,
+        first=float(profits[0].sum()),
+        second=float(profits[1].sum()),
+        low=float(total + widening * (low[0] * n - total)),
+        high=float(total + widening * (high[0] * n - total)),
+    )

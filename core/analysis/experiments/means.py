@@ -50,7 +50,8 @@ class Estimator:
         # Typical values, as in `paired_ratios`. The delta method would be too narrow here if a few replicates dominate.
         drawn = _subsets(len(values), self.seed)
         deviations = np.log(np.maximum(drawn @ relative, _LEAST_SHARE)) @ weights
-        tail = (1.0 - CONFIDENCE) / 2.0
+        # Few replicates have few subsets, so round outwards by one of them.
+        tail = (1.0 - CONFIDENCE) / 2.0 - 0.5 ** len(values)
         low, high = np.exp(log_ratio + np.quantile(deviations, (tail, 1.0 - tail))).tolist()
         return PairedRatio(float(np.exp(log_ratio)), low, high)
 
