@@ -57,6 +57,16 @@ def test_a_swarms_causes_are_ranked_by_their_excess(tmp_path, report):
     assert "- Disk: Put the session on a local SSD" in text
 
 
+def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
+    session = recorded_session(tmp_path / "swarm")
+    alter(recording_file(session), "UPDATE cycles SET condition = 'one region' WHERE cycle > 100")
+    add_traced(recording_file(session), [slow(90), slow(200, cause=CycleCause.CPU_QUEUE)])
+    text, found = report(session)
+    assert [each["cause"] for each in found["causes"]] == ["cpu_queue"]
+    assert "those under the condition “one region”" in text
+    assert text.count("| none: ") == 2
+
+
 def test_the_ranking_covers_more_cycles_than_a_monitor_keeps(program):
     add_traced(recording_file(program), [slow(n, cause=list(CycleCause)[n % 10]) for n in range(1, 1_001)])
     causes = read_slow_causes(program).causes
