@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -159,6 +160,8 @@ async def run_cycles(
     console.print(summary_line(result))
     for line in (*promptness_lines(measured.cycles, settings), *trading_lines(measured.snapshot)):
         console.print(line, highlight=False, markup=False)
+    if len(result["conditions"]) > 1:
+        console.print("an operator changed the condition during this run; repeat the run", style="yellow")
     if warning := clock_warning(measured.snapshot):
         console.print(warning, style="yellow", highlight=False)
     if result["numpy_kernel_cycles"]:
@@ -299,6 +302,7 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
             "expired": 0 if fills is None else fills.expired,
             "waiting": 0 if fills is None else fills.waiting,
         },
+        "conditions": dict(Counter(record.condition.value for record in cycles)),
         "fill_latency_ms": _fill_latency(fills),
         "pace": _pace(cycles, settings),
         **_trading(measured.snapshot),

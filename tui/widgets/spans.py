@@ -182,6 +182,8 @@ class SpansPanel(TablePanel):
     def heading(self, view: View) -> str:
         cycles = view.table.cycles
         if not cycles:
+            if view.snapshot.cycles and view.snapshot.cycles[-1].condition is not view.snapshot.condition:
+                return "No cycle under this condition yet"
             return "No cycle under these toggles yet"
         key = self.own_keys.get("app.unfold", "U")
         has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
