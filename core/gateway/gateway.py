@@ -263,10 +263,10 @@ class Gateway(Generic[CertificateT]):
         """Send these queued orders, which reduce positions, before the queued entries of other instruments."""
         self._placement.expedite(exits)
 
-    def expire_entries(self, reason: str) -> None:
-        """Let every queued order expire that was not given to `expedite`. Raises sqlite3.Error."""
+    def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None:
+        """Let the unwanted orders in the queue expire. Raises sqlite3.Error."""
         if self._placement.has_queued:
-            self._placement.expire_entries(reason)
+            self._placement.withdraw(is_unwanted, reason)
             self._placement.commit()
 
     def widen(self, round_trip_ms: float) -> int | None:

@@ -25,7 +25,7 @@ from core.model.proposals import ProposalRow, Side, Veto, tally
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, PayloadError, decode
 from core.state.handover import Handover
-from core.state.limits import Limits, MarkedArrays, assess_rows, reduces_only
+from core.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, reduces_only
 from core.state.machine import JUDGED_INDICES_MAX
 from core.state.portfolio import Fill, Portfolio
 from core.state.reports import CLOSED_STATES
@@ -275,6 +275,18 @@ class OrderGuard:
         """Return the ids of the orders that trade against a position, whether they reduce, close or reverse it."""
         held = self._portfolio.positions.item
         return {request.client_order_id for request in requests if held(request.instrument) * request.side < 0}
+
+    def may_add_exposure(self, request: OrderRequest) -> bool:
+        """Return whether a reserved order could, with the others under way, open, enlarge or reverse a position."""
+        portfolio = self._portfolio
+        at = request.instrument
+        return not is_reduction(
+            side=request.side,
+            quantity=0,  # the order's own quantity is among the reserved lots
+            held=portfolio.positions.item(at),
+            buying=portfolio.reserved_buy.item(at),
+            selling=portfolio.reserved_sell.item(at),
+        )
 
     def reserve(self, requests: list[OrderRequest]) -> None:
         """Reserve the orders' exposure in the portfolio before they are sent."""

@@ -249,7 +249,7 @@ class KillSwitch:
 
     def _expire_entries(self, gateway: Gateway[Committed]) -> None:
         try:
-            gateway.expire_entries("trading is reducing")
+            gateway.withdraw(self._guard.may_add_exposure, "trading is reducing")
         except Exception as error:
             self._feed.event(Severity.ERROR, f"queued entries were withdrawn, but journalling that failed: {error!r}")
 

@@ -200,8 +200,8 @@ class Placement:
     def expire_queued(self, reason: str) -> None:
         self._expire(self._outbox.drop_queued(), reason)
 
-    def expire_entries(self, reason: str) -> None:
-        self._expire(self._outbox.drop_entries(), reason)
+    def withdraw(self, is_unwanted: Callable[[OrderRequest], bool], reason: str) -> None:
+        self._expire(self._outbox.withdraw(is_unwanted), reason)
 
     def under_way(self) -> frozenset[str]:
         """Return the ids of orders that are queued, or await the response to the order or its cancel."""

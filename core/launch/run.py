@@ -90,7 +90,10 @@ class CycleGoal:
             self._rests_since = self._all_here_since = now
         elif not all(node.reachable for node in snapshot.nodes) or awaits_fills:
             self._all_here_since = now
-        if had < self.records and (now - self._all_here_since > QUIET_S or now - self._rests_since > AWAY_S):
+        patience_s = AWAY_S
+        if awaits_fills and isinstance(lifetime_s := snapshot.settings.get("order_lifetime_s"), float):
+            patience_s += lifetime_s
+        if had < self.records and (now - self._all_here_since > QUIET_S or now - self._rests_since > patience_s):
             self.cycles += self.records - had
         return self.cycles
 

@@ -230,9 +230,10 @@ class CycleRunner:
         """Propose only exits while the gateway is a whole bar behind. Waiting instead would delay the exits too."""
         if not self._orders.backlog.excess_s(self._state.spec.step_ms / 1e3):
             return proposals
-        proposals, held = hold_entries(proposals, self._state.portfolio.positions)
+        proposals, held = hold_entries(proposals, self._state.portfolio)
         if self._state.rules >= RULES_OF_LOGGED_CUTS:
-            self._cuts = self._cuts | cut_masks(TradeCut(instrument, Cut.BACKLOG) for instrument in held)
+            masks = cut_masks(TradeCut(instrument, Cut.BACKLOG) for instrument in held)
+            self._cuts = self._cuts | {at: mask | self._cuts.get(at, 0) for at, mask in masks.items()}
         return proposals
 
     async def _yield_if_due(self) -> None:

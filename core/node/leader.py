@@ -209,6 +209,8 @@ class LeaderLoop:
     async def run(self) -> None:
         """Run trading cycles until cancelled or until the leadership is lost."""
         self._pacer.pause()
+        if self._orders.fills is not None:
+            self._orders.fills.forget_failed_cycles()
         try:
             await self._reconcile()
             while True:
@@ -308,12 +310,13 @@ class LeaderLoop:
         await self._drain_orders()
 
     async def _drain_orders(self) -> None:
-        """Commit reports until no order is open, for at most `LAP_END_TIMEOUT_S`."""
+        """Commit reports until every order has ended or is in doubt, for at most `LAP_END_TIMEOUT_S`."""
         self._cycle.forget_last()
         deadline = time.monotonic() + LAP_END_TIMEOUT_S
         while True:
             await self._reports.commit_all()
-            if not self._state.open_decisions or time.monotonic() > deadline:
+            in_doubt = self._state.generations.in_doubt
+            if all(name in in_doubt for name in self._state.open_decisions) or time.monotonic() > deadline:
                 return
             await asyncio.sleep(CHECK_INTERVAL_S)
 

@@ -494,7 +494,7 @@ class Node(FormerNodeMethods):
         await self._background.close()
         await self._timekeeping.aclose()
         await self._service.close()
-        self._orders.publish_held_records()
+        await self._orders.publish_held_records()
         await self._telemetry.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._pages.server.close()

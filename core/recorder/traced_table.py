@@ -143,7 +143,8 @@ class TracedReader:
         """Also leave out the cycles that ran under another injected condition."""
         columns = "FROM system.main.duckdb_columns() WHERE table_name = 'cycles' AND column_name = 'condition'"
         if self._query(columns):  # recordings of earlier releases lack the column
-            others = f"SELECT cycle FROM cycles WHERE coalesce(condition, '{Condition.NONE}') != '{condition}'"
+            stored = f"coalesce(nullif(condition, '0'), '{Condition.NONE}')"  # their cycles get 0 when it is added
+            others = f"SELECT cycle FROM cycles WHERE {stored} != '{condition}'"
             self._counted = f"(FROM {self._counted} WHERE cycle NOT IN ({others}))"
 
     def totals(self) -> tuple[int, int, int]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from math import ceil
 
 from core.gateway.connector import EncodedOrder
+from core.model.orders import OrderRequest
 
 _Waiting = tuple[EncodedOrder, int]
 """An order, and how many orders may be in flight with it."""
@@ -87,12 +88,12 @@ class Outbox:
         self._queue = [(each[0], max(each[1], needed)) if isinstance(each, tuple) else each for each in self._queue]
         return needed
 
-    def drop_entries(self) -> list[EncodedOrder]:
-        """Remove and return the queued orders that were not given to `expedite`."""
+    def withdraw(self, is_unwanted: Callable[[OrderRequest], bool]) -> list[EncodedOrder]:
+        """Remove and return the unwanted orders in the queue."""
         dropped = []
         kept: list[_Waiting | _Turn] = []
         for each in self._queue:
-            if isinstance(each, tuple) and each[0].request.client_order_id not in self._exits:
+            if isinstance(each, tuple) and is_unwanted(each[0].request):
                 dropped.append(each[0])
             else:
                 kept.append(each)

@@ -18,6 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.state.entries import OpenDecision
+from core.state.portfolio import Portfolio
 
 TIMER_RESOLUTION_S: Final = 0.001
 """Added to each wait, because a shorter timer may fire at once."""
@@ -88,13 +89,16 @@ class Backlog:
                     await self._changed.wait()
 
 
-def hold_entries(proposals: NDArray[np.void], positions: NDArray[np.int64]) -> tuple[NDArray[np.void], list[int]]:
+def hold_entries(proposals: NDArray[np.void], portfolio: Portfolio) -> tuple[NDArray[np.void], list[int]]:
     """Turn each order that opens or enlarges a position into a HOLD that keeps its target.
 
     Return the new proposals, PROPOSAL_DTYPE[k], and the instruments whose orders were held.
     """
     sides = proposals["side"]
-    is_entry = (sides != 0) & (np.sign(positions[proposals["instrument"]]) * sides >= 0)
+    is_entry = sides != 0
+    expected = portfolio.positions + portfolio.reserved_buy - portfolio.reserved_sell
+    for positions in (portfolio.positions, expected):  # an order that undoes a queued entry is an exit too
+        is_entry &= np.sign(positions[proposals["instrument"]]) * sides >= 0
     held = proposals.copy()
     for name in ("side", "quantity", "reason", "confidence"):
         held[name][is_entry] = 0

@@ -111,6 +111,16 @@ class FillTimer:
     def give_up_all(self) -> None:
         self.give_up(tuple(self._cycle_of))
 
+    @property
+    def holds_records(self) -> bool:
+        return bool(self._held)
+
+    def forget_failed_cycles(self) -> None:
+        """Forget the ended orders that no record has claimed, because they are from an earlier time as leader."""
+        last_step = self._held[-1].step if self._held else -1
+        while self._cycles and self._cycles[-1].step > last_step and not self._cycles[-1].open_names:
+            self._cycles.pop()
+
     def restart(self) -> None:
         """Publish the held records, and let no earlier order count for a later record or in the histogram."""
         self.give_up_all()

@@ -33,6 +33,7 @@ from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import transport_settings
 from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.settings import Settings
+from core.runtime.waiting import wait_until
 from core.state.deadlines import deadlines_of
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
@@ -45,6 +46,8 @@ from net.transport.endpoint import Endpoint
 from net.transport.http import Answerer, PlainHttpServer
 from net.transport.settings import PeerEvent
 from net.transport.traced_endpoint import TracedEndpoint
+
+LAST_FILLS_S = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,10 +165,11 @@ class NodeOrders(OrderFlow):
         if isinstance(prices, LivePrices):
             self.latency = OrderLatency(prices.source.clock, self.fills.add_cycle)
 
-    def publish_held_records(self) -> None:
-        """Publish the cycle records that still wait for their orders, with the times that are known by now."""
+    async def publish_held_records(self) -> None:
+        """Publish the cycle records that wait for their orders, after giving those `LAST_FILLS_S` to end."""
         if self.latency is not None:
             self.latency.release()
+        await wait_until(lambda: not self.fills.holds_records, LAST_FILLS_S)
         self.fills.give_up_all()
 
 

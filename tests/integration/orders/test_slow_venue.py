@@ -14,6 +14,7 @@ from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted
 from tests.support.market.in_turn import SYMBOLS, flat_market
 from tests.support.processes.books import check_books
+from tests.support.processes.swarm import running
 from tests.support.venue.exchange_session import running_exchange
 from tests.support.venue.fill_record import venue_events, venue_fill_times_ms
 from tests.support.virtual.network import DELAYS_S
@@ -109,10 +110,13 @@ def test_expired_orders_count_with_their_lifetime(tmp_path):
     assert min(swarm.client.cycles[0].order_times.expired_ms) >= 8_400
 
 
-@pytest.mark.parametrize("action", ["halt", "flatten"])
-def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action):
-    doubling = strategy(tmp_path, "sizes = sizes * 2.0 ** market.step")
-    settings = {"data": str(flat_market(tmp_path)), "strategy": doubling, "venue_latency_ms": 150}
+DOUBLING = "sizes = sizes * 2.0 ** market.step"
+REVERSING = "return Targets(np.full(len(market), 1.0 if market.step % 2 else -1.0), sizes=sizes)"
+
+
+@pytest.mark.parametrize(("action", "statement"), [("halt", DOUBLING), ("flatten", DOUBLING), ("reduce", REVERSING)])
+def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action, statement):
+    settings = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path, statement), "venue_latency_ms": 150}
 
     async def work():
         async with virtual_swarm(tmp_path, toggles="b,c", **settings) as swarm:
@@ -120,6 +124,9 @@ def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action):
             pressed_ms = time.time() * 1e3
             if action == "halt":
                 await swarm.client.change_trading(TradingState.HALTED, "test")
+            elif action == "reduce":
+                await swarm.client.change_trading(TradingState.REDUCING, "test")
+                await swarm.cycles(1, timeout_s=2)
             else:
                 await swarm.client.close_positions((0,), "test")
                 await until(lambda: not swarm.snapshot().positions[0].quantity, 2, "the position is closed")
@@ -128,7 +135,7 @@ def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action):
 
     swarm, pressed_ms = asyncio.run(work())
     orders = [event for event in venue_events(swarm.session) if isinstance(event, OrderAccepted)]
-    assert sum(order.side > 0 and order.time_ms > pressed_ms for order in orders) <= 1
+    assert sum(order.step == 1 and order.time_ms > pressed_ms for order in orders) <= 1
     assert summarise_fills(swarm.client.cycles).expired > 20
 
 
@@ -161,6 +168,17 @@ def test_on_a_live_market_exits_overtake_entries_and_further_entries_are_held(tm
     delays_ms = [each.time_ms - closes_ms[step] for each, step in zip(exits, steps, strict=True) if step in closes_ms]
     assert delays_ms
     assert max(delays_ms) < 600, "an exit waits only for the order in flight, and for its own instrument's"
+
+
+def test_a_stop_waits_for_the_fills_of_the_last_cycle(tmp_path):
+    async def work():
+        async with virtual_swarm(tmp_path, toggles="optimised", venue_latency_ms=200) as swarm:
+            await swarm.cycles(3)
+            await swarm.client.stop_swarm()
+            await until(lambda: not running(swarm.pids()), what="all processes end")
+            return list(swarm.client.cycles)
+
+    assert summarise_fills(asyncio.run(work())).waiting == 0
 
 
 def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):

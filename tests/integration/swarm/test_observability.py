@@ -122,7 +122,9 @@ def test_prometheus_reads_every_nodes_metrics(seen: Seen) -> None:
         assert families["tradetui_cycles"].type == "counter"
         assert families["tradetui_cycles"].samples[0].value >= 10
         assert len(families["tradetui_link_up"].samples) >= 4, "three peers and the gateway"
-        assert all(family.documentation and family.type in ("counter", "gauge") for family in families.values())
+        assert families["tradetui_fill_latency_seconds"].type == "histogram"
+        kinds = ("counter", "gauge", "histogram")
+        assert all(family.documentation and family.type in kinds for family in families.values())
         leading.append(families["tradetui_leads"].samples[0].value)
         assert page == "".join(line + "\n" for line in page.splitlines())
     assert sum(leading) == 1
@@ -144,5 +146,5 @@ def test_the_dashboard_asks_for_metrics_that_there_are(seen: Seen) -> None:
     }
     # A family without a sample yet, such as refusals where nobody was refused, is not on the page.
     there = {line.split()[2] for page in seen.pages for line in page.splitlines() if line.startswith("# TYPE")}
-    assert wanted - there <= {"tradetui_refusals_total"}
+    assert {name.removesuffix("_bucket") for name in wanted} - there <= {"tradetui_refusals_total"}
     assert len({panel["id"] for panel in panels}) == len(panels) >= 10

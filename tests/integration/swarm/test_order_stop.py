@@ -26,7 +26,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(240)]
 
 FAR_AWAY = {"toggles": "b,m=raft,p,c", "venue_latency_ms": 250.0, "pace": "20/s"}
-"""Orders are always on the wire: a cycle does not wait for a venue that answers after many cycles."""
+"""Orders are always on the wire: the next cycle starts before the slow venue has responded to all of them."""
 
 
 async def trade(session: Session, cycles: int) -> StartedSwarm:

@@ -33,7 +33,7 @@ class FakeGateway:
         if self.fails is not None:
             raise self.fails
 
-    def expire_entries(self, reason: str) -> None:
+    def withdraw(self, is_unwanted: object, reason: str) -> None:
         """Do nothing, because this gateway has no queue."""
 
     def resume(self) -> None:

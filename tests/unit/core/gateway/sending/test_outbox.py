@@ -39,10 +39,10 @@ def test_an_exit_does_not_trade_at_the_prices_of_an_earlier_step():
     assert queue.drained() == "a1 b1 step d1 c1"
 
 
-def test_dropping_the_entries_keeps_the_exits():
+def test_withdrawing_orders_leaves_the_others_queued():
     queue = Queue("a1 b1 c1 d1")
-    queue.outbox.expedite({"c1"})
-    assert [order.request.client_order_id for order in queue.outbox.drop_entries()] == ["b1", "d1"]
+    withdrawn = queue.outbox.withdraw(lambda request: request.client_order_id != "c1")
+    assert [order.request.client_order_id for order in withdrawn] == ["b1", "d1"]
     assert queue.drained() == "a1 c1"
 
 

@@ -6,9 +6,11 @@ import asyncio
 import time
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
-from core.node.orders.backlog import Backlog
+from core.model.proposals import PROPOSAL_DTYPE
+from core.node.orders.backlog import Backlog, hold_entries
 
 pytestmark = pytest.mark.virtual
 
@@ -43,6 +45,19 @@ def test_orders_of_one_instrument_queue_although_slots_are_free():
 
 def test_a_venue_of_unknown_speed_is_awaited():
     assert waited_s([0], 1, [0.5], round_trip_s=None) == 0.5
+
+
+def test_only_entries_are_held_and_they_keep_their_targets():
+    proposals = np.zeros(4, PROPOSAL_DTYPE)
+    proposals["instrument"] = range(4)
+    proposals["side"] = [1, -1, -1, -1]
+    proposals["target"] = [20, 0, 0, -10]
+    lots = np.array([[10, 10, 0, 0], [0, 0, 10, 0], [0, 0, 0, 0]])
+    portfolio = SimpleNamespace(positions=lots[0], reserved_buy=lots[1], reserved_sell=lots[2])
+    rows, held = hold_entries(proposals, portfolio)
+    assert held == [0, 3]
+    assert rows["side"].tolist() == [0, -1, -1, 0]
+    assert rows["target"].tolist() == [20, 0, 0, -10]
 
 
 def test_a_silent_venue_holds_the_leader_up_for_a_bounded_time():
