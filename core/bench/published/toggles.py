@@ -31,9 +31,7 @@ IN_A_SWARM: Final = {
     "s": Condition("500 instruments", instruments=500),
     "m": Condition("link delay 4 ms", {"link": "delay=4ms"}),
     "o": Condition("link delay 4 ms", {"link": "delay=4ms"}),
-    "p": Condition(
-        "venue latency 20 ms, c off", {"venue_latency_ms": 20.0}, toggles=replace(OPTIMISED, async_confirmation=False)
-    ),
+    "p": Condition("venue latency 20 ms", {"venue_latency_ms": 20.0}),
     "c": Condition("venue latency 3 ms", {"venue_latency_ms": 3.0}),
     "d": Condition("40,000 patterns", patterns=40_000, toggles=replace(OPTIMISED, dtw_kernel=DtwKernel.TOPK)),
 }
