@@ -144,7 +144,8 @@ def test_the_limit_of_toggles_together_stands_beside_no_single_one(
     fills = ["  b, time to the fill", "  p, time to the fill"]
     assert [line.split(":")[0] for line in lines[1:]] == ["b", "p", "b×p", *fills, "  b p changed together"]
     assert ["expected" in line for line in lines[1:]] == [False, False, False, False, False, True]
-    (single,) = said_of("b", 6, tmp_path, monkeypatch)[1:]
+    single, fill_time = said_of("b", 6, tmp_path, monkeypatch)[1:]
+    assert fill_time.startswith("  time to the fill: ")
     assert "× expected; " in single
     assert "6 replicates" in single, "as few as there can be"
 
