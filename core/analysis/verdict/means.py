@@ -6,10 +6,11 @@ interval's half-width, on the log scale, therefore has four parts. The first thr
 1. Scatter: the sampling error of the two means. Only this part shrinks as cycles arrive.
 2. Seen spells: how much consecutive windows of one side differ beyond their scatter.
 3. Unseen spells: an allowance for a spell that began at about the time of the change.
-4. Load: how much slower the side that waited less for a CPU could have been under the other side's load.
+4. Load: how much slower the side that waited less for a CPU could have been under the other side's load. A busy
+   host slows a virtual machine without such waits, so a change common to the analysis stages counts as load too.
 
 The last two apply only to the share of the time that depends on the machine, so cycles that mostly wait for a distant
-peer get a narrow interval. The constants are empirical; docs/measuring.md has the coverage on other recordings.
+peer get a narrow interval. The constants are empirical; docs/measuring.md has the coverage on recorded cycles.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import exp, hypot, inf, log, sqrt
-from statistics import fmean
+from statistics import fmean, median, median_low
 from typing import Final
 
 import numpy as np
@@ -26,7 +27,7 @@ from numpy.typing import NDArray
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.confidence_sequence import CONFIDENCE, standard_errors
 from core.analysis.fills import fill_times_ms
-from core.analysis.stages import Stage, stage_times_ms
+from core.analysis.stages import STAGES, Group, Stage, stage_times_ms
 from core.model.records import CycleRecord
 
 VALUES_MIN: Final = 3
@@ -39,6 +40,8 @@ UNSEEN_SPELL_AND_LOAD: Final = 0.5
 """Replaces `UNSEEN_SPELL` and the load's part if the wait for a CPU was not measured."""
 OWN_LOAD: Final = 0.12
 """A toggle changes the load by about this much itself, because the swarm's processes compete for the cores."""
+SPEED_NOISE: Final = 0.05
+"""`_speed_change` reaches about this much on a steady machine."""
 LOAD_FACTOR: Final = 1.6
 """Load slows a cycle more than the leader's own wait for a CPU shows, because its peers wait too."""
 BUSY_FACTOR: Final = 2.0
@@ -165,6 +168,7 @@ def _reach(before: Sample, after: Sample, confidence: float) -> float:
     if load_before is None or load_after is None:
         return hypot(scatter, spells, share * UNSEEN_SPELL_AND_LOAD)
     load = LOAD_FACTOR * max(0.0, abs(log(load_before / load_after)) - OWN_LOAD)
+    load += LOAD_FACTOR * max(0.0, _speed_change(before.cycles, after.cycles) - SPEED_NOISE)
     less_loaded = before if load_before < load_after else after
     slowdown = 1.0 + _machine_share(less_loaded) * (exp(load) - 1.0)
     return hypot(scatter, spells, share * UNSEEN_SPELL) + log(slowdown)
@@ -216,3 +220,19 @@ def _load(cycles: Sequence[CycleRecord]) -> float | None:
     if not cpu_ms:
         return None
     return 1.0 + sum(each.run_queue_ms or 0.0 for each in measured) / cpu_ms
+
+
+def _speed_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> float:
+    """Return how much most analysis stages changed, on the log scale. A toggle acts on at most one of them."""
+    if not before[-1].tree.is_swarm:
+        return 0.0
+    changes = []
+    for stage in STAGES.values():
+        if stage.group is Group.ANALYSIS:
+            before_ms = median(stage_times_ms(stage, before))
+            after_ms = median(stage_times_ms(stage, after))
+            if before_ms and after_ms:
+                changes.append(abs(log(before_ms / after_ms)))
+    if len(changes) < 2:
+        return 0.0
+    return median_low(changes)

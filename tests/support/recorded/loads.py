@@ -77,9 +77,14 @@ def coverage(cycles: Sequence[CycleRecord], row: str, after: int) -> float:
 
 
 def found_share(cycles: Sequence[CycleRecord], cost: float) -> float:
-    """Return how often the final verdict finds that cycles take `cost` times as long. That scales the interval."""
-    final = intervals(cycles, WHOLE.name, CYCLES_BEFORE[-1], CYCLES_AFTER[-1])
-    return sum(each is not None and each.high < cost for each in final) / PRESSES
+    """Return how often 100 cycles on each side reveal a planted factor `cost`, which scales the interval.
+
+    It is planted once as a loss and once as a gain, because a drifting series favours one of the two.
+    """
+    printed = [each for each in intervals(cycles, WHOLE.name, 100, 100) if each]
+    losses = sum(each.high < cost for each in printed)
+    gains = sum(each.low > 1.0 / cost for each in printed)
+    return (losses + gains) / (2 * PRESSES)
 
 
 def table_row(load: str) -> str:

@@ -9,6 +9,7 @@ import pytest
 from core.analysis.stages import WHOLE
 from core.analysis.verdict.means import fill_timing, stage_timing
 from core.model.order_times import OrderTimes
+from tests.support.recorded import loads
 from tests.support.recorded.noise import recorded_ms
 from tests.support.tui.fixtures import FakeSession
 
@@ -24,6 +25,20 @@ def trading(start, count, wait_ms, every=1):
         wall_ms = NOISE_MS[at] + orders * wait_ms
         cycles.append(replace(TEMPLATE, wall_ms=wall_ms, orders_sent=orders, cpu_ms=NOISE_MS[at] / 2, run_queue_ms=0.0))
     return cycles
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("load", loads.BUSY_PROCESSES)
+@pytest.mark.parametrize("row", loads.ROWS)
+def test_the_intervals_of_a_key_without_effect_contain_one_at_every_moment(load, row):
+    cycles = loads.recorded_cycles(load)
+    assert min(loads.coverage(cycles, row, after) for after in loads.CYCLES_AFTER) >= 0.9
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("load", ["idle", "steady"])
+def test_a_factor_of_two_is_found_unless_the_load_changes(load):
+    assert loads.found_share(loads.recorded_cycles(load), 2.0) >= 0.8
 
 
 def test_a_gain_in_every_fifth_cycle_is_found_with_its_size():
