@@ -32,7 +32,9 @@ def trading(start, count, wait_ms, every=1):
 @pytest.mark.parametrize("row", loads.ROWS)
 def test_the_intervals_of_a_key_without_effect_contain_one_at_every_moment(load, row):
     cycles = loads.recorded_cycles(load)
-    assert min(loads.coverage(cycles, row, after) for after in loads.CYCLES_AFTER) >= 0.9
+    covered = [loads.coverage(cycles, row, after) for after in loads.CYCLES_AFTER]
+    assert sum(covered) / len(covered) >= 0.95
+    assert min(covered) >= 0.88  # the presses overlap, so one spell can cause a tenth of them to miss
 
 
 @pytest.mark.slow
