@@ -84,8 +84,8 @@ def test_a_key_that_moved_or_does_nothing_says_so():
     async def body(app, client, pilot):
         await pilot.press("k")
         assert "k moves the cursor up; press f to inject a fault" in await settle(app, pilot)
-        await pilot.press("i")
-        assert "i does nothing here" in await settle(app, pilot)
+        await pilot.press("I")
+        assert "I does nothing here" in await settle(app, pilot)
         await pilot.press("minus")
         assert "zoom the chart on “orders”" in await settle(app, pilot)
         await pilot.press("left_square_bracket")
