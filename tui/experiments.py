@@ -14,6 +14,7 @@ from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState, from_dict, state_of, with_captions
 from core.analysis.interleaved import InterleavedExperiment, Plan
 from core.analysis.rhythm import plan_for, settling_plan, shortest_s, swarm_plan
+from core.analysis.statistics import under
 from core.analysis.what_if import Projection, batch_of, limit_without, what_if
 from core.model.loop import function_of
 from core.model.toggles import OwnSwitch, Toggles
@@ -57,7 +58,8 @@ def project(view: View, keys: tuple[str, ...]) -> Projection:
     toggles = view.snapshot.toggles
     batch_max, in_flight = _whole(settings.get("batch_max"), 20), _whole(settings.get("orders_in_flight"), 8)
     batch = batch_of(batch_max, view.snapshot)
-    return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight)
+    cycles = under(view.snapshot.cycles, toggles, view.table.cycles)
+    return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles)
 
 
 def plan_words(view: View, keys: tuple[str, ...]) -> str:

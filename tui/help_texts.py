@@ -204,11 +204,16 @@ CYCLE: Final[Rows] = (
 
 SCREENS: Final[dict[str, Rows]] = {
     "monitor": (
-        ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and a key that is "
-         "likely to shorten it. If the latest cycles waited for a CPU for over 20 % of their time, and "
+        ("Slowest", "The sentence at the top names the stage with the largest share of the cycle, and the key with "
+         "the largest estimated gain, which may act on another stage. No key is advised that is expected to delay "
+         "fills, and on a live or paced market only the time to the fill counts. "
+         "If the latest cycles waited for a CPU for over 20 % of their time, and "
          "clearly longer than they computed and than the swarm's own processes explain, it says "
          "instead that the machine is overloaded. The bars show the mean cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
+        ("To fill", "Beside the cycle time is the mean time from the cycle's start, or on a live market from the bar's "
+         "close, until the gateway has an order's fill. ≥ means that some orders expired or were left waiting. They "
+         "count with at least their lifetime, and the second line gives their number."),
         ("Bar close to order", "On a live market, the top of this screen and the timeline (6) run from the bar's close "
          "until the exchange acknowledges the step's first order: waiting for the bars, analysis, consensus, the "
          "gateway's checks and journal, and the round trip to the exchange (for paper orders, to the embedded venue). "
@@ -216,10 +221,12 @@ SCREENS: Final[dict[str, Rows]] = {
          "ends at the decision. The exchange's clock is estimated in whole ms, and lags by the shortest network delay "
          "from the exchange, which these times therefore omit. The other panels cover only the cycle."),
         TAIL,
-        ("Time per stage", "Each stage has its median time and its share of all time; a full bar is the whole cycle. "
+        ("Time per stage", "Each stage has its mean time and its share of all time; a full bar is the whole cycle. "
+         "“Backlog” appears if, with c on, the leader waits for room at the gateway in 5 % of the time or more. "
          f"{WAITING_BARS} "
          "“Other” is time that no span covers. U unfolds the stages into spans, each indented below its parent: “self” "
-         "is a span's share without its nested spans, “+3” means that three spans are folded into the row, and “async” "
+         "is a span's share without its nested spans, “+3” means that three spans are folded into the row, “rare” that "
+         "a span ran in too few cycles to have that percentile, and “in background” "
          "marks work that continued after the cycle. The figures cover up to 200 cycles since the toggles changed, "
          "and never mix two settings."),
         ("Optimisations", "Each toggle is a switch in its present position; ○ is off, or the default. A change "
@@ -240,7 +247,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link or not "
          "voting, × unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
-         "that became unreachable, or a new leader."),
+         "that became unreachable, or a new leader. Under a pace, the first row has the rate of the last 30 steps, "
+         "and how late the last one started."),
     ),
     "compare": (
         ("Experiment", "An experiment alternates the two values of a toggle in blocks of 8 cycles, ordered A B B A or "
@@ -308,7 +316,8 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Ranking", "This table ranks the cycle's spans by own time, which excludes nested spans. Percentiles come "
          "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
          "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
-         "(Amdahl's law). “Worth it” marks 10 % of the cycle or more. A span “stalls” if its p99 is over five times "
+         "(Amdahl's law). “Try” has the key that the first screen advises, and other useful keys after “then”. "
+         "“Worth it” marks 10 % of the cycle or more. A span “stalls” if its p99 is over five times "
          "its p50 and it accounts for most of the delay of slow cycles. On an overloaded machine no span gets a "
          "verdict."),
         ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "

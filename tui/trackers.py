@@ -9,11 +9,15 @@ from itertools import groupby, islice, takewhile
 from statistics import median, median_low
 from typing import Final, NamedTuple
 
+from core.analysis.adviser.next_key import Suggestion
+from core.analysis.adviser.tracker import AdviceTracker
 from core.analysis.before_after import key_between
+from core.analysis.fills import PaceSummary, summarise_pace
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles
 from core.analysis.statistics import in_condition, is_current, round_latency_ms, span_table, under
+from core.analysis.verdict.outcome import Fills
 from core.model.conditions import Condition
 from core.model.loop import SpanTree
 from core.model.program import ProgramState
@@ -28,6 +32,8 @@ HISTORY_S = 600
 NODE_HISTORY_S = 180
 COUNTED_AT_ONCE = 64
 """Number of cycles added to the histograms at once, because adding them one by one misses the CPU caches."""
+PACE_CYCLES: Final = 30
+"""The rate under a pace is taken over so few cycles that it soon forgets a halt."""
 WINDOW_S: Final = 5.0
 WINDOW_MAX_S: Final = 30.0
 """Longest window for rates. After this long without a cycle, the rates are 0."""
@@ -235,6 +241,10 @@ class SpanFigures:
         self.rounds_per_cycle: int | None = None
         self.path: OrderPath | None = None
         self.heavy: HeavyCycles | None = None
+        self.fills: Fills | None = None
+        self.pace: PaceSummary | None = None
+        self.advice: tuple[Suggestion, ...] | None = None
+        self._adviser = AdviceTracker()
         self._key: tuple[int, tuple[Toggles, Condition], SpanTree] | None = None
         self._was_due = False
         self._measured_ns = 0
@@ -263,6 +273,9 @@ class SpanFigures:
             cycles = [*takewhile(lambda record: is_current(record, snapshot), latest)][::-1] or cycles
         chosen = under(in_condition(cycles, snapshot.condition), snapshot.toggles, WINDOW_CYCLES)
         self.table, self.path = span_table(chosen), median_path(chosen)
+        self.fills = Fills.of(chosen)
+        self.pace = summarise_pace(chosen[-PACE_CYCLES:])
+        self.advice = self._adviser.update(chosen, self.table, snapshot)
         self.round_ms = round_latency_ms(chosen, _CONSENSUS)
         self.rounds_per_cycle = median_low(record.rounds for record in chosen) if chosen else None
         longest = max(row.p99_ms for row in self.table.rows[1:])

@@ -7,16 +7,19 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from core.analysis.advice import crowding, overload_share
+from core.analysis.adviser.next_key import Suggestion
 from core.analysis.before_after import Change, EffectTracker
 from core.analysis.captions import CaptionKind
 from core.analysis.drift import SlowdownTracker
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.experiment_run import is_switched_in_turn
+from core.analysis.fills import PaceSummary
 from core.analysis.order_path import OrderPath
 from core.analysis.percentiles import Percentiles, SpanHeat
 from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than
 from core.analysis.verdict.links import LinkTracker
+from core.analysis.verdict.outcome import Fills
 from core.client.alerts import Alert, alerts
 from core.client.profile_snapshot import PairDiff
 from core.client.quote_reading import QuoteReading
@@ -147,6 +150,11 @@ class View:
     tour: TourLine | None = None
     path: OrderPath | None = None
     """On a live market, the median path of the cycles in `table`."""
+    fills: Fills | None = None
+    """The time to the fill of the cycles in `table`; None for a program."""
+    pace: PaceSummary | None = None
+    advice: tuple[Suggestion, ...] | None = None
+    """The keys that are worth trying, the best first; None for a program, and until enough cycles have run."""
 
     @property
     def silent_s(self) -> float:
@@ -260,6 +268,9 @@ class ViewBuilder:
             slowest=self._slowest.get(snapshot.toggles, ()),
             heavy=spans.heavy,
             path=spans.path,
+            fills=spans.fills,
+            pace=spans.pace,
+            advice=spans.advice,
             chosen_span=heat_of if heat_of in spans.table.tree else spans.table.tree.root,
             rounds=self._rounds.update(snapshot, spans.rounds_per_cycle),
             overload_share=self._overload_share,

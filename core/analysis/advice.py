@@ -1,17 +1,16 @@
-"""Which toggle to try next, and the conditions under which a toggle cannot save time."""
+"""Why a toggle cannot save time, under which condition it would, and whether the machine is overloaded."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from core.analysis.overload import PROGRAM_LIMITS, SWARM_LIMITS
-from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, Stage, stage_times_ms
+from core.analysis.stages import MATCHING, stage_times_ms
 from core.cores import usable_cores
 from core.model.conditions import Condition
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import Consensus, DtwKernel, Serialization, pressed
+from core.model.toggles import Consensus, DtwKernel
 
 LOAD_CYCLES: Final = 30
 LOAD_CYCLES_MAX: Final = 200
@@ -33,31 +32,6 @@ _PAYS_UNDER: Final = {
     "c": Condition.SLOW_EXCHANGE,
 }
 """The injected condition that each toggle is designed for. No condition helps `s`, `z` or `d`."""
-
-
-class Suggestion(NamedTuple):
-    key: str
-    purpose: str
-    """Completes the sentence "Press KEY to …"."""
-
-
-def suggestion(stage: Stage, snapshot: SwarmSnapshot) -> Suggestion | None:
-    """Suggest the toggle change that is likely to save most time in `stage`; None if no change would help."""
-    toggles = snapshot.toggles
-    candidates = {
-        CONSENSUS: (
-            (not toggles.batching, "b", "batch the votes"),
-            (toggles.consensus is Consensus.BFT, "m", "vote with Raft"),
-            (not toggles.optimistic_execution, "o", "save a round trip"),
-            (toggles.serialization is Serialization.MSGPACK, "s", "send fewer bytes"),
-        ),
-        ORDERS: ((not toggles.async_confirmation, "c", "stop waiting for fills"),),
-        MATCHING: ((toggles.dtw_kernel not in (DtwKernel.TOPK, DtwKernel.AUTO), "d", "try another kernel"),),
-    }
-    for is_off, key, purpose in candidates.get(stage, ()):
-        if is_off and not unmet_condition(key, replace(snapshot, toggles=pressed(toggles, key))):
-            return Suggestion(key, purpose)
-    return None
 
 
 def crowding(snapshot: SwarmSnapshot) -> float:

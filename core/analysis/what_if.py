@@ -7,24 +7,34 @@ limit: no toggle reaches it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import reduce
 from math import inf, nan
 
+from core.analysis.prediction.cycle_model import fit_model
 from core.analysis.statistics import SpanTable
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
-from core.model.records import SwarmSnapshot
+from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.spans import NAMES
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
 from core.model.tries import TryResult
 
+BACKPRESSURE = "order_backpressure"
+BACKLOG_SHARE_MIN = 0.05
+"""From this share of the cycle, the first screen and the report name the wait for the gateway's backlog."""
+OPINIONS = "quic_coordination"
+"""The span whose exclusive time is the wait for the peers' opinions."""
+VENUE_SHARE_MIN = 0.75
+"""Share of an order's estimated time at the venue that no toggle saves. The estimate includes the gateway's journal."""
+
 ACTS_ON: dict[str, tuple[str, ...]] = {
     "b": ("quic_coordination",),
     "s": ("quic_message_serialization",),
-    "m": ("quic_consensus",),
+    "m": ("quic_consensus", "quic_network_send", "quic_message_serialization"),
     "o": ("order_validation", "order_placement"),
     "x": ("quic_network_send", "quic_consensus"),
     "z": (),
-    "p": ("order_placement", "order_confirmation"),
+    "p": ("order_placement", "order_confirmation", BACKPRESSURE),
     "c": ("order_placement", "order_confirmation"),
     "d": ("pattern_matching_dtw_single",),
 }
@@ -67,6 +77,18 @@ def acts_on(key: str, spans: Iterable[str]) -> tuple[str, ...]:
     if key not in SWITCH_OF_KEY:
         return ACTS_ON[key]
     return tuple(name for name in spans if name not in NAMES and name != UNTIMED)
+
+
+def shortened_spans(key: str, after: Toggles, spans: Iterable[str]) -> tuple[str, ...]:
+    """Return every span whose exclusive time `key` can shorten, if pressing it leads to the toggles `after`."""
+    found = tuple(each for span in acts_on(key, spans) for each in family(span))
+    # In a single round, the peers judge during the vote.
+    is_single_round = after.optimistic_execution and after.consensus is not Consensus.BFT
+    if is_single_round and key == "o":
+        return (OPINIONS, "quic_network_send")
+    if is_single_round and key == "m":
+        return (*found, OPINIONS)
+    return found
 
 
 def amdahl(share: float, speedup: float) -> float:
@@ -119,21 +141,26 @@ def remaining(
     toggles are assumed to save all the time of their spans. A key that selects a slower value, such as that of a toggle
     that is already on, saves nothing.
     """
-    factors = {"b": batch_max, "p": orders_in_flight}
+    after = reduce(pressed, keys, toggles)
     left = dict(own)
-    gone = {span for key in keys if key not in factors and not _is_on(toggles, key) for span in acts_on(key, own)}
     said = []
     for key in keys:
         if _is_on(toggles, key):
             said.append(f"{key} is on already")
             continue
-        for span in acts_on(key, own):
-            for each in family(span):
-                left[each] = min(left[each], own[each] / factors.get(key, inf))
-            if key not in factors:
-                said.append(f"{span} gone")
-            elif span not in gone:
-                said.append(f"{span} ÷{factors[key]}")
+        spans = shortened_spans(key, after, own)
+        factor = {"b": batch_max, "p": orders_in_flight}.get(key, inf)
+        for span in own.keys() & spans:
+            left[span] = min(left[span], own[span] / factor)
+        if key == "b":
+            said.append(f"quic_coordination ÷{factor}")
+        elif key != "p":
+            said += ["no wait for opinions" if span == OPINIONS else f"{span} gone" for span in spans]
+        elif "c" not in keys or toggles.async_confirmation:  # otherwise c removes these spans
+            said += [f"{span} ÷{factor}" for span in spans if span != BACKPRESSURE]
+        if key == "p" and own.get(BACKPRESSURE):
+            left[BACKPRESSURE] = 0.0
+            said.append(f"{BACKPRESSURE} gone")
         if key in SWITCH_OF_KEY:
             left["quic_coordination"] = 0.0
             said.append("no wait for the peers that also run it")
@@ -157,10 +184,33 @@ def batch_of(batch_max: int, snapshot: SwarmSnapshot) -> int:
 
 
 def what_if(
-    table: SpanTable, toggles: Toggles, keys: Sequence[str], batch_max: int, orders_in_flight: int
+    table: SpanTable,
+    toggles: Toggles,
+    keys: Sequence[str],
+    batch_max: int,
+    orders_in_flight: int,
+    cycles: Sequence[CycleRecord] = (),
 ) -> Projection:
-    """Return the largest speed-up from pressing all `keys`, given a profile taken under `toggles`; see `remaining`."""
+    """Return the largest speed-up from pressing all `keys`, given a profile taken under `toggles`; see `remaining`.
+
+    If the profile's `cycles` are given, the result also respects the rate at which the venue takes orders.
+    """
     own = {row.name: row.exclusive_share for row in table.rows}
     left, said = remaining(own, toggles, keys, batch_max, orders_in_flight)
     rest = sum(left.values()) / (sum(own.values()) or 1.0)
+    sending = _sending_share(cycles, reduce(pressed, keys, toggles), orders_in_flight)
+    if rest < sending < 1.0:
+        return Projection(1.0 / sending, "the venue takes orders no faster")
     return Projection(1.0 / rest if rest > 0.0 else inf, said)
+
+
+def _sending_share(cycles: Sequence[CycleRecord], after: Toggles, orders_in_flight: int) -> float:
+    """Return the least share of the cycle time that back-pressure leaves under `after`; 0 if that is unknown."""
+    if not after.async_confirmation or not cycles:
+        return 0.0
+    latest = cycles[-1]
+    has_pauses = latest.bars_ms is not None or latest.late_ms is not None  # orders can be sent between cycles
+    if has_pauses or latest.order_times is None:
+        return 0.0
+    model = fit_model(cycles, orders_in_flight=orders_in_flight, is_lockstep=False)
+    return VENUE_SHARE_MIN * replace(model, toggles=after).sending_ms / model.cycle_ms

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from statistics import median
+from collections.abc import Sequence
+
+import numpy as np
 
 from core.analysis.stages import STAGES
+from core.analysis.verdict.outcome import Fills
 from core.model.node_status import strategy_faults, strategy_warnings
+from core.model.records import CycleRecord
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import listed
 from core.model.trade_changes import INCOMPLETE, ChangeCount
@@ -14,12 +18,14 @@ from core.report.layout import Block, Document, Figure, Headline, Items, Paragra
 from core.report.optimisations import Optimisation
 from core.report.profile import summary_of_all
 from core.report.profit import EquityCurve
+from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
 from core.runtime.endpoints import peer_name
 from core.runtime.plain_text import plain
 from core.tracing.coordination import PARTS
 
 NOT_MEASURED = "not measured"
+_SETTING_COLUMNS = ("cycles", "mean ms", "p50 ms", "p99 ms", "mean to the fill", "expired / waiting")
 _STEP_WORDS = {span: stage.name for span, stage in STAGES.items()} | {"untimed": "untimed work"}
 
 
@@ -49,10 +55,11 @@ def _in_short(report: Report) -> Section:
     s, steps = report.profile.summary, sorted(report.profile.steps, key=lambda step: -step.share)
     largest = listed([f"{_STEP_WORDS.get(step.name, step.name)} ({step.share:.0%})" for step in steps[:3]])
     blocks: list[Block] = [
-        Headline(f"The median cycle takes {s.cycle_ms_p50:.2f} ms. The largest parts are {largest}."),
+        Headline(f"The mean cycle takes {s.cycle_ms_mean:.2f} ms. The largest parts are {largest}."),
         Paragraph(
-            f"99 % of cycles take less than {s.cycle_ms_p99:.2f} ms, and the mean allows {s.cycles_per_s:.1f} cycles"
-            f" per second. Measured over {_footing(report)}."
+            f"That allows {s.cycles_per_s:.1f} cycles per second. The median is {s.cycle_ms_p50:.2f} ms, and 99 % of"
+            f" cycles take less than {s.cycle_ms_p99:.2f} ms. {promptness_text(report.evidence, report.profile)}"
+            f" Measured over {_footing(report)}."
         ),
     ]
     gain, said = headline(report.evidence), experiments(report.evidence)
@@ -83,10 +90,8 @@ def _summary(report: Report) -> Section:
     )
     if s.orders_denied:
         orders += f" The gateway denied {s.orders_denied:,} more, which were never sent."
-    settings = tuple(
-        (report.evidence.in_words(toggles), f"{each.cycles:,}", f"{each.cycle_ms_p50:.2f}", f"{each.cycle_ms_p99:.2f}")
-        for toggles, each in zip(report.evidence.by_toggles, report.profile.settings, strict=True)
-    )
+    ran = report.evidence.by_toggles
+    settings = tuple((report.evidence.in_words(toggles), *_setting_cells(cycles)) for toggles, cycles in ran.items())
     blocks: list[Block] = [
         Paragraph(orders),
         Figure("cycles", f"Each cycle's wall time, and how it is distributed. {_footing(report)}."),
@@ -96,7 +101,7 @@ def _summary(report: Report) -> Section:
             "These toggle settings ran one after another, so the times are not directly comparable. Run an "
             "experiment to compare them."
         )
-        blocks.append(ReportTable(("toggles", "cycles", "p50 ms", "p99 ms"), settings, caption))
+        blocks.append(ReportTable(("toggles", *_SETTING_COLUMNS), settings, caption, wrapped=(0,)))
     return Section("Summary", (*blocks, *_other_conditions(report)))
 
 
@@ -105,12 +110,26 @@ def _other_conditions(report: Report) -> list[Block]:
     evidence = report.evidence
     rows = []
     for (condition, toggles), cycles in evidence.by_other_condition.items():
-        median_ms = median(record.wall_ms for record in cycles)
-        rows.append((f"{condition}: {evidence.in_words(toggles)}", f"{len(cycles):,}", f"{median_ms:.2f}"))
+        rows.append((f"{condition}: {evidence.in_words(toggles)}", *_setting_cells(cycles)))
     if not rows:
         return []
     caption = f"This report's times are those under the condition “{evidence.condition}”. It leaves out these cycles."
-    return [ReportTable(("condition and toggles", "cycles", "p50 ms"), tuple(rows), caption)]
+    return [ReportTable(("condition and toggles", *_SETTING_COLUMNS), tuple(rows), caption, wrapped=(0,))]
+
+
+def _setting_cells(cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
+    wall_ms = np.array([record.wall_ms for record in cycles])
+    times_ms = (wall_ms.mean(), *np.quantile(wall_ms, (0.5, 0.99)))
+    fills = Fills.of(cycles)
+    lost = "" if fills.summary is None else f"{fills.summary.expired:,} / {fills.summary.waiting:,}"
+    return (f"{len(cycles):,}", *(f"{each:.2f}" for each in times_ms), fills.text, lost)
+
+
+def _never_zero(value: float, digits: int) -> str:
+    """Format `value` with `digits` decimals. A positive value that would round to 0 becomes, for example, `<0.1`."""
+    if value > 0.0 and not round(value, digits):
+        return f"<{10**-digits:.{digits}f}"
+    return f"{value:,.{digits}f}"
 
 
 def _measured_under(report: Report) -> Section:
@@ -128,14 +147,14 @@ def _ranking(report: Report) -> Section:
         (
             str(row.rank),
             row.name,
-            f"{row.calls_per_cycle:,.1f}",
-            f"{row.exclusive_ms:.3f}",
+            _never_zero(row.calls_per_cycle, 1),
+            _never_zero(row.exclusive_ms, 3),
             f"{row.exclusive_share:.1%}",
             f"{row.low:.1%}–{row.high:.1%}",
-            f"{row.inclusive_ms:.3f}",
+            _never_zero(row.inclusive_ms, 3),
             f"{row.inclusive_share:.1%}",
             f"{row.flat_share:.1%}",
-            f"{row.p99_ms:.2f}",
+            "rare" if row.inclusive_ms and not row.p99_ms else _never_zero(row.p99_ms, 2),
             f"{row.background_ms:.3f}" if row.background_ms else "",
             str(row.verdict) if row.name != ROOT else "",
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -11,7 +11,9 @@ from core.analysis.captions import CaptionKind, is_injected
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.experiment_log import compared_ms, fills_from
 from core.analysis.interleaved import SpeedVerdict
+from core.analysis.verdict.outcome import Fills
 from core.model.node_status import own_switches
+from core.model.records import CycleRecord
 from core.model.toggles import (
     ANY_FIELD_OF_KEY,
     BASELINE,
@@ -63,14 +65,25 @@ def _one_after_another(evidence: Evidence) -> str:
         after = ran.get(on, ())
         fewest = min(len(before), len(after))
         if off == with_preset(off, BASELINE) and fewest >= CYCLES_TOLD_MIN:
-            was, now = (float(np.median([record.wall_ms for record in cycles])) for cycles in (before, after))
+            was, now = (float(np.mean([record.wall_ms for record in cycles])) for cycles in (before, after))
             told = dict.fromkeys(each for cycles in (before, after) for each in evidence.caption_history.told(cycles))
             few = f", one of them for {fewest} cycles only" if fewest < CYCLES_MIN else ""
             return (
-                f"All on: {_took(was, now)}, {_speed(was / now)}{_under(told)}. The two settings ran one after the "
-                f"other{few}; for a confidence interval, run `tradetui experiment 9 --attach`."
+                f"All on: {_took(was, now)}, {_speed(was / now)}{_fill_change(before, after)}{_under(told)}. The two "
+                f"settings ran one after the other{few}; for a confidence interval, run `tradetui experiment 9 "
+                "--attach`."
             )
     return ALL_NOT_MEASURED
+
+
+def _fill_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) -> str:
+    """Return a clause with the mean time to the fill of both sides; empty unless both timed their orders."""
+    was = Fills.of(before)
+    now = Fills.of(after)
+    if was.summary is None or now.summary is None:
+        return ""
+    link = "but" if now.summary.mean_ms > was.summary.mean_ms else "and"
+    return f", {link} {was.text} → {now.text} to the fill"
 
 
 def experiments(evidence: Evidence) -> tuple[str, ...]:

@@ -1,19 +1,20 @@
 """For each toggle: the most that it could gain, what an experiment measured, why the two differ, and what it costs.
 
 The projection applies Amdahl's law to the profile's exclusive times. The measurement is the session's last interleaved
-experiment with the same toggles from the same settings, if there is one.
+experiment with the same toggles from the same settings and under the same injected condition, if there is one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import reduce
 from math import isfinite
 from typing import Any
 
 from core.analysis.direction import stored_from_off_to_on
 from core.analysis.experiment_log import compared_ms, fills_from
-from core.analysis.what_if import acts_on, batch_of, family, remaining, what_if
+from core.analysis.what_if import batch_of, remaining, shortened_spans, what_if
 from core.model.conditions import Condition
 from core.model.node_status import own_switches
 from core.model.toggles import (
@@ -30,7 +31,7 @@ from core.model.toggles import (
     word_of,
 )
 from core.report.evidence import Evidence
-from core.report.experiment_words import fill_words, stored_fill_clause
+from core.report.experiment_words import fill_harm, fill_words, stored_fill_clause
 from core.report.profile import Profile
 
 DIFFERENCE_MAX = 0.20
@@ -65,6 +66,9 @@ class Measured:
     replicates: int
     verdict: str
     captions: tuple[str, ...]
+    fill_harm: str = ""
+    """How the second setting delays or loses fills, in words; empty if it does neither, or that is unknown."""
+    are_fills_sooner: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,9 +164,12 @@ def _one(evidence: Evidence, profile: Profile, keys: tuple[str, ...], days: Mapp
     settings, summary = evidence.settings, profile.summary
     found = _experiment(evidence, keys)
     batch = batch_of(settings.batch_max, evidence.end)
-    projection = what_if(profile.table, evidence.toggles, keys, batch, settings.orders_in_flight)
+    projection = what_if(
+        profile.table, evidence.toggles, keys, batch, settings.orders_in_flight, cycles=evidence.cycles
+    )
     names = [row.name for row in profile.table.rows]
-    acted = {each for key in keys for span in acts_on(key, names) for each in family(span)}
+    after = reduce(pressed, keys, evidence.toggles)
+    acted = {span for key in keys for span in shortened_spans(key, after, names)}
     share = sum(row.exclusive_share for row in profile.table.rows if row.name in acted)
     measured = _measured(found) if found is not None else None
     ratio = measured.ratio if measured is not None else projection.ratio
@@ -237,7 +244,10 @@ def _changed(first: Mapping[str, Any], second: Mapping[str, Any]) -> set[str]:
 
 def _measured(values: Mapping[str, Any]) -> Measured:
     contrast = values["contrasts"][0]
+    fills = fills_from(contrast)
     return Measured(
+        fill_harm=fill_harm(fills),
+        are_fills_sooner=fills is not None and fills.turned().is_later,
         ratio=contrast["ratio"],
         low=contrast["ratio_lo"],
         high=contrast["ratio_hi"],

@@ -9,9 +9,11 @@ from enum import StrEnum
 import numpy as np
 
 from core.analysis.bootstrap import median_interval, quotient_intervals
+from core.analysis.fills import FillSummary, summarise_fills
 from core.analysis.statistics import (
     SpanTable,
     exclusive_times,
+    in_condition,
     own_span_names,
     round_latency_ms,
     span_table,
@@ -155,6 +157,8 @@ class SettingFigure:
     cycles: int
     cycle_ms_p50: float
     cycle_ms_p99: float
+    cycle_ms_mean: float | None = None
+    fills: FillSummary | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +182,7 @@ def make_profile(evidence: Evidence) -> Profile:
     cycles = evidence.cycles
     table = span_table(cycles)
     return Profile(
-        summary=_summary(evidence.cycles, evidence.orders_ended),
+        summary=_summary(evidence.cycles, evidence.orders_ended, timed=cycles),
         ranking=ranking(cycles, table),
         steps=_steps(cycles),
         quic=_quic(evidence, table),
@@ -189,28 +193,33 @@ def make_profile(evidence: Evidence) -> Profile:
 
 
 def summary_of_all(evidence: Evidence) -> Summary:
-    """Summarise every cycle that was read, across all toggle settings and including warm-up."""
-    return _summary(evidence.end.cycles, evidence.all_orders_ended)
+    """Summarise every cycle that was read, across all toggle settings and including warm-up.
+
+    The totals cover every injected condition, but the cycle times and the rate only that of the report.
+    """
+    cycles = evidence.end.cycles
+    return _summary(cycles, evidence.all_orders_ended, timed=in_condition(cycles, evidence.condition))
 
 
-def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int]) -> Summary:
+def _summary(cycles: Sequence[CycleRecord], ended: dict[str, int], timed: Sequence[CycleRecord]) -> Summary:
+    """Return the totals of `cycles`, with the distribution of the cycle times of `timed`."""
     denied = ended.get(OrderState.DENIED, 0)
     # Either count can be too low: a leader that dies loses its cycle's record, and a busy recorder drops orders.
     sent_by_cycles = sum(record.orders_sent for record in cycles) - denied
     sent_by_orders = sum(ended.values()) - denied - ended.get(OrderState.INITIALISED, 0)
-    wall = np.array([record.wall_ms for record in cycles])
+    wall = np.array([record.wall_ms for record in timed])
     low, high = median_interval(wall, SEED)
     p50, p95, p99 = np.quantile(wall, (0.5, 0.95, 0.99)).tolist()
     return Summary(
         cycles=len(cycles),
-        wall_s=float(wall.sum()) / 1e3,
+        wall_s=sum(record.wall_ms for record in cycles) / 1e3,
         cycle_ms_mean=float(wall.mean()),
         cycle_ms_p50=p50,
         cycle_ms_p50_low=low,
         cycle_ms_p50_high=high,
         cycle_ms_p95=p95,
         cycle_ms_p99=p99,
-        cycles_per_s=len(cycles) / float(wall.sum()) * 1e3,
+        cycles_per_s=len(timed) / float(wall.sum()) * 1e3,
         decisions=sum(record.decisions_committed for record in cycles),
         denied=sum(record.decisions_denied for record in cycles),
         orders_sent=max(sent_by_cycles, sent_by_orders),
@@ -322,4 +331,5 @@ def _kernels(groups: dict[Toggles, tuple[CycleRecord, ...]]) -> tuple[KernelFigu
 
 def _setting(toggles: Toggles, cycles: Sequence[CycleRecord]) -> SettingFigure:
     p50, p99 = np.quantile([record.wall_ms for record in cycles], (0.5, 0.99)).tolist()
-    return SettingFigure(toggles.label(), len(cycles), p50, p99)
+    mean_ms = sum(record.wall_ms for record in cycles) / len(cycles)
+    return SettingFigure(toggles.label(), len(cycles), p50, p99, cycle_ms_mean=mean_ms, fills=summarise_fills(cycles))

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from core.analysis.advice import condition_to_try, unmet_condition
+from core.analysis.adviser.next_key import FILL_GAIN_MIN, GAIN_MIN, Goal, Suggestion, advise, estimate_gains
 from core.analysis.captions import CaptionKind
 from core.analysis.overload import OVERLOAD_CAPTION
 from core.analysis.what_if import amdahl
-from core.model.toggles import DtwKernel
+from core.model.records import SwarmSnapshot
+from core.model.toggles import pressed
 from core.report.evidence import Evidence
-from core.report.optimisations import Optimisation
+from core.report.optimisations import Measured, Optimisation
 from core.report.profile import Profile
 
 LEAVE_BELOW = 0.10
 """Share of wall time below which an operation is not worth speeding up."""
-WORTH_TRYING = 1.05
-"""Minimum projected speed-up for which an experiment is recommended."""
+WORTH_TRYING = GAIN_MIN
+"""Minimum speed-up for which an experiment is recommended."""
 GPU_SPEEDUP = 10.0
 """Assumed GPU speed-up of the spans that could use one: the low end of the reference profile's range of 10 to 50."""
 GPU_CANDIDATES = ("pattern_matching_dtw", "risk_calculations")
@@ -68,11 +71,50 @@ def gpu_verdict(profile: Profile) -> GpuVerdict:
 def recommendations(
     evidence: Evidence, profile: Profile, found: tuple[Optimisation, ...]
 ) -> tuple[Recommendation, ...]:
-    """Apply all rules: first those about the quality of the data, then about each toggle, then about spans."""
-    return (
-        *_about_the_data(evidence, profile),
-        *(each for optimisation in found for each in _about_a_toggle(optimisation)),
-        *_about_spans(evidence, profile),
+    """Apply all rules: first those about the data, then the key to try next, then about each toggle and span."""
+    snapshot = _snapshot_of(evidence)
+    advice = keys_to_try(evidence, profile, found)
+    gains = estimate_gains(evidence.cycles, profile.table, snapshot)
+    results = list(_about_the_data(evidence, profile))
+    for index, each in enumerate(advice):
+        opening = "Also try" if index else "Try next"
+        results.append(
+            Recommendation(
+                f"{opening}: press {each.key} to {each.purpose}."
+                f" To measure it: tradetui experiment {each.key} --attach.",
+                f"estimated gain of {GAIN_MIN:g} or more without later fills, the largest first",
+                f"{each.goal}: estimated {each.gain:.1f} × as fast",
+            )
+        )
+    advised = {each.key for each in advice}
+    for optimisation in found:
+        if optimisation.measured is not None:
+            results.append(_about_a_measurement(optimisation, optimisation.measured))
+        elif optimisation.key not in advised:
+            results.append(_about_another_toggle(optimisation, gains.get(optimisation.key), snapshot))
+    return (*results, *_about_spans(evidence, profile))
+
+
+def keys_to_try(evidence: Evidence, profile: Profile, found: tuple[Optimisation, ...]) -> tuple[Suggestion, ...]:
+    """Return the monitor's advice for the profiled cycles, without the keys that an experiment has refuted."""
+    refuted = {each.key for each in found if each.measured is not None and not _has_paid(each.measured)}
+    advice = advise(evidence.cycles, profile.table, _snapshot_of(evidence))
+    return tuple(each for each in advice if each.key not in refuted)
+
+
+def _has_paid(measured: Measured) -> bool:
+    is_only_sooner = measured.are_fills_sooner and measured.high >= 1.0
+    return not measured.fill_harm and (measured.low > 1.0 or is_only_sooner)
+
+
+def _snapshot_of(evidence: Evidence) -> SwarmSnapshot:
+    """Return the session's last state as if it had ended with the profiled cycles."""
+    return replace(
+        evidence.end,
+        toggles=evidence.toggles,
+        condition=evidence.condition,
+        cycles=evidence.cycles,
+        settings=evidence.settings.model_dump(),
     )
 
 
@@ -99,36 +141,49 @@ def _about_the_data(evidence: Evidence, profile: Profile) -> Iterator[Recommenda
         )
 
 
-def _about_a_toggle(each: Optimisation) -> Iterator[Recommendation]:
-    key = each.key if len(each.key) == 1 else "9"
-    if each.measured is not None:
-        interval = f"{each.measured.ratio:.2f} × ({each.measured.low:.2f}–{each.measured.high:.2f})"
-        faults = CaptionKind.FAULT.among(each.measured.captions)  # the result may not hold without them
-        figures = ", ".join([interval, f"{each.measured.cycles} cycles", *faults])
-        if CaptionKind.OVERLOAD.among(each.measured.captions):
-            advice = f"Measure {each.name} again with less load: tradetui experiment {key} --attach."
-            yield Recommendation(advice, f"measured on an {OVERLOAD_CAPTION}", figures)
-        elif each.measured.low > 1.0:
-            yield Recommendation(f"Switch {each.name} on (key {key}).", "measured, interval above 1", figures)
-        elif each.measured.high < 1.0:
-            yield Recommendation(f"Leave {each.name} off.", "measured, interval below 1", figures)
-        else:
-            yield Recommendation(
-                f"Leave {each.name} as it is: no difference was shown.", "measured, interval includes 1", figures
-            )
-    elif each.projected is None or each.projected >= WORTH_TRYING:
-        limit = "no limit" if each.projected is None else f"at most {each.projected:.2f} ×"
-        yield Recommendation(
-            f"Measure {each.name}: tradetui experiment {key} --attach.",
-            f"not measured here, projection at {WORTH_TRYING:g} or more",
-            limit,
-        )
-    else:
-        yield Recommendation(
-            f"Do not spend time on {each.name}.",
-            f"projection under {WORTH_TRYING:g}",
-            f"at most {each.projected:.2f} ×",
-        )
+def _key_of(each: Optimisation) -> str:
+    return each.key if len(each.key) == 1 else "9"
+
+
+def _about_a_measurement(each: Optimisation, measured: Measured) -> Recommendation:
+    key = _key_of(each)
+    interval = f"{measured.ratio:.2f} × ({measured.low:.2f}–{measured.high:.2f})"
+    faults = CaptionKind.FAULT.among(measured.captions)  # the result may not hold without them
+    figures = ", ".join([interval, f"{measured.cycles} cycles", *faults])
+    if CaptionKind.OVERLOAD.among(measured.captions):
+        advice = f"Measure {each.name} again with less load: tradetui experiment {key} --attach."
+        return Recommendation(advice, f"measured on an {OVERLOAD_CAPTION}", figures)
+    if measured.high < 1.0:
+        return Recommendation(f"Leave {each.name} off.", "measured, interval below 1", figures)
+    if measured.fill_harm:
+        return Recommendation(f"Leave {each.name} off: {measured.fill_harm}.", "measured, fills later or lost", figures)
+    if _has_paid(measured):
+        rule = "measured, interval above 1" if measured.low > 1.0 else "measured, fills sooner"
+        return Recommendation(f"Switch {each.name} on (key {key}).", rule, figures)
+    advice = f"Leave {each.name} as it is: no difference was shown."
+    return Recommendation(advice, "measured, interval includes 1", figures)
+
+
+def _about_another_toggle(
+    each: Optimisation, gains: dict[Goal, float] | None, snapshot: SwarmSnapshot
+) -> Recommendation:
+    """Explain why a toggle is not advised. Without an estimate, as for a strategy's switch, use its projection."""
+    key = _key_of(each)
+    after = replace(snapshot, toggles=pressed(snapshot.toggles, key))
+    no_gain = f"Expect little from {each.name} with these settings. {condition_to_try(key, after)}".strip()
+    if gains is not None:
+        figures = ", ".join(f"{goal} {gain:.2f} ×" for goal, gain in gains.items())
+        if gains[Goal.FILL] < FILL_GAIN_MIN:
+            advice = f"Leave {each.name} off if fills matter more than cycles per second."
+            return Recommendation(advice, "estimated to delay fills", figures)
+        return Recommendation(no_gain, f"estimated gain under {GAIN_MIN:g}", figures)
+    if reason := unmet_condition(key, after):
+        return Recommendation(no_gain, "its condition is not met", reason)
+    limit = "no limit" if each.projected is None else f"at most {each.projected:.2f} ×"
+    if each.projected is not None and each.projected < WORTH_TRYING:
+        return Recommendation(no_gain, f"projection under {WORTH_TRYING:g}", limit)
+    advice = f"Measure {each.name}: tradetui experiment {key} --attach."
+    return Recommendation(advice, f"not measured here, projection at {WORTH_TRYING:g} or more", limit)
 
 
 def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendation]:
@@ -136,12 +191,6 @@ def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendatio
     rule = f"DTW under {LEAVE_BELOW:.0%} of wall time: leave it"
     if dtw < LEAVE_BELOW:
         yield Recommendation("Leave pattern matching alone.", rule, f"{dtw:.1%}")
-    elif evidence.toggles.dtw_kernel not in (DtwKernel.TOPK, DtwKernel.AUTO):
-        yield Recommendation(
-            "Try the pruned DTW kernel: tradetui experiment d --attach.",
-            f"DTW at {LEAVE_BELOW:.0%} of wall time or more, kernel {evidence.toggles.dtw_kernel}",
-            f"{dtw:.1%}",
-        )
     serialization = profile.share("quic_message_serialization")
     if serialization < 0.01:
         yield Recommendation(
@@ -152,9 +201,4 @@ def _about_spans(evidence: Evidence, profile: Profile) -> Iterator[Recommendatio
             "Batching is on but does not combine decisions: check the batch policy.",
             "batching on, at most one decision per round",
             f"{profile.quic.decisions_per_round:.2f} decisions per round",
-        )
-    orders = profile.summary.orders_sent / profile.summary.cycles
-    if orders <= 1.0:
-        yield Recommendation(
-            "Parallel orders will not help.", "at most one order per cycle", f"{orders:.2f} orders per cycle"
         )

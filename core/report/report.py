@@ -15,7 +15,8 @@ from core.report.in_short import experiments, headline
 from core.report.optimisations import MeasuredContrast, Optimisation, measured_contrasts, optimisations
 from core.report.profile import Profile, Verdict, make_profile, summary_of_all, verdict_of
 from core.report.profit import EquityCurve
-from core.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, recommendations
+from core.report.promptness import promptness_to_dict
+from core.report.recommendations import GpuVerdict, Recommendation, gpu_verdict, keys_to_try, recommendations
 from core.report.reference import ReferenceProfile, known_flaws, reference_profile
 from net.former_names import former_arguments
 
@@ -172,6 +173,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "in_short": {"headline": headline(evidence), "experiments": list(experiments(evidence))},
         "summary_of_all_toggles": asdict(summary_of_all(evidence)),  # the totals of `run` and `verify`
         "summary": asdict(profile.summary),  # only the profiled cycles, without warm-up
+        **promptness_to_dict(evidence),
         "ranking": [asdict(row) for row in profile.ranking],
         "steps": [asdict(step) for step in profile.steps],
         "quic": asdict(profile.quic),
@@ -179,6 +181,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "settings_that_ran": [asdict(setting) for setting in profile.settings],
         "optimisations": [asdict(each) for each in report.optimisations],
         "experiments": [asdict(each) for each in report.experiments],
+        "keys_to_try": [asdict(each) for each in keys_to_try(evidence, profile, report.optimisations)],
         "recommendations": [asdict(each) for each in report.recommendations],
         "gpu": asdict(report.gpu),
         "earned": None if report.earned is None else earned_figures(report.earned),

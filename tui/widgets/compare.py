@@ -76,9 +76,8 @@ class ExperimentPanel(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         state = view.experiment
         if state is None:
-            return [
-                line for row in (_NOTHING_YET if view.snapshot.loop.keys else _NO_SWITCHES) for line in fold(row, width)
-            ]
+            invitation = _NOTHING_YET if view.snapshot.loop.keys else _NO_SWITCHES
+            return [line for row in (*invitation, *_next_to_try(view)) for line in fold(row, width)]
         words = _setting_words(state.cells, view.snapshot.loop.switches)
         head = (Part(with_mode_names(state.label), "strong"), *_condition(state), *_blocks(state, words))
         out = [*fold(head, width), *fold(_progress(state, view, width), width)]
@@ -127,6 +126,13 @@ class ExperimentPanel(Panel):
 
 def _condition(state: ExperimentState) -> list[Part]:
     return [] if state.condition is Condition.NONE else [Part(f" with {state.condition}", "warning")]
+
+
+def _next_to_try(view: View) -> list[Row]:
+    if not view.advice or view.overload_share is not None:
+        return []
+    best = view.advice[0]
+    return [(Part(f"Next to try: {best.key}, to {best.purpose}.", "strong", f"app.experiment('{best.key}')"),)]
 
 
 def _blocks(state: ExperimentState, words: Sequence[str]) -> list[Part]:

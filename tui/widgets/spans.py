@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
-from core.analysis.stages import STAGES, Group, stage_of_span
+from core.analysis.stages import ORDERS, STAGES, Group, stage_of_span
 from core.analysis.statistics import SpanRow, SpanTable
-from core.analysis.what_if import family
+from core.analysis.what_if import BACKLOG_SHARE_MIN, BACKPRESSURE, family
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
 from core.runtime.plain_text import duration
 from tui.figures import EIGHTHS, milliseconds, percent, plain, shortened
@@ -67,6 +67,11 @@ def stage_spans(table: SpanTable) -> list[ShownSpan]:
     idle, wall_ms = table.idle, table.wall_ms or 1.0
     stages = (row for row in table.rows if row.name in STAGES and row.name not in idle)
     return [ShownSpan(row, row.inclusive_ms, row.inclusive_ms / wall_ms, 0) for row in stages]
+
+
+def backlog_share(table: SpanTable) -> float:
+    """Return the share of a swarm's cycle time in which the leader waits for the gateway's backlog to clear."""
+    return table.rows[INDEX[BACKPRESSURE]].exclusive_share
 
 
 def shown_spans(table: SpanTable, rows: int) -> list[ShownSpan]:
@@ -213,7 +218,9 @@ class SpansPanel(TablePanel):
         largest = max(stages, key=lambda stage: stage.exclusive_ms)
         shown = table.show(stages, has_header, height - has_header)
         is_blamed = largest.exclusive_ms > 0.0 and view.overload_share is None
-        rows = [_stage_row(stage, width, waiting, is_largest=is_blamed and stage is largest) for stage in shown]
+        rows = [
+            _stage_row(stage, view.table, width, waiting, is_largest=is_blamed and stage is largest) for stage in shown
+        ]
         return [_stage_header(table, self._hint(" unfold"), width), *rows] if has_header else rows
 
 
@@ -225,17 +232,23 @@ def _share_bar(share: float, cells: int, group: Group, waiting: float) -> list[P
 
 
 def _stage_header(table: Table[ShownSpan], hint: Row, width: int) -> Row:
-    heads = (table.head("span", "stage".ljust(17)), table.head("p50 ms", "  median"), table.head("own share", " share"))
+    heads = (table.head("span", "stage".ljust(17)), table.head("own ms", "    mean"), table.head("own share", " share"))
     return row_of(heads, hint, width)
 
 
-def _stage_row(shown: ShownSpan, width: int, waiting: Mapping[str, float], *, is_largest: bool) -> Row:
+def _stage_row(
+    shown: ShownSpan, table: SpanTable, width: int, waiting: Mapping[str, float], *, is_largest: bool
+) -> Row:
     row, stage = shown.span, STAGES[shown.span.name]
     style, ran = "strong" if is_largest else "plain", row.inclusive_ms > 0.0
-    median = f"{milliseconds(row.p50_ms)} ms" if row.p50_ms < 1e4 else duration(row.p50_ms)
+    mean_ms = row.inclusive_ms / max(1, table.cycles)
+    mean = f"{milliseconds(mean_ms)} ms" if 0.01 <= mean_ms < 1e4 else duration(mean_ms)
+    name = stage.name
+    if stage is ORDERS and backlog_share(table) >= BACKLOG_SHARE_MIN:
+        name = "orders + backlog"
     return (
-        Part(f"{stage.name:<17}", style),
-        Part(f"{median if ran else '–':>8}", style),
+        Part(f"{name:<17}", style),
+        Part(f"{mean if ran else '–':>8}", style),
         Part(f"{percent(shown.exclusive_share) if ran else '':>6} ", style),
         *_share_bar(shown.exclusive_share, width - 32, stage.group, waiting.get(row.name, 0.0)),
     )
@@ -248,25 +261,32 @@ def _span_header(table: Table[ShownSpan], name_cells: int, hint: Row, width: int
     return row_of((*heads, Part(" share", "muted")), hint, width)
 
 
+def _percentile(row: SpanRow, time_ms: float) -> str:
+    """Format a percentile of a span. It is `rare` if the span ran, but in too few cycles to reach that percentile."""
+    if not row.inclusive_ms:
+        return "–"
+    return milliseconds(time_ms) if time_ms else "rare"
+
+
 def _span_row(
     shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool, waiting: Mapping[str, float]
 ) -> Row:
     """Draw one span. `is_nested` means that the rows are in the cycle's order, and are indented by depth."""
     row, is_wide = shown.span, width >= WIDE_CELLS
-    ran, share = row.count > 0 and row.inclusive_ms > 0.0, row.inclusive_ms / (table.wall_ms or 1.0)
+    ran, share = row.inclusive_ms > 0.0, row.inclusive_ms / (table.wall_ms or 1.0)
     # A part of the user's own strategy is shown below that strategy.
     name = plain(" " * row.depth + row.name.rpartition("/")[2] if is_nested else row.name)
     after = f" +{shown.folded}" if shown.folded else ""
     if is_wide and is_nested and row.name in STAGES:
         name, after = f" {STAGES[row.name].name}", f" {row.name}{after}"
     label = Part(shortened(name, name_cells - len(after)).rstrip(), "strong" if row.depth <= 1 else "plain")
-    parts = [*fit((label, Part(after, "muted")), name_cells), Part(f"{milliseconds(row.p50_ms) if ran else '–':>7}")]
+    parts = [*fit((label, Part(after, "muted")), name_cells), Part(f"{_percentile(row, row.p50_ms):>7}")]
     if is_wide:
         own = percent(shown.exclusive_share) if ran and row.depth else ""
-        parts.append(Part(f"{milliseconds(row.p99_ms) if ran else '–':>7}{own:>6}", "muted"))
+        parts.append(Part(f"{_percentile(row, row.p99_ms):>7}{own:>6}", "muted"))
     parts.append(Part(f"{percent(share) if ran else '':>6} "))
     if row.background_ms > 0.0 and row.inclusive_ms == 0.0:
-        parts.append(Part(f"{milliseconds(row.background_ms / max(1, table.cycles))} ms async", "muted"))
+        parts.append(Part("in background", "muted"))
     elif row.depth:
         parts += _share_bar(share, width - row_cells(parts), stage_of_span(row.name).group, waiting.get(row.name, 0.0))
     return tuple(parts)

@@ -9,11 +9,14 @@ from typing import Final
 
 from core.analysis.statistics import span_time_ms
 from core.model.records import CycleRecord
+from core.runtime.plain_text import duration
 from tui.figures import rate, sparkline
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row
+from tui.widgets.panel import Panel, Part, Row, first_fitting
 
 AXIS_CELLS: Final = 4
+BEHIND_MS: Final = 1_000.0
+"""From this lateness, a paced swarm counts as behind its schedule."""
 
 
 class ThroughputPanel(Panel):
@@ -24,14 +27,36 @@ class ThroughputPanel(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         room, has_totals = width - AXIS_CELLS, height >= 7
-        chart_lines = max(1, height - 1 - has_totals)
+        pace = [pace_line(view, width)] if view.pace is not None and view.cycles_per_s else []
+        chart_lines = max(1, height - 1 - has_totals - len(pace))
         counts = [float(second.cycles) for second in view.seconds][-room:]
         labels = {chart_lines - 1: "0", 0: f"{max(counts, default=0.0):.0f}"}
         out: list[Row] = [
             (Part(f"{labels.get(at, ''):>{AXIS_CELLS - 1}} ", "muted"), *line)
             for at, line in enumerate(curve_rows(counts, room, chart_lines, "rate"))
         ]
-        return [*out, (Part(" " * AXIS_CELLS), *_marks(view, room)), _totals(view)]
+        return [*pace, *out, (Part(" " * AXIS_CELLS), *_marks(view, room)), _totals(view)]
+
+
+def is_behind(view: View) -> bool:
+    return view.pace is not None and view.pace.late_last_ms >= BEHIND_MS
+
+
+def pace_line(view: View, width: int) -> Row:
+    """Return the rate that a paced swarm reaches, and how late its latest step started. Empty without a pace."""
+    pace = view.pace
+    if pace is None:
+        return ()
+    wanted = view.snapshot.settings.get("pace", "?")
+    reached = rate(pace.steps_per_s)
+    late = duration(pace.late_last_ms) if pace.late_last_ms >= 1.0 else "<1 ms"
+    texts = (
+        f"Pace {wanted}: reaches {reached} steps/s; the last step was {late} late.",
+        f"Pace {wanted}: reaches {reached}/s, {late} late",
+        f"{reached} of {wanted}, {late} late",
+    )
+    style = "warning" if is_behind(view) else "muted"
+    return first_fitting(width, *((Part(text, style),) for text in texts))
 
 
 def curve_rows(values: Sequence[float | None], width: int, height: int, style: str) -> list[Row]:
@@ -75,11 +100,12 @@ def _marks(view: View, width: int) -> list[Part]:
 
 
 def _totals(view: View) -> Row:
+    orders = "<0.1" if 0.0 < view.orders_per_cycle < 0.1 else f"{view.orders_per_cycle:.1f}"
     return (
         Part(f"{view.snapshot.cycles_total:,}"),
         Part(" cycles so far; ", "muted"),
         Part(f"{view.decisions_per_cycle:.1f}"),
         Part(" decisions and ", "muted"),
-        Part(f"{view.orders_per_cycle:.1f}"),
+        Part(orders),
         Part(" orders per cycle", "muted"),
     )

@@ -177,10 +177,11 @@ def design_of(client: SwarmClient, keys: str) -> Design:
 
 async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, console: Console) -> ExperimentState:
     snapshot = client.snapshot()
-    table = span_table(under(snapshot.cycles, snapshot.toggles, 200))
+    cycles = under(snapshot.cycles, snapshot.toggles, 200)
+    table = span_table(cycles)
     design = design_of(client, keys)
     batch = batch_of(settings.batch_max, snapshot)
-    projection = what_if(table, snapshot.toggles, design.keys, batch, settings.orders_in_flight)
+    projection = what_if(table, snapshot.toggles, design.keys, batch, settings.orders_in_flight, cycles=cycles)
     experiment = InterleavedExperiment(design, plan, seed=snapshot.cycles_total)
     started_ns, captions = time.time_ns(), snapshot.captions
     switches = own_switches(snapshot.nodes)

@@ -3,27 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
-from core.analysis.advice import suggestion
 from core.analysis.before_after import CYCLES_FINAL
 from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES, NO_TRACES, Tail, tail
-from core.analysis.stages import CONSENSUS, STAGES, Group
+from core.analysis.stages import CONSENSUS, ORDERS, STAGES, Group
+from core.analysis.verdict.outcome import Fills
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent, plain
 from tui.view import View
 from tui.widgets.chrome import Mode, trading_word
 from tui.widgets.order_path import path_bar, path_legend, segment
-from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
+from tui.widgets.panel import Panel, Part, Row, first_fitting, fit, key_part, row_cells
 from tui.widgets.program.run import outside_line
 from tui.widgets.program.words import label
+from tui.widgets.spans import backlog_share
+from tui.widgets.throughput import is_behind, pace_line
 from tui.widgets.waiting import overload_line
 
-LABEL_CELLS: Final = 19
 OMITTED_SHARE_MIN: Final = 0.05
 """From this share of steps without a timely acknowledgement, the headline names them instead of the slowest part."""
+
+
+class _Bar(NamedTuple):
+    """A mean cycle, and the orders of the same cycles."""
+
+    name: str
+    wall_ms: float
+    shares: Mapping[Group, float]
+    fills: Fills | None
 
 
 class HeadlinePanel(Panel):
@@ -33,10 +43,12 @@ class HeadlinePanel(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
+        note = _trouble_line(view, width) or self._tail_line(view, width)
         if view.path is not None:
-            return [sentence, self._tail_line(view, width), *_path_rows(view.path, width)]
-        bars = _bars(view, width) if height > 2 else ()
-        return [sentence, self._tail_line(view, width), *bars, legend(LABEL_CELLS)]
+            return [sentence, note, *_path_rows(view, view.path, width)]
+        if height <= 2:
+            return [sentence, note]
+        return [sentence, note, *_bar_rows(_bars(view), width)]
 
     def _tail_line(self, view: View, width: int) -> Row:
         snapshot = view.snapshot
@@ -52,6 +64,19 @@ class HeadlinePanel(Panel):
         forms = ((f"{found.cycles}, extra time", 3), (found.cycles, 2), (found.cycles, 1))
         texts = (f"{name}: {', '.join(causes[:count])}." for name, count in forms)
         return first_fitting(width, *((Part(text), *link, Part(" shows why.", "muted")) for text in texts))
+
+
+def _trouble_line(view: View, width: int) -> Row:
+    """Return a warning about lost orders or a missed pace, which matter more than slow cycles; otherwise nothing."""
+    fills = None if view.fills is None else view.fills.summary
+    if fills is not None and fills.lost:
+        text = (
+            f"Of the last {fills.orders:,} orders, {fills.expired:,} expired and {fills.waiting:,} were left waiting."
+        )
+        return (Part(text, "warning"),)
+    if is_behind(view) and view.cycles_per_s:
+        return pace_line(view, width)
+    return ()
 
 
 def _tour_line(view: View, width: int) -> Row:
@@ -70,19 +95,22 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         return overload_line(view.overload_share, width)
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
+    step = view.advice[0] if view.advice else None
     if program is None:
         stages = [row for row in table.rows if row.name in STAGES]
         if view.path is not None:
-            stages = [row for row in stages if STAGES[row.name].group == view.path.slowest]
-            if not stages or view.path.omitted_share >= OMITTED_SHARE_MIN:  # No key shortens the parts outside a cycle.
+            is_in_cycle = any(STAGES[row.name].group == view.path.slowest for row in stages)
+            if not (is_in_cycle or step) or view.path.omitted_share >= OMITTED_SHARE_MIN:
                 return _path_sentence(view.path, width)
         row = max(stages, key=lambda row: row.inclusive_ms)
         name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
-        step = suggestion(STAGES[row.name], view.snapshot)
+        if row.name == ORDERS.span and backlog_share(table) > share / 2:
+            name = "order backlog"
+            share = backlog_share(table)
     else:
         row = max(table.rows[1:], key=lambda row: row.exclusive_ms)
         name = "code outside the timed stages" if row.name == UNTIMED else label(plain(row.name), width - 36)
-        share, step = row.exclusive_share, None
+        share = row.exclusive_share
     found: Row = (
         Part("Slowest: ", "strong"),
         Part(name, "strong"),
@@ -90,6 +118,8 @@ def headline(view: View, mode: Mode, width: int) -> Row:
     )
     if view.path is not None:
         found = _path_sentence(view.path, width)
+    if program is None and view.advice is None:
+        return found
     if step is not None and not (mode.read_only or mode.experimenting or view.is_experiment_elsewhere):
         key, purpose = key_part(step.key, f"app.press('{step.key}')"), step.purpose
     elif step is None and mode.may_export and not mode.replaying:
@@ -104,7 +134,7 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         width,
         (*found, reason, *action),
         (*found, *action),
-        (*found, *action[:2]) if view.path and step else found,
+        (*found, *action[:2]) if step else found,
         found,
     )
 
@@ -117,38 +147,60 @@ def _path_sentence(path: OrderPath, width: int) -> Row:
     return total, Part(f" Slowest: {path.slowest.replace('bars', 'waiting for bars')}.", "strong")
 
 
-def _path_rows(path: OrderPath, width: int) -> list[Row]:
-    bar, keys = path_bar(path, 0.0, path.ends_ms[-1] or 1.0, width), path_legend(path)
+def _path_rows(view: View, path: OrderPath, width: int) -> list[Row]:
+    cycle = duration(view.table.wall_ms / max(1, view.table.cycles))
+    means = (Part(" mean cycle ", "muted"), Part(f"{cycle:>7}", "strong"), *_fill_parts(view.fills))
+    bar = (*path_bar(path, 0.0, path.ends_ms[-1] or 1.0, width - row_cells(means)), *means)
+    keys = path_legend(path)
     notes = f" (median; {duration(path.ends_ms[-1])} from the bar's close)", " (median)", ""
     return [bar, first_fitting(width, *((*keys, Part(note, "muted")) for note in notes))]
 
 
-def _bars(view: View, width: int) -> list[Row]:
-    table, change = view.table, view.change
-    figures = change.figures if change is not None and change.after == view.snapshot.toggles else None
-    bars: list[tuple[str, float, Mapping[Group, float]]] = []
-    key = change.keys[0] if change is not None and len(change.keys) == 1 else ""
-    if figures is not None:
-        bars.append((f"before {key}", figures.before.wall_ms, figures.before.shares))
-    if change is not None and figures is not None and not change.ended and change.measured_cycles < CYCLES_FINAL:
-        # While the effect is being measured, the bars show the same figures as its panel.
-        bars.append((f"after {key}", figures.after.wall_ms, figures.after.shares))
-    elif table.cycles:
+def _fill_parts(fills: Fills | None) -> Row:
+    if fills is None:
+        return ()
+    style = "muted"
+    if fills.summary is not None:
+        style = "warning" if fills.summary.lost else "strong"
+    return Part("  to fill ", "muted"), Part(f"{fills.text:>7}", style)
+
+
+def _bars(view: View) -> list[_Bar]:
+    """Return the present cycle, preceded by the cycle before the last key if there is one."""
+    table = view.table
+    change = view.change
+    bars = []
+    if change is not None and change.after == view.snapshot.toggles and change.figures and change.outcome:
+        key = change.keys[0] if len(change.keys) == 1 else ""
+        before = change.figures.before
+        bars.append(_Bar(f"before {key}", before.wall_ms, before.shares, fills=change.outcome.fills_before))
+        if not change.ended and change.measured_cycles < CYCLES_FINAL:
+            # While the effect is being measured, the bars show the same figures as its panel.
+            after = change.figures.after
+            return [*bars, _Bar(f"after {key}", after.wall_ms, after.shares, fills=change.outcome.fills_after)]
+    if table.cycles:
         shares = dict.fromkeys(Group, 0.0)
         for row in table.rows:
             if row.name in STAGES:
                 shares[STAGES[row.name].group] += row.inclusive_ms / table.wall_ms
-        if bars:  # the bar above is a mean
-            bars.append(("now", table.wall_ms / table.cycles, shares))
-        else:
-            bars.append(("one cycle", table.root.p50_ms, shares))
-    longest_ms = max((wall_ms for _, wall_ms, _ in bars), default=0.0) or 1.0
+        bars.append(_Bar("now" if bars else "one cycle", table.wall_ms / table.cycles, shares, fills=view.fills))
+    return bars
+
+
+def _bar_rows(bars: list[_Bar], width: int) -> list[Row]:
+    """Draw the bars on one scale, each after its cycle time and its time to the fill, and then the legend."""
+    heads = [
+        (Part(f"{bar.name:<9}", "muted"), Part(f"{duration(bar.wall_ms):>8}", "strong"), *_fill_parts(bar.fills))
+        for bar in bars
+    ]
+    head_cells = max(map(row_cells, heads), default=0) + 2
+    longest_ms = max((bar.wall_ms for bar in bars), default=0.0) or 1.0
     rows: list[Row] = []
-    for at, (name, wall_ms, parts) in enumerate(bars, 1):
-        cells = max(1, round((width - LABEL_CELLS) * wall_ms / longest_ms))
-        head = Part(f"{name:<9}", "muted"), Part(f"{duration(wall_ms):>8}  ", "strong")
-        rows.append((*head, *stacked_bar(parts, cells, is_past=at < len(bars))))
-    return rows
+    for head, bar in zip(heads, bars, strict=True):
+        cells = max(1, round((width - head_cells) * bar.wall_ms / longest_ms))
+        rows.append((*fit(head, head_cells), *stacked_bar(bar.shares, cells, is_past=bar is not bars[-1])))
+    indent = min(head_cells, max(0, width - row_cells(legend(0))))
+    return [*rows, legend(indent)]
 
 
 def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = False) -> list[Part]:
@@ -163,5 +215,5 @@ def stacked_bar(shares: Mapping[Group, float], cells: int, *, is_past: bool = Fa
 
 
 def legend(indent: int) -> Row:
-    keys = (part for group in Group for part in (Part("■", group), Part(f" {group}   ", "muted")))
+    keys = (part for group in Group for part in (Part("■", group), Part(f" {group}  ", "muted")))
     return (Part(" " * indent), *keys)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from math import inf, isfinite
 
+from core.analysis.adviser.next_key import is_off
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
-from core.analysis.what_if import ACTS_ON, amdahl, family
-from core.model.toggles import FIELD_OF_KEY, Consensus, DtwKernel, Serialization, Toggles, pressed
+from core.analysis.what_if import amdahl, shortened_spans
+from core.model.toggles import Toggles, pressed
 from tui.figures import milliseconds, percent, shortened
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
@@ -21,7 +23,7 @@ from tui.widgets.waiting import overload_line
 LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
 WORTH_TRYING = "bmspcod"
-"""Toggle keys in the order in which they are suggested, largest saving first. `x` is omitted: it needs packet loss."""
+"""The default keys of `remedy`, for released programs. The screen passes the keys of `View.advice`."""
 LONG_TAIL = 5.0
 """Ratio of p99 to p50 above which a span is reported as stalling."""
 
@@ -50,12 +52,20 @@ def _tail(row: SpanRow, ranks: Percentiles | None, cycle: Percentiles | None) ->
     return ranks.p99_ms / ranks.p50_ms if extra_ms > max(cycle.p99_ms - cycle.p50_ms, cycle.p50_ms) / 2 else 0.0
 
 
-def remedy(name: str, toggles: Toggles) -> str:
-    """Suggest a toggle that acts on span `name` and is not on yet, such as `b → on`; empty if there is none."""
-    for key in WORTH_TRYING:
-        is_slow = getattr(toggles, FIELD_OF_KEY[key]) in (False, Serialization.MSGPACK, Consensus.BFT, DtwKernel.PYTHON)
-        if is_slow and any(name in family(span) for span in ACTS_ON[key]):
-            return f"{key} → {value_name(pressed(toggles, key), key)}"
+def remedy(name: str, toggles: Toggles, keys: Iterable[str] = WORTH_TRYING) -> str:
+    """Describe the first of `keys` that acts on span `name` and is not on yet, such as `b → on`; empty if none does."""
+    for key in keys:
+        after = pressed(toggles, key)
+        if is_off(toggles, key) and name in shortened_spans(key, after, ()):
+            return f"{key} → {value_name(after, key)}"
+    return ""
+
+
+def _key_to_try(name: str, view: View) -> str:
+    """Name the advised key that acts on span `name`: `b → on` for the key to try next, and `then p` for a later one."""
+    for index, each in enumerate(view.advice or ()):
+        if text := remedy(name, view.snapshot.toggles, [each.key]):
+            return f"then {each.key}" if index else text
     return ""
 
 
@@ -122,7 +132,7 @@ def _advice(row: SpanRow, view: View, bar: int, is_largest: bool) -> list[Part]:
     tail = _tail(row, view.percentiles.get(row.name), view.percentiles.get(view.table.root.name))
     word, style = verdict(row, is_largest, tail)
     parts = [Part(f"  {word:<11} ", style)]
-    advice = remedy(row.name, view.snapshot.toggles) if row.exclusive_share >= SMALL_SHARE else ""
+    advice = _key_to_try(row.name, view) if row.exclusive_share >= SMALL_SHARE else ""
     if not advice and (is_largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
         parts += [Part("e", "key", "app.export"), Part(" profile")]
     else:

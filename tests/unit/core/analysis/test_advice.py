@@ -1,4 +1,4 @@
-"""The key to try next, and the conditions under which a toggle cannot pay."""
+"""The conditions under which a toggle cannot pay."""
 
 from __future__ import annotations
 
@@ -6,33 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.advice import condition_to_try, crowding, overload_share, suggestion, unmet_condition
-from core.analysis.stages import CONSENSUS, MATCHING, ORDERS, STRATEGY
+from core.analysis.advice import condition_to_try, crowding, overload_share, unmet_condition
 from core.model.conditions import Condition
-from core.model.toggles import BASELINE, OPTIMISED, parse_toggles, pressed
+from core.model.toggles import OPTIMISED, parse_toggles
 from tests.support.tui.fixtures import FakeSession
 
 
 def running(toggles, **changes):
     return replace(FakeSession(cycles=5, toggles=toggles).snapshot(), **changes)
-
-
-def test_no_key_is_suggested_that_could_not_pay():
-    single = tuple(replace(each, decisions_committed=1) for each in running(BASELINE).cycles)
-    assert suggestion(CONSENSUS, running(BASELINE, cycles=single)).key == "m"
-    assert suggestion(MATCHING, running(BASELINE, settings={"pattern_count": 1_000})) is None
-    assert suggestion(MATCHING, running(BASELINE, settings={"pattern_count": 40_000})).key == "d"
-
-
-def test_following_the_suggestions_switches_each_toggle_once_and_ends():
-    toggles, keys = BASELINE, []
-    while (step := suggestion(CONSENSUS, running(toggles))) is not None:
-        keys.append(step.key)
-        toggles = pressed(toggles, step.key)
-    assert keys == ["b", "m", "o", "s"]
-    assert suggestion(ORDERS, running(BASELINE)).key == "c"
-    assert suggestion(ORDERS, running(OPTIMISED)) is None
-    assert suggestion(STRATEGY, running(BASELINE)) is None
 
 
 @pytest.mark.parametrize(

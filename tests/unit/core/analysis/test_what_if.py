@@ -10,6 +10,7 @@ import pytest
 from core.analysis.statistics import span_table
 from core.analysis.what_if import ACTS_ON, amdahl, family, what_if
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, Consensus, DtwKernel, Serialization, Toggles
+from tests.support.recorded.key_gains import measured_gain, snapshot_of
 from tests.support.tui.fixtures import FakeSession
 
 
@@ -57,3 +58,26 @@ def test_a_press_saves_time_where_it_leads_to_a_faster_value(toggles: Toggles, k
 def test_every_toggle_says_where_it_acts():
     assert set(ACTS_ON) == set(FIELD_OF_KEY)
     assert all(family(span) for spans in ACTS_ON.values() for span in spans)
+
+
+@pytest.mark.parametrize(
+    ("name", "key"),
+    [
+        ("b,s,m=raft,p,c@REGION", "o"),
+        ("m=raft,p,c@DATA_CENTRE", "o"),
+        ("b,s,o,p@REGION", "m"),
+        ("b,s,m=raft,c@SLOW_EXCHANGE", "p"),
+        ("b,s,m=raft@NONE", "c"),
+    ],
+)
+def test_a_limit_lies_above_the_measured_gain_but_not_far(name, key):
+    snapshot = snapshot_of(name)
+    limit = what_if(span_table(snapshot.cycles), snapshot.toggles, [key], 20, 8, cycles=snapshot.cycles)
+    assert 1.0 <= limit.ratio / measured_gain(name, key) < 2.0
+
+
+def test_async_confirmation_cannot_outrun_the_venue():
+    snapshot = snapshot_of("s,m=raft@SLOW_EXCHANGE")
+    limit = what_if(span_table(snapshot.cycles), snapshot.toggles, ["b", "c"], 20, 8, cycles=snapshot.cycles)
+    assert limit.assumption == "the venue takes orders no faster"
+    assert limit.ratio < what_if(span_table(snapshot.cycles), snapshot.toggles, ["b", "c"], 20, 8).ratio / 2

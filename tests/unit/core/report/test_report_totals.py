@@ -87,7 +87,7 @@ def test_a_report_opens_with_where_the_time_goes(tmp_path):
     cycles = [each for each in load()[0].cycles if each.toggles == BASELINE]
     document = document_of(make_report(read_evidence(recorded_session(tmp_path / "session", cycles)), {}))
     first, second, *_ = document.sections
-    assert re.match(r"The median cycle takes [\d.]+ ms. The largest parts are consensus \(", first.blocks[0].text)
+    assert re.match(r"The mean cycle takes [\d.]+ ms. The largest parts are consensus \(", first.blocks[0].text)
     assert "not measured" not in str(first)
     assert second.title == "The cycle in eight steps"
 

@@ -1,0 +1,1 @@
+"""Chooses the key to try next, for the screens and the report."""

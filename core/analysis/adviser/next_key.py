@@ -1,0 +1,149 @@
+"""Ranks the keys by their estimated gain. Every screen and the report take their advice from `advise`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final
+
+from core.analysis.advice import unmet_condition
+from core.analysis.fills import fill_times_ms
+from core.analysis.prediction.cycle_model import KERNEL_SAVING, after_key, fit_model
+from core.analysis.statistics import SpanTable
+from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.toggles import BASELINE, FIELD_OF_KEY, Toggles, pressed
+
+PURPOSES: Final = {
+    "b": "batch the votes",
+    "m": "vote with Raft",
+    "p": "send orders at once",
+    "c": "stop waiting for fills",
+    "o": "save a round trip",
+    "s": "send fewer bytes",
+    "d": "try another kernel",
+}
+"""Completes "Press KEY to …" for each key that can be advised. `x` and `z` do not shorten a steady cycle."""
+GAIN_MIN: Final = 1.05
+"""Smallest estimated speed-up for which a key is advised."""
+FILL_GAIN_MIN: Final = 0.95
+"""A key is not advised if its estimated effect on the time to the fill is worse than this."""
+LEAD_MIN: Final = 1.15
+"""Factor by which a key must beat the key that was advised last to displace it."""
+MARGIN: Final = 0.03
+"""Once there is advice, a key must cross a threshold by this much to join or to leave it."""
+ORDERS_IN_FLIGHT: Final = 8
+"""Assumed if a snapshot lacks the setting `orders_in_flight`."""
+
+
+class Goal(StrEnum):
+    """The time that a key is advised to shorten."""
+
+    CYCLE = "cycle time"
+    FILL = "time to the fill"
+
+
+@dataclass(frozen=True, slots=True)
+class Suggestion:
+    key: str
+    goal: Goal
+    gain: float
+    """Estimated mean time of `goal` now, divided by that after the key. It is not a measurement."""
+
+    @property
+    def purpose(self) -> str:
+        return PURPOSES[self.key]
+
+
+def advise(
+    cycles: Sequence[CycleRecord],
+    table: SpanTable,
+    snapshot: SwarmSnapshot,
+    previous: Sequence[Suggestion] | None = None,
+) -> tuple[Suggestion, ...]:
+    """Return the keys that are worth trying, the best first.
+
+    `cycles` ran under one setting and condition, and `table` summarises them. `snapshot` supplies the swarm's settings.
+    `previous` is the last advice for the same setting; it changes only for a clear reason, and not with noise.
+    """
+    if not cycles or not table.wall_ms or snapshot.program is not None:
+        return ()
+    gains = estimate_gains(cycles, table, snapshot)
+
+    def is_worthwhile(each: Suggestion) -> bool:
+        margin = 0.0
+        if previous is not None:
+            margin = -MARGIN if _is_among(each, previous) else MARGIN
+        return each.gain >= GAIN_MIN + margin and gains[each.key][Goal.FILL] >= FILL_GAIN_MIN + margin
+
+    def score(each: Suggestion) -> float:
+        if previous and _is_among(each, previous[:1]):
+            return each.gain * LEAD_MIN
+        return each.gain
+
+    found: dict[str, Suggestion] = {}
+    for goal in _goals(cycles):
+        candidates = [Suggestion(key, goal, gain[goal]) for key, gain in gains.items()]
+        for each in sorted(filter(is_worthwhile, candidates), key=score, reverse=True):
+            found.setdefault(each.key, each)
+    return tuple(found.values())
+
+
+def estimate_gains(
+    cycles: Sequence[CycleRecord], table: SpanTable, snapshot: SwarmSnapshot
+) -> dict[str, dict[Goal, float]]:
+    """Estimate the speed-ups of each key that switches an optimisation on and could save time in this swarm."""
+    in_flight = snapshot.settings.get("orders_in_flight")
+    is_lockstep = bool(snapshot.settings.get("strategy") or cycles[-1].own_spans) and cycles[-1].bars_ms is None
+    model = fit_model(
+        cycles, orders_in_flight=in_flight if isinstance(in_flight, int) else ORDERS_IN_FLIGHT, is_lockstep=is_lockstep
+    )
+    if model.deciding_ms <= 0.0:
+        return {}
+    cycle_ms = model.cycle_ms
+    fill_ms = model.fill_ms
+    fixed_ms = max(0.0, _measured_fill_ms(cycles) - fill_ms)  # such as the wait for a live bar, which no key shortens
+    # `unmet_condition` reads only the latest cycles, and a strategy may trade less often than that.
+    trading = tuple(record for record in cycles if record.orders_sent) or tuple(cycles)
+    gains = {}
+    for key in PURPOSES:
+        if not is_off(model.toggles, key):
+            continue
+        if unmet_condition(key, replace(snapshot, toggles=pressed(model.toggles, key), cycles=trading)):
+            continue
+        if key == "c" and is_lockstep:  # the wait would move to the next cycle, and come before its orders
+            continue
+        after = after_key(model, key, table)
+        gains[key] = {
+            Goal.CYCLE: cycle_ms / after.cycle_ms,
+            Goal.FILL: (fixed_ms + fill_ms) / (fixed_ms + after.fill_ms),
+        }
+    return gains
+
+
+def is_off(toggles: Toggles, key: str) -> bool:
+    """Return whether pressing `key` would switch its optimisation on, or select a faster DTW kernel."""
+    if key == "d":
+        return toggles.dtw_kernel in KERNEL_SAVING
+    return bool(getattr(toggles, FIELD_OF_KEY[key]) == getattr(BASELINE, FIELD_OF_KEY[key]))
+
+
+def _is_among(suggestion: Suggestion, others: Sequence[Suggestion]) -> bool:
+    return any(each.key == suggestion.key and each.goal is suggestion.goal for each in others)
+
+
+def _goals(cycles: Sequence[CycleRecord]) -> tuple[Goal, ...]:
+    """Return the goals in order of importance. If the market sets the rate, a shorter cycle alone gains nothing."""
+    if not any(record.orders_sent for record in cycles):
+        return (Goal.CYCLE,)
+    if any(record.bars_ms is not None or record.late_ms is not None for record in cycles):
+        return (Goal.FILL,)
+    return (Goal.CYCLE, Goal.FILL)
+
+
+def _measured_fill_ms(cycles: Sequence[CycleRecord]) -> float:
+    """Return the mean time to the fill, or else to the acknowledgement, which earlier releases recorded; or else 0."""
+    times_ms = [time_ms for record in cycles for time_ms in fill_times_ms(record)]
+    if not times_ms:
+        times_ms = [record.acknowledged_ms for record in cycles if record.acknowledged_ms is not None]
+    return sum(times_ms) / max(1, len(times_ms))
