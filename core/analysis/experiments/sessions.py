@@ -15,7 +15,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.bootstrap import PairedRatio
-from core.analysis.overload import processor_totals
 from core.model.records import CycleRecord
 
 WINDOWS_MAX: Final = 8
@@ -59,8 +58,8 @@ def ratio_of_means(before: NDArray[np.float64], after: NDArray[np.float64], peri
 
 def waiting_share(cycles: Sequence[CycleRecord]) -> float | None:
     """Return the share of the cycles' time that was spent waiting for a CPU; None if it was not measured."""
-    waited_ms = processor_totals(cycles)["run_queue_ms"]
+    waited_ms = sum(record.run_queue_ms or 0.0 for record in cycles)
     wall_ms = sum(record.wall_ms for record in cycles)
-    if waited_ms is None or not wall_ms:
+    if any(record.run_queue_ms is None for record in cycles) or not wall_ms:
         return None
     return min(1.0, waited_ms / wall_ms)
