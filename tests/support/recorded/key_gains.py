@@ -1,7 +1,7 @@
-"""What each key gained on a real swarm of four nodes on two cores, in 19 combinations of toggles and conditions.
+"""What each key gained on a real swarm of four nodes on two cores, in 22 combinations of toggles and conditions.
 
 In each combination, blocks of the base setting and of each candidate key alternated for about 15 s. A block lasted at
-least two cycles and 0.35 s after its warm-up. `is_tuned` marks the seven from which the adviser's constants were taken.
+least two cycles and 0.35 s after its warm-up. `is_tuned` marks the eight on which the adviser's model was tuned.
 """
 
 from __future__ import annotations
