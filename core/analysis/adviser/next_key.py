@@ -12,7 +12,7 @@ from core.analysis.fills import fill_times_ms
 from core.analysis.prediction.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.statistics import SpanTable
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import BASELINE, FIELD_OF_KEY, Toggles, pressed
+from core.model.toggles import BASELINE, FIELD_OF_KEY, DtwKernel, Toggles, pressed
 
 PURPOSES: Final = {
     "b": "batch the votes",
@@ -112,6 +112,9 @@ def estimate_gains(
         if unmet_condition(key, replace(snapshot, toggles=pressed(model.toggles, key), cycles=trading)):
             continue
         if key == "c" and is_lockstep:  # the wait would move to the next cycle, and come before its orders
+            continue
+        is_pruning = key == "d" and model.toggles.dtw_kernel is DtwKernel.BATCH
+        if is_pruning and "pattern_count" not in snapshot.settings:  # pruning pays only with a large library
             continue
         after = after_key(model, key, table)
         gains[key] = {
