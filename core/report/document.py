@@ -21,7 +21,7 @@ from core.report.profit import EquityCurve
 from core.report.promptness import promptness_text
 from core.report.report import Report, earned_figures, under_what
 from core.runtime.endpoints import peer_name
-from core.runtime.plain_text import plain
+from core.runtime.plain_text import duration, plain
 from core.tracing.coordination import PARTS
 
 NOT_MEASURED = "not measured"
@@ -122,7 +122,7 @@ def _setting_cells(cycles: Sequence[CycleRecord]) -> tuple[str, ...]:
     times_ms = (wall_ms.mean(), *np.quantile(wall_ms, (0.5, 0.99)))
     fills = Fills.of(cycles)
     lost = "" if fills.summary is None else f"{fills.summary.expired:,} / {fills.summary.waiting:,}"
-    return (f"{len(cycles):,}", *(f"{each:.2f}" for each in times_ms), fills.text, lost)
+    return (f"{len(cycles):,}", *(f"{each:.2f}" for each in times_ms), fills.text(duration), lost)
 
 
 def _never_zero(value: float, digits: int) -> str:

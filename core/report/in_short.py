@@ -28,6 +28,7 @@ from core.model.toggles import (
 )
 from core.report.evidence import CYCLES_MIN, Evidence
 from core.report.experiment_words import fill_words, stored_fill_clause
+from core.runtime.plain_text import duration
 
 ALL_NOT_MEASURED = (
     "The combined gain of all optimisations was not measured in this session. To measure it, run `tradetui experiment"
@@ -83,7 +84,7 @@ def _fill_change(before: Sequence[CycleRecord], after: Sequence[CycleRecord]) ->
     if was.summary is None or now.summary is None:
         return ""
     link = "but" if now.summary.mean_ms > was.summary.mean_ms else "and"
-    return f", {link} {was.text} → {now.text} to the fill"
+    return f", {link} {was.text(duration)} → {now.text(duration)} to the fill"
 
 
 def experiments(evidence: Evidence) -> tuple[str, ...]:

@@ -39,11 +39,11 @@ def _fill_sentences(cycles: Sequence[CycleRecord]) -> list[str]:
     fills = Fills.of(cycles)
     summary = fills.summary
     if summary is None:
-        return [f"Time to the fill: {fills.text}."]
+        return [f"Time to the fill: {fills.text(duration)}."]
     start = "the bar's close" if any(record.bars_ms is not None for record in cycles) else "the cycle's start"
     sentences = [
-        f"From {start} to the fill, an order takes {fills.text} on average (median {duration(summary.p50_ms)}, p99"
-        f" {duration(summary.p99_ms)}).",
+        f"From {start} to the fill, an order takes {fills.text(duration)} on average"
+        f" (median {duration(summary.p50_ms)}, p99 {duration(summary.p99_ms)}).",
         f"Of {summary.orders:,} orders, {summary.expired:,} expired, {summary.waiting:,} were still waiting, and"
         f" {summary.unfilled:,} came back from the venue unfilled.",
     ]

@@ -36,7 +36,7 @@ def stair(result: StepResult) -> Stair:
     return Stair(
         name=result.step.name,
         time=_marked(duration(cycle.wall_ms), cycle_time),
-        fill=_marked(result.fills.text, fill_time),
+        fill=_marked(result.fills.text(duration), fill_time),
         rounds=f"{cycle.rounds:,}",
         bytes_on_wire=byte_count(cycle.bytes_on_wire),
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import sqrt
 from typing import Final
@@ -11,7 +11,6 @@ from core.analysis.fills import FillSummary, summarise_fills
 from core.analysis.stages import WHOLE
 from core.analysis.verdict.means import Timing, fill_timing, stage_timing
 from core.model.records import CycleRecord
-from core.runtime.plain_text import duration
 
 SUSPECT_DELAY: Final = 1.15
 """Fills that are this many times later are mentioned with a gain, even if noise could explain the delay."""
@@ -31,9 +30,8 @@ class Fills:
         lacks_times = any(record.orders_sent and record.order_times is None for record in cycles)
         return cls(summarise_fills(cycles), is_recorded=not lacks_times)
 
-    @property
-    def text(self) -> str:
-        """The mean time to the fill, or why there is none. `≥` means that some orders expired or still waited."""
+    def text(self, duration: Callable[[float], str]) -> str:
+        """Format the mean time to the fill with `duration`, or say why there is none. `≥` marks lost orders."""
         if self.summary is None:
             return "no orders" if self.is_recorded else "not recorded"
         if self.summary.lost:

@@ -166,7 +166,7 @@ def _figures(change: Change) -> Iterator[Figure]:
 def _fill_figure(outcome: Outcome, is_measuring: bool) -> Figure:
     found = outcome.fill_time
     sides = (outcome.fills_before, outcome.fills_after)
-    before, after = (side.text for side in sides)
+    before, after = (side.text(duration) for side in sides)
     values = f"{before} → {after}"
     if found is None:
         return Figure(Rank.VERDICT, FILL_NAME, before if before == after else values, [])

@@ -162,7 +162,7 @@ def _fill_parts(fills: Fills | None) -> Row:
     style = "muted"
     if fills.summary is not None:
         style = "warning" if fills.summary.lost else "strong"
-    return Part("  to fill ", "muted"), Part(f"{fills.text:>7}", style)
+    return Part("  to fill ", "muted"), Part(f"{fills.text(duration):>7}", style)
 
 
 def _bars(view: View) -> list[_Bar]:
