@@ -172,9 +172,10 @@ class CycleRunner:
         """Start the cycle's clocks and counters."""
         if not self._last_end_ns:
             self._processor.lap()
-        start_ns = self._tracer.begin(self._last_end_ns or None)
+        self._tracer.begin(self._last_end_ns or None)
         self._last_end_ns = 0  # if this cycle fails, its time is not attributed to the next one
         unix_ns = time.time_ns()
+        start_ns = time.perf_counter_ns()
         self._last_yield_s = time.perf_counter()
         if self._single_round is not None:
             self._single_round.take_vetoed()  # discard the count left by a failed cycle
