@@ -85,7 +85,7 @@ def test_built_in_spans_that_do_not_run_are_hidden_only_beside_a_strategy(cycles
     arrays = ("count", "inclusive_ms", "exclusive_ms", "background_ms")
     quiet = [replace(each, **{name: getattr(each, name) * runs for name in arrays}) for each in cycles]
     table = span_table(quiet)
-    assert table.idle == unused
+    assert table.idle == {*unused, "order_backpressure"}
     for rows in (12, 40):
         shown = shown_spans(table, rows)
         names = {each.span.name for each in shown}
