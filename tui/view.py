@@ -178,6 +178,7 @@ class ViewBuilder:
         self._history, self._recent, self._rates = History(), RecentCycles(), Rates()
         self._spans, self._distributions = SpanFigures(), Distributions()
         self._effect, self._drift = EffectTracker(), SlowdownTracker()
+        self._trading = ""
         self._links = LinkTracker()
         self._rounds, self._marks = RoundCounter(), MarkTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
@@ -310,6 +311,9 @@ class ViewBuilder:
         if is_experiment:
             self._effect.forget(snapshot.cycles)
             return None
+        if snapshot.trading != self._trading:
+            self._trading = snapshot.trading
+            self._effect.interrupt("the trading state changed")
         change = self._effect.update(snapshot.cycles, faults)
         if change is None:
             return None

@@ -303,6 +303,12 @@ class EffectTracker:
         self._runs.clear()
         self._change = None
 
+    def interrupt(self, reason: str) -> None:
+        """Freeze the result of the last change, because later cycles are not comparable with earlier ones."""
+        if (change := self._judge()) is not None and not change.ended:
+            self._change = replace(change, ended=reason)
+        self._runs.clear()
+
     def _end(self, ended: str, record: CycleRecord) -> None:
         """Stop measuring for the reason `ended`, and freeze the result of the last change.
 
@@ -322,9 +328,9 @@ class EffectTracker:
                 ended=ended,
                 condition=record.condition,
             )
-        elif (change := self._judge()) is not None and not change.ended:
-            self._change = replace(change, ended=ended)
-        self._runs.clear()
+            self._runs.clear()
+        else:
+            self.interrupt(ended)
 
     def _append(self, record: CycleRecord, faults: tuple[str, ...]) -> None:
         if not self._runs or self._runs[-1].toggles != record.toggles:

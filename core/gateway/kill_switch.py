@@ -11,6 +11,7 @@ from core.gateway.guard import GuardError, OrderGuard
 from core.gateway.in_force import LimitsGate, TradingGate
 from core.gateway.monitors import MonitorFeed
 from core.model.messages import Control, application, unpack
+from core.model.orders.ends import WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE
 from core.model.records import Severity, VenueState
 from core.runtime.session import GATEWAY_ID
 from core.state.entries import decode as decode_payload
@@ -249,7 +250,7 @@ class KillSwitch:
 
     def _expire_entries(self, gateway: Gateway[Committed]) -> None:
         try:
-            gateway.withdraw(self._guard.may_add_exposure, "trading is reducing")
+            gateway.withdraw(self._guard.may_add_exposure, WITHDRAWN_BY_REDUCE)
         except Exception as error:
             self._feed.event(Severity.ERROR, f"queued entries were withdrawn, but journalling that failed: {error!r}")
 
@@ -257,7 +258,7 @@ class KillSwitch:
         if self._gateway is None:
             return
         try:
-            self._gateway.halt(f"kill switch: {reason}")
+            self._gateway.halt(f"{WITHDRAWN_BY_HALT}: {reason}")
         except Exception as error:
             # `halt` stops sending first, so only the journal or the cancels can have failed.
             self._feed.event(

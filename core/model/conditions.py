@@ -26,7 +26,7 @@ class ConditionEffect:
     venue_latency_ms: float = 0.0
     """Delay of the venue's responses."""
     favours: tuple[str, ...] = ()
-    """The keys of the toggles that gain from the condition."""
+    """The keys of the toggles that are designed for the condition."""
 
     @property
     def link(self) -> LinkModel:
@@ -79,6 +79,6 @@ _EFFECTS: Final = {
     Condition.DATA_CENTRE: ConditionEffect(delay_ms=1, favours=("b", "m")),
     Condition.REGION: ConditionEffect(delay_ms=4, favours=("b", "m", "o")),
     Condition.CONTINENTS: ConditionEffect(delay_ms=20, favours=("b", "m", "o", "p", "c")),
-    Condition.LOSSY_LINK: ConditionEffect(delay_ms=4, loss=0.02, favours=("b", "m")),
+    Condition.LOSSY_LINK: ConditionEffect(delay_ms=4, loss=0.02, favours=("b", "m", "x")),
     Condition.SLOW_EXCHANGE: ConditionEffect(venue_latency_ms=20, favours=("p", "c")),
 }

@@ -8,7 +8,7 @@ import msgspec
 class OrderTimes(msgspec.Struct, frozen=True, omit_defaults=True):
     """One time for each order of a cycle, from the cycle's start or, on a live market, from the close of its bar.
 
-    Orders that the swarm or the gateway denied are left out, because they were never meant to reach the venue.
+    Orders that were denied, or withdrawn by the kill switch, are left out: they were not meant to reach the venue.
     """
 
     filled_ms: tuple[float, ...] = ()

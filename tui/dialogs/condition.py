@@ -34,7 +34,7 @@ class ConditionDialog(ModalScreen[Condition | None]):
 
     def compose(self) -> ComposeResult:
         with titled_box("Inject a condition", "digit or enter: choose · escape closes"):
-            yield Static(Text(" " * 6 + _columns("condition", "adds", "keys that gain"), "dim"))
+            yield Static(Text(" " * 6 + _columns("condition", "adds", "keys to try"), "dim"))
             yield OptionList(*map(self._row, CONDITIONS))
             yield Static(EXPLANATION)
 

@@ -27,6 +27,9 @@ FORGOTTEN: Final = "the venue took it and does not know it any more"
 NEVER_COMMITTED: Final = "prepared, and never committed in this place"
 AS_ORDERED: Final = ("trading is halted", "trading is reducing")
 """Prefixes of the reasons for orders that the kill switch denied."""
+WITHDRAWN_BY_HALT: Final = "kill switch"
+WITHDRAWN_BY_REDUCE: Final = "trading is reducing"
+"""These follow `NEVER_REACHED` in the reason for an order that the kill switch took out of the queue."""
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 
@@ -73,6 +76,11 @@ def cause_of(reason: str) -> Cause | None:
     if reason.startswith(NEVER_REACHED):
         return Cause.NEVER_REACHED
     return {FORGOTTEN: Cause.FORGOTTEN, NEVER_COMMITTED: Cause.NEVER_COMMITTED}.get(reason)
+
+
+def is_withdrawn(reason: str) -> bool:
+    """Return whether the kill switch took the order out of the gateway's queue."""
+    return reason.removeprefix(f"{NEVER_REACHED}: ").startswith((WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE))
 
 
 def may_follow_rule_change(reason: str) -> bool:

@@ -136,7 +136,8 @@ def test_an_operator_does_not_wait_for_queued_entries(tmp_path, action, statemen
     swarm, pressed_ms = asyncio.run(work())
     orders = [event for event in venue_events(swarm.session) if isinstance(event, OrderAccepted)]
     assert sum(order.step == 1 and order.time_ms > pressed_ms for order in orders) <= 1
-    assert summarise_fills(swarm.client.cycles).expired > 20
+    assert sum(each.count for each in swarm.snapshot().changes if each.reason == "not delivered") > 20
+    assert summarise_fills(swarm.client.cycles).lost == 0, "an operator's decision is no delay"
 
 
 def test_on_a_live_market_exits_overtake_entries_and_further_entries_are_held(tmp_path, monkeypatch):

@@ -14,6 +14,7 @@ from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode
 from tui.widgets.overview.effect import EffectPanel
+from tui.widgets.overview.headline import HeadlinePanel
 from tui.widgets.panel import row_cells
 from tui.widgets.toggles import speed_parts
 
@@ -114,3 +115,37 @@ def test_a_key_that_leaves_the_cycle_alone_shows_its_own_figure(key, row):
 def test_a_stage_that_ran_in_some_cycles_did_run(before, after, words):
     found = timing([0.0, 0.0, before] * 30, [0.0, 0.0, after] * 30)
     assert speed_parts(found, False)[0].text == words
+
+
+def after_a_key(cycles_before):
+    session = FakeSession(cycles=cycles_before)
+    session.press("b")
+    session.advance(10)
+    builder = ViewBuilder()
+    return session, builder, builder.build(session.snapshot(), session.now_ns)
+
+
+def text_of(rows):
+    return " ".join("".join(part.text for part in row) for row in rows)
+
+
+def test_too_few_cycles_before_the_key_are_not_waited_for():
+    _, _, view = after_a_key(4)
+    text = text_of(EffectPanel().rows(view, 51, 6))
+    assert text.startswith("Too few cycles to tell.")
+    assert "settles it" in text
+
+
+def test_cycles_that_only_reduce_positions_are_not_credited_to_the_key():
+    session, builder, view = after_a_key(40)
+    session.advance(10)
+    later = builder.build(replace(session.snapshot(), trading="reducing"), session.now_ns)
+    assert later.change.ended == "the trading state changed"
+    assert later.change.outcome == view.change.outcome
+
+
+def test_the_bar_from_before_the_key_is_not_shown_under_another_condition():
+    session, builder, view = after_a_key(40)
+    later = builder.build(replace(session.snapshot(), condition=Condition.REGION), session.now_ns)
+    assert "before b" in text_of(HeadlinePanel().rows(view, 80, 5))
+    assert "before b" not in text_of(HeadlinePanel().rows(later, 80, 5))

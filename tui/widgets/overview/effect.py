@@ -7,7 +7,7 @@ from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
 from core.analysis.advice import condition_to_try, unmet_condition
-from core.analysis.before_after import Change, KeyFigures
+from core.analysis.before_after import EARLY_CYCLES, Change, KeyFigures
 from core.analysis.stages import WHOLE
 from core.analysis.verdict.links import LinkChange, LinkFigures
 from core.analysis.verdict.means import Timing
@@ -127,10 +127,15 @@ def _sentence(change: Change) -> Part:
             return Part(f"{stage}, but fills may come later.", "warning")
         return Part(f"{stage}; cycle unclear.", "strong")
     if outcome.cycle_time.interval is None:
-        return Part("Measuring…" if change.is_measuring else "Too few cycles to tell.", "strong")
+        return Part("Measuring…" if _awaits_interval(change) else "Too few cycles to tell.", "strong")
     if change.is_measuring:
         return Part("No clear change so far.", "strong")
     return Part("Cannot tell a change from noise.", "strong")
+
+
+def _awaits_interval(change: Change) -> bool:
+    """Return whether further cycles will give an interval. They cannot make up for too few before the change."""
+    return change.is_measuring and change.before_cycles >= EARLY_CYCLES
 
 
 def _is_unsettled(change: Change) -> bool:
@@ -139,7 +144,7 @@ def _is_unsettled(change: Change) -> bool:
     if outcome is None:
         return True
     if outcome.cycle_time.interval is None:
-        return not change.is_measuring
+        return not _awaits_interval(change)
     if outcome.harm:
         return not all(each.is_sure for each in outcome.timings)
     return not outcome.cycle_time.is_sure

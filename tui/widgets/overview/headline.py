@@ -170,6 +170,8 @@ def _bars(view: View) -> list[_Bar]:
     table = view.table
     change = view.change
     bars = []
+    if change is not None and change.condition is not view.snapshot.condition:
+        change = None
     if change is not None and change.after == view.snapshot.toggles and change.figures and change.outcome:
         key = change.keys[0] if len(change.keys) == 1 else ""
         before = change.figures.before
