@@ -32,6 +32,8 @@ from core.model.toggles import OPTIMISED
 from tests.support.processes.swarm import running_swarm
 
 BUSY_PROCESSES = {"idle": (0,), "steady": (2,), "changing": (0, 1, 2, 3)}
+SLOWED_HOST = "slowed-host"
+"""An idle virtual machine that ran at half speed for the first half of the series, without any wait for a CPU."""
 SECONDS = 65.0
 SPELL_S = (2.0, 10.0)
 STAGES = {stage.name: stage for stage in (WHOLE, CONSENSUS, VOTING, ENCODING, ORDERS, MATCHING, STRATEGY)}

@@ -28,7 +28,7 @@ def trading(start, count, wait_ms, every=1):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("load", loads.BUSY_PROCESSES)
+@pytest.mark.parametrize("load", [*loads.BUSY_PROCESSES, loads.SLOWED_HOST])
 @pytest.mark.parametrize("row", loads.ROWS)
 def test_the_intervals_of_a_key_without_effect_contain_one_at_every_moment(load, row):
     cycles = loads.recorded_cycles(load)
