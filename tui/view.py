@@ -179,6 +179,8 @@ class ViewBuilder:
         self._spans, self._distributions = SpanFigures(), Distributions()
         self._effect, self._drift = EffectTracker(), SlowdownTracker()
         self._trading = ""
+        self._awaits_restored_toggles = False
+        """Whether the latest record may still belong to an experiment, because records arrive after their fills."""
         self._links = LinkTracker()
         self._rounds, self._marks = RoundCounter(), MarkTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
@@ -305,10 +307,13 @@ class ViewBuilder:
         """Record that this monitor changes the toggles, so that its key presses are not mistaken for an experiment."""
         if not self._is_experiment_elsewhere:
             self._own_until = self._last_cycle
+            self._awaits_restored_toggles = False
 
     def _change(self, snapshot: SwarmSnapshot, faults: tuple[str, ...], is_experiment: bool) -> Change | None:
         self._links.update(snapshot)
-        if is_experiment:
+        if is_experiment or self._awaits_restored_toggles:
+            is_behind = any(each.toggles != snapshot.toggles for each in snapshot.cycles[-1:])
+            self._awaits_restored_toggles = is_experiment or is_behind
             self._effect.forget(snapshot.cycles)
             return None
         if snapshot.trading != self._trading:

@@ -287,7 +287,7 @@ def _quic(evidence: Evidence, table: SpanTable) -> QuicBreakdown:
         for node in evidence.end.nodes
         if node.node == evidence.end.leader
         for link in node.links
-        if link.connected
+        if link.connected and evidence.end.condition is evidence.condition
     }
     own = {name: rows[name].exclusive_ms / n for name in family("quic_coordination")}
     return QuicBreakdown(

@@ -244,13 +244,16 @@ def _stage_row(
     mean_ms = row.inclusive_ms / max(1, table.cycles)
     mean = f"{milliseconds(mean_ms)} ms" if 0.01 <= mean_ms < 1e4 else duration(mean_ms)
     name = stage.name
+    waiting_share = waiting.get(row.name, 0.0)
     if stage is ORDERS and backlog_share(table) >= BACKLOG_SHARE_MIN:
         name = "orders + backlog"
+        # The backlog is a wait even if no cycle with one has been traced.
+        waiting_share = max(waiting_share, min(1.0, backlog_share(table) / shown.exclusive_share))
     return (
         Part(f"{name:<17}", style),
         Part(f"{mean if ran else '–':>8}", style),
         Part(f"{percent(shown.exclusive_share) if ran else '':>6} ", style),
-        *_share_bar(shown.exclusive_share, width - 32, stage.group, waiting.get(row.name, 0.0)),
+        *_share_bar(shown.exclusive_share, width - 32, stage.group, waiting_share),
     )
 
 

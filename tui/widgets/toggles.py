@@ -161,7 +161,13 @@ def speed_parts(found: Timing, is_measuring: bool, words: tuple[str, str] = ("fa
 
 
 def _interval_part(low: float, high: float) -> Part:
-    return Part(f" ({rounded(low)}–{rounded(high)})", "muted")
+    return Part(f" ({_bound(low)}–{_bound(high)})", "muted")
+
+
+def _bound(ratio: float) -> str:
+    """Format one end of an interval, so that it shows on which side of 1 it lies."""
+    text = rounded(ratio)
+    return f"{ratio:.3f}" if text == "1.00" else text
 
 
 def settle_offer() -> Row:

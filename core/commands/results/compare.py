@@ -350,7 +350,7 @@ def size(change: SpanChange) -> tuple[str, str]:
     if change.ratio is not None and change.low is not None and change.high is not None:
         return f"{1 / change.ratio:.3f}", f"{1 / change.high:.3f}–{1 / change.low:.3f}"
     if change.difference_ms is not None:
-        return f"{change.difference_ms:+.4f} ms", f"{change.difference_low_ms:+.4f}–{change.difference_high_ms:+.4f}"
+        return f"{change.difference_ms:+.4f} ms", f"{change.difference_low_ms:+.4f} to {change.difference_high_ms:+.4f}"
     return "", ""
 
 

@@ -83,6 +83,11 @@ def is_withdrawn(reason: str) -> bool:
     return reason.removeprefix(f"{NEVER_REACHED}: ").startswith((WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE))
 
 
+def was_too_late(reason: str) -> bool:
+    """Return whether the gateway denied a live order because the prices of its decision had grown old."""
+    return _matching(_GATEWAY, reason) == "old prices"
+
+
 def may_follow_rule_change(reason: str) -> bool:
     """Return whether a change of the venue's status, tick size, lot size or minimums could explain this refusal."""
     return _ABOUT_RULES.search(reason) is not None

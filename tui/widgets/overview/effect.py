@@ -78,7 +78,7 @@ class EffectPanel(Panel):
                 (Part("An experiment sets the toggles. ", "muted"), show, Part(" shows it.", "muted")), width, 0
             )
         if change is None:
-            return _invitation(self.mode, width)
+            return _invitation(self.mode, width, is_touring=view.tour is not None)
         may_press = not (self.mode.read_only or view.tour)
         sentence: Row = (_sentence(change),)
         notes = list(_notes(view, change, may_press))
@@ -104,9 +104,9 @@ def _most_important(blocks: list[Block], height: int) -> list[Row]:
     return [row for block in blocks if block in kept for row in block.rows]
 
 
-def _invitation(mode: Mode, width: int) -> list[Row]:
+def _invitation(mode: Mode, width: int, *, is_touring: bool) -> list[Row]:
     rows: list[Row] = [(Part("No change to compare yet.", "muted"),)]
-    if mode.read_only:
+    if mode.read_only or is_touring:
         return rows
     b, s, m = (key_part(key, f"app.press('{key}')") for key in "bsm")
     keys = (Part("Press "), b, Part(", "), s, Part(" or "), m, Part(" to see what it does."))

@@ -96,6 +96,7 @@ def headline(view: View, mode: Mode, width: int) -> Row:
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     step = view.advice[0] if view.advice else None
+    is_backlog = False
     if program is None:
         stages = [row for row in table.rows if row.name in STAGES]
         if view.path is not None:
@@ -104,7 +105,8 @@ def headline(view: View, mode: Mode, width: int) -> Row:
                 return _path_sentence(view.path, width)
         row = max(stages, key=lambda row: row.inclusive_ms)
         name, share = STAGES[row.name].name, row.inclusive_ms / table.wall_ms
-        if row.name == ORDERS.span and backlog_share(table) > share / 2:
+        is_backlog = row.name == ORDERS.span and backlog_share(table) > share / 2
+        if is_backlog:
             name = "order backlog"
             share = backlog_share(table)
     else:
@@ -122,6 +124,8 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         return found
     if step is not None and not (mode.read_only or mode.experimenting or view.is_experiment_elsewhere):
         key, purpose = key_part(step.key, f"app.press('{step.key}')"), step.purpose
+    elif is_backlog:
+        return (*found, Part(" The venue sets the pace."))
     elif step is None and mode.may_export and not mode.replaying:
         key, purpose = key_part("e", "app.export"), "profile the leader" if view.path else "profile its code"
     else:
