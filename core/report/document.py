@@ -86,7 +86,7 @@ def _summary(report: Report) -> Section:
     orders = (
         f"In {which} {s.cycles:,} recorded cycles, across all toggle settings, the nodes decided {s.decisions:,}"
         f" proposals and refused {s.denied:,} of them. {s.orders_sent:,} orders were sent, {s.orders_filled:,} filled,"
-        f" {s.orders_rejected:,} unfilled."
+        f" {s.orders_rejected:,} unfilled or expired."
     )
     if s.orders_denied:
         orders += f" The gateway denied {s.orders_denied:,} more, which were never sent."

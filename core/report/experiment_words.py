@@ -134,7 +134,7 @@ def fill_words(fills: FillEffect | None) -> str:
         times.append("no orders" if side.mean_ms is None else bound + duration(side.mean_ms))
     text = " → ".join(times)
     if (ratio := fills.ratio) is None or isinf(ratio.high):
-        text += ", too few orders for an interval"
+        text += ", too little data for an interval"
     else:
         text = f"{ratio.ratio:.2f}× ({ratio.low:.2f}–{ratio.high:.2f}), {text}"
     return text + missing_fills(fills.first, fills.second)

@@ -50,8 +50,8 @@ _SWARM_REMEDIES: Final = _REMEDIES | {
     " gateway, or spread them over several hosts, and stop other busy processes.",
     CycleCause.DISK: "Put the session on a local SSD that nothing else writes to. Check that batching is on (key b),"
     " which needs fewer syncs.",
-    CycleCause.NETWORK: "Check the links and the venue for delay and loss. Batching (key b), optimistic execution"
-    " (key o) and asynchronous confirmation (key c) each save round trips, so turn on any that is off.",
+    CycleCause.NETWORK: "Check the links and the venue for delay and loss. If a toggle would save round trips, the"
+    " recommendations name it.",
 }
 
 
