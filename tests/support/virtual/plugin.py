@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
+
+from tests.support.virtual.time_limit import TimeLimit
+
+_TIME_LIMIT = pytest.StashKey[TimeLimit]()
 
 ALSO_REAL = pytest.mark.parametrize((), [pytest.param(id="virtual"), pytest.param(id="real", marks=pytest.mark.real)])
 """Runs a test that is marked `virtual` a second time, with real processes."""
@@ -25,6 +31,21 @@ def _is_virtual(test: pytest.Item) -> bool:
     return "virtual" in markers and "real" not in markers
 
 
+def pytest_timeout_set_timer(item, settings):
+    """Replace pytest-timeout's wall-clock timer in a virtual test."""
+    uses_signal = settings.method == "signal" and threading.current_thread() is threading.main_thread()
+    if not (uses_signal and _is_virtual(item)):
+        return None
+    item.stash[_TIME_LIMIT] = TimeLimit(settings.timeout)
+    item.stash[_TIME_LIMIT].start()
+    return True
+
+
+def pytest_timeout_cancel_timer(item):
+    if _TIME_LIMIT in item.stash:
+        item.stash[_TIME_LIMIT].cancel()
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem):
     """Run the test function on a virtual machine. Its fixtures are set up before that, on the real machine."""
@@ -32,5 +53,7 @@ def pytest_pyfunc_call(pyfuncitem):
         return (yield)
     from tests.support.virtual.stand_ins import virtual_machine  # It imports the whole product.
 
-    with virtual_machine(pyfuncitem.config.getoption("--seed")):
+    with virtual_machine(pyfuncitem.config.getoption("--seed")) as machine:
+        if _TIME_LIMIT in pyfuncitem.stash:
+            pyfuncitem.stash[_TIME_LIMIT].watch(machine.scheduler)
         return (yield)
