@@ -46,7 +46,9 @@ class RosterFollower:
         while True:
             linked = endpoint.linked_addresses()
             if is_urgent or self.chain.revision or self._exchange.is_collecting or (asks_first and not linked):
-                for address in {*linked, *await member_addresses(self.chain.roster, endpoint.identity.id)}:
+                listed = await member_addresses(self.chain.roster, endpoint.identity.id)
+                # The order of a set would depend on PYTHONHASHSEED, so a seeded test would not repeat.
+                for address in dict.fromkeys([*linked, *listed]):
                     self._exchange.tell(address)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(TELL_INTERVAL_S):

@@ -11,9 +11,12 @@ import threading
 import time
 from contextlib import closing
 
+import aiohttp
 import pytest
+from aiohttp import web
 
 from net.storage.files import try_lock_file
+from tests.support.processes.joined_hosts import free_address
 from tests.support.virtual.processes import Globals
 from tests.support.virtual.scheduler import DeadlockError
 from tests.support.virtual.stand_ins import virtual_machine
@@ -75,6 +78,33 @@ def test_the_clock_stands_still_while_a_thread_computes():
 
     with virtual_machine(0):
         assert asyncio.run(compute()) == 499_999_500_000
+
+
+def test_an_idle_http_connection_expires_in_virtual_time():
+    async def respond(request):
+        return web.Response(text=str(request.transport.get_extra_info("peername")))
+
+    async def client_addresses():
+        await asyncio.get_running_loop().create_server(web.Server(respond), "127.0.0.1", 20_000)
+        addresses = []
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(keepalive_timeout=30)) as client:
+            for idle_s in (0, 29, 31):
+                await asyncio.sleep(idle_s)
+                async with client.get("http://127.0.0.1:20000") as response:
+                    addresses.append(await response.text())
+        return addresses
+
+    with virtual_machine(0):
+        first, second, third = asyncio.run(client_addresses())
+    assert second == first
+    assert third != first
+
+
+def test_a_free_address_does_not_depend_on_earlier_tests():
+    with virtual_machine(0):
+        first = free_address()
+    with virtual_machine(0):
+        assert free_address() == first
 
 
 def test_a_failure_names_its_seed_and_the_real_machine_is_back_afterwards():

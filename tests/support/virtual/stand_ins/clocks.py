@@ -1,4 +1,4 @@
-"""Replaces the clocks of the module `time`, and the references to them that the product took at import."""
+"""Replaces the clocks of the module `time`, and the references to them that the product and aiohttp took at import."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
+import aiohttp.connector
 import pytest
 
 from tests.support.virtual.machine import VirtualMachine
@@ -56,7 +57,7 @@ _STAND_INS = {getattr(time, name): _stand_in(name) for name in _VIRTUAL}
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     patch.setitem(globals(), "_machine", machine)
     product = [module for name, module in sys.modules.items() if name.startswith(("core.", "net."))]
-    for module in (time, *product):
+    for module in (time, aiohttp.connector, *product):
         for name, value in list(vars(module).items()):
             if _is_clock(value):
                 patch.setattr(module, name, _STAND_INS[value])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import random
 import sys
+from collections import deque
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 from core.protocols.websocket import WebSocketConnection
 from core.venue.binance.rest import HttpConnection
 from net.transport.link import Link
+from tests.support.processes import joined_hosts
 from tests.support.virtual.machine import VirtualMachine
 
 _INTERMEDIARIES = (__name__, "random", "secrets")
@@ -42,8 +44,9 @@ def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     state = random.getstate()
     machine.test.at_exit(lambda: random.setstate(state))
     random.seed(machine.seed)
-    # Ports appear in signed rosters, so they must not depend on the pytest-xdist worker.
+    # Ports appear in signed rosters, so they must not depend on the pytest-xdist worker or on earlier tests.
     patch.setattr("core.runtime.session.creation._SESSION_PORTS", range(20_000, 21_000))
+    patch.setattr(joined_hosts, "_recent_ports", deque(maxlen=joined_hosts._recent_ports.maxlen))
     serial_numbers: dict[int, tuple[int, object]] = {}
 
     def serial_number(instance: object) -> int:

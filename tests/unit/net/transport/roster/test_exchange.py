@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from net.transport.endpoint import REVOKED, PeerEventKind, TransportSettings
 from net.transport.roster.chain import CHANGE_BYTES_MAX, RosterChain, encode_change
 from net.transport.roster.exchange import DATAGRAM_BYTES, RosterExchange
-from net.transport.roster.follower import RosterFollower
+from net.transport.roster.follower import RosterFollower, member_addresses
 from tests.support.net.endpoints import Member, started
 from tests.support.net.rosters import Signatories
 from tests.support.waiting import until
@@ -108,3 +109,17 @@ def test_an_endpoint_admits_a_member_that_brings_its_admission_and_cuts_off_a_re
         assert gateway.reasons(PeerEventKind.DISCONNECTED) == [REVOKED]
 
     asyncio.run(work())
+
+
+def test_a_follower_announces_once_to_each_address_in_a_fixed_order() -> None:
+    async def announce() -> None:
+        chain = Signatories().chain
+        listed = await member_addresses(chain.roster)
+        monitors = [("127.0.0.1", port) for port in range(50_000, 50_010)]
+        endpoint = Mock(linked_addresses=lambda: monitors + listed[:1])
+        following = asyncio.create_task(RosterFollower(chain, endpoint, lambda change: None).run(asks_first=True))
+        await until(lambda: endpoint.send_datagram.called)
+        following.cancel()
+        assert [call.args[1] for call in endpoint.send_datagram.call_args_list] == monitors + listed
+
+    asyncio.run(announce())
