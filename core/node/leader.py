@@ -192,6 +192,8 @@ class LeaderLoop:
 
     async def _lead(self) -> None:
         """Call `run`, and again after each LeadershipLostError for as long as consensus names this node as leader."""
+        if self._orders.fills is not None:
+            self._orders.fills.forget_failed_cycles()
         while True:
             try:
                 await FLIGHT_RECORDER.leading(self.run())
@@ -209,8 +211,6 @@ class LeaderLoop:
     async def run(self) -> None:
         """Run trading cycles until cancelled or until the leadership is lost."""
         self._pacer.pause()
-        if self._orders.fills is not None:
-            self._orders.fills.forget_failed_cycles()
         try:
             await self._reconcile()
             while True:

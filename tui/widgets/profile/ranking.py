@@ -133,6 +133,8 @@ def _advice(row: SpanRow, view: View, bar: int, is_largest: bool) -> list[Part]:
     word, style = verdict(row, is_largest, tail)
     parts = [Part(f"  {word:<11} ", style)]
     advice = _key_to_try(row.name, view) if row.exclusive_share >= SMALL_SHARE else ""
+    if not advice and is_largest and view.advice:
+        advice = f"{view.advice[0].key} first"
     if not advice and (is_largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
         parts += [Part("e", "key", "app.export"), Part(" profile")]
     else:

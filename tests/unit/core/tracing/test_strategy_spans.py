@@ -92,7 +92,7 @@ def test_built_in_spans_that_do_not_run_are_hidden_only_beside_a_strategy(cycles
         assert names.isdisjoint(unused)
         assert {"mine", "order_execution"} <= names
         assert sum(each.exclusive_ms for each in shown) == pytest.approx(sum(row.exclusive_ms for row in table.rows))
-    assert not span_table([replace(each, own_spans=()) for each in quiet]).idle
+    assert span_table([replace(each, own_spans=()) for each in quiet]).idle == {"order_backpressure"}
 
 
 def test_wire_and_recording_keep_it(cycles: tuple[CycleRecord, ...], tmp_path: Path) -> None:
