@@ -31,6 +31,7 @@ def _is_virtual(test: pytest.Item) -> bool:
     return "virtual" in markers and "real" not in markers
 
 
+@pytest.hookimpl(optionalhook=True)
 def pytest_timeout_set_timer(item, settings):
     """Replace pytest-timeout's wall-clock timer in a virtual test."""
     uses_signal = settings.method == "signal" and threading.current_thread() is threading.main_thread()
@@ -41,6 +42,7 @@ def pytest_timeout_set_timer(item, settings):
     return True
 
 
+@pytest.hookimpl(optionalhook=True)
 def pytest_timeout_cancel_timer(item):
     if _TIME_LIMIT in item.stash:
         item.stash[_TIME_LIMIT].cancel()
