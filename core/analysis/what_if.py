@@ -155,7 +155,9 @@ def remaining(
         if key == "b":
             said.append(f"quic_coordination ÷{factor}")
         elif key != "p":
-            said += ["no wait for opinions" if span == OPINIONS else f"{span} gone" for span in spans]
+            nested = {each for span in acts_on(key, own) for each in family(span)[1:]}
+            named = [span for span in spans if span not in nested]
+            said += ["no wait for opinions" if span == OPINIONS else f"{span} gone" for span in named]
         elif "c" not in keys or toggles.async_confirmation:  # otherwise c removes these spans
             said += [f"{span} ÷{factor}" for span in spans if span != BACKPRESSURE]
         if key == "p" and own.get(BACKPRESSURE):
