@@ -1,0 +1,133 @@
+"""Lists this user's swarms from the index, the home directory's sessions and the process table."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+
+from core.runtime.home import sessions_root
+from core.runtime.registry.account import Account
+from core.runtime.registry.index import Entry, describe, read_entries
+from core.runtime.registry.processes import SwarmProcesses, directory_run_by, scan_processes
+from core.runtime.session import Session
+from core.runtime.session.use import is_in_use
+
+
+class Activity(Enum):
+    RUNNING = auto()
+    """A process of the swarm exists on this machine, even if it is frozen or its supervisor has died."""
+    UNKNOWN = auto()
+    """No process runs here, but the swarm has members on other hosts."""
+    STOPPED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class KnownSwarm:
+    """One of this user's sessions, at the moment of the listing."""
+
+    session: Session
+    account: Account | None
+    """None for the embedded venue. For a session without an index entry, as of an earlier release, the fingerprint is
+    that of the key which its `venue_keys` file holds today; it is empty if the key came from the environment."""
+    symbols: tuple[str, ...]
+    """The instruments as `plain_symbol` spells them; empty if they are unknown."""
+    started_ns: int
+    """Unix time of the last start; 0 if it is unknown."""
+    activity: Activity
+    has_folder: bool
+    """False if the folder was deleted or moved, or its disk is not mounted."""
+    processes: SwarmProcesses
+
+    @property
+    def is_in_home(self) -> bool:
+        return self.session.directory.parent == sessions_root()
+
+    @property
+    def name(self) -> str:
+        """The SESSION argument that selects this swarm, quoted for a shell."""
+        directory = self.session.directory
+        return shlex.quote(directory.name if self.is_in_home else str(directory))
+
+
+def known_swarms() -> list[KnownSwarm]:
+    """Return all swarms, running or not, the most recently started first. Profiled programs are left out."""
+    return sorted(_find(with_stopped=True), key=lambda swarm: swarm.started_ns, reverse=True)
+
+
+def active_swarms() -> list[KnownSwarm]:
+    """Return the swarms that are not known to be stopped, the most recently started first."""
+    return sorted(_find(with_stopped=False), key=lambda swarm: swarm.started_ns, reverse=True)
+
+
+def has_folder(session: Session) -> bool:
+    """Return whether the session's files exist. The directory alone proves nothing, since a member may recreate it."""
+    return os.path.exists(session.settings_file) or os.path.exists(session.roster_file)
+
+
+def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
+    entries = {Path(entry.directory): entry for entry in read_entries()}
+    scanned = scan_processes()
+    directories = {*entries, *scanned}
+    with contextlib.suppress(OSError):
+        directories.update(file.parent.resolve() for file in sessions_root().glob("*/session.toml"))
+    for directory in sorted(directories, reverse=True):
+        session = Session(directory)
+        if os.path.exists(session.program_file):
+            continue
+        entry = entries.get(directory)
+        started_ns, supervisor_pid = _last_start(session, entry)
+        processes = _confirmed(scanned.get(directory), directory, supervisor_pid)
+        activity = _activity(session, processes)
+        is_stored = entry is not None or has_folder(session)
+        if activity is Activity.STOPPED and not (with_stopped and is_stored):
+            continue
+        if entry is None or entry.is_replaced:
+            entry = describe(session, {}, started_ns)
+        yield KnownSwarm(
+            session=session,
+            account=entry.account,
+            symbols=entry.symbols,
+            started_ns=max(started_ns, entry.started_ns),
+            activity=activity,
+            has_folder=has_folder(session),
+            processes=processes,
+        )
+
+
+def _last_start(session: Session, entry: Entry | None) -> tuple[int, int]:
+    """Return the Unix time and the supervisor's process id of the last start; 0 for what is unknown."""
+    with contextlib.suppress(OSError):
+        if (status := session.read_swarm()) is not None:
+            return status.started_ns, status.supervisor_pid
+    if entry is None or entry.is_replaced:
+        return 0, 0
+    return entry.started_ns, entry.supervisor_pid
+
+
+def _confirmed(scanned: SwarmProcesses | None, directory: Path, supervisor_pid: int) -> SwarmProcesses:
+    """Return the swarm's processes. The stored id counts only if its command line fits, because ids are reused."""
+    members = [] if scanned is None else scanned.members
+    if supervisor_pid and directory_run_by(supervisor_pid) == directory:
+        return SwarmProcesses([supervisor_pid], [pid for pid in members if pid != supervisor_pid])
+    if scanned is not None and members:
+        return scanned
+    # A supervisor without members or a stored id is an early one, which has not been given the session yet.
+    return SwarmProcesses()
+
+
+def _activity(session: Session, processes: SwarmProcesses) -> Activity:
+    if processes.supervisors or processes.members:
+        return Activity.RUNNING
+    if not has_folder(session):
+        return Activity.STOPPED
+    if is_in_use(session.directory):
+        return Activity.RUNNING
+    with contextlib.suppress(OSError):
+        if not session.is_spread():
+            return Activity.STOPPED
+    return Activity.UNKNOWN
