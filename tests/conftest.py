@@ -111,3 +111,9 @@ def _real_task_factory():
 def _own_budgets(_own_home):
     """Keep one test's pause or use of a rate limit from the next test, which may get the same port."""
     shutil.rmtree(_own_home / "budgets", ignore_errors=True)
+
+
+@pytest.fixture(autouse=True)
+def _own_registry(_own_home):
+    """Keep one test's sessions from the next test, which may use the same account."""
+    shutil.rmtree(_own_home / "registry", ignore_errors=True)

@@ -29,6 +29,7 @@ from core.runtime.hosts.service import STOP_SIGNAL
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, feed_watchdog, notify
 from core.runtime.plain_text import write_plain_errors
 from core.runtime.process_care import EXIT_STOPPED, collect_in_small_steps, end_at_once, tune_garbage_collection
+from core.runtime.registry.index import register_or_warn
 from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
@@ -64,6 +65,8 @@ def run_process(
     if name != "recorder":
         FLIGHT_RECORDER.start()
     with in_use(session.directory):
+        if name.startswith("gateway") and not owned:
+            register_or_warn(session, name)
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))
 
 

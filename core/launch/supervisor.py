@@ -29,6 +29,7 @@ from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
 from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
+from core.runtime.registry.index import register_or_warn
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
 from core.runtime.session.use import in_use
 from core.runtime.settings import Settings
@@ -485,6 +486,7 @@ def main(directory: Path, *, owned: bool, forking: Forking | None = None) -> Non
     session = Session(directory)
     try:
         with in_use(directory), session.supervised():
+            register_or_warn(session, "supervisor", os.getpid())
             try:
                 asyncio.run(_main(session, owned, forking))
             except Exception as error:
