@@ -116,7 +116,7 @@ def _through_workers(pieces: list[Piece], timelines: ProcessTimelines) -> list[P
         if workers and label.rival and label.rival[1] not in workers:
             # A worker needs the interpreter lock to begin a job and to deliver its result.
             between = Label(CycleCause.GIL, label.rival[0], label.rival[1])
-        for job in jobs if label.wait in _AWAITS_WORKER else ():
+        for job in _awaited_jobs(label, end_ns, jobs):
             first_ns, last_ns = max(job.start_ns, start_ns), min(job.end_ns, at_ns)
             if first_ns < last_ns:
                 path += [Piece(last_ns, at_ns, between)] * (last_ns < at_ns)
@@ -124,6 +124,16 @@ def _through_workers(pieces: list[Piece], timelines: ProcessTimelines) -> list[P
                 at_ns = first_ns
         path += [Piece(start_ns, at_ns, between)] * (start_ns < at_ns)
     return path[::-1]
+
+
+def _awaited_jobs(label: Label, end_ns: int, jobs: list[Interval]) -> list[Interval]:
+    """Return the jobs that a wait which ended at `end_ns` may have been for."""
+    if label.wait in _AWAITS_WORKER:
+        return jobs
+    if label.is_sampled_late:
+        # The sample may show what the thread went on to do after a job had delivered its result.
+        return [job for job in jobs if job.end_ns <= end_ns]
+    return []
 
 
 def _other_work(timelines: ProcessTimelines, path: list[Segment], start_ns: int, end_ns: int) -> Iterator[Segment]:

@@ -48,6 +48,8 @@ class Label(NamedTuple):
     """What the thread was blocked in, if it was. NOT_SAMPLED means that it was blocked too briefly to be sampled."""
     rival: tuple[str, str] | None = None
     """The place and name of a thread that computed throughout a wait for workers."""
+    is_sampled_late: bool = False
+    """Whether other threads held up the watchdog, so that `wait` was seen only at the end of a long time."""
 
 
 class Piece(NamedTuple):
@@ -189,6 +191,8 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
         of_blocked = labelled(blocked, _CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
         if rival and blocked.wait is Wait.WORKER and 4 * part.others_cpu_ns >= 3 * part.amounts_ns[_BLOCKED]:
             of_blocked = of_blocked._replace(rival=(rival.rival_where, rival.rival))
+        if blocked is part.after and _was_watchdog_held_up(part):
+            of_blocked = of_blocked._replace(is_sampled_late=True)
     elif running is not None and part.amounts_ns[_BLOCKED] < NOTABLE_NS:
         of_blocked = of_cpu  # The sample itself held up the thread.
     else:
@@ -212,6 +216,12 @@ def _with_disk_work(labels: Sequence[Label], part: _Slice, disk_functions: set[s
     return [disk if each.cause in (CycleCause.COMPUTING, CycleCause.UNKNOWN) else each for each in labels]
 
 
+def _was_watchdog_held_up(part: _Slice) -> bool:
+    """Return whether the thread was blocked for several ticks without a sample, while other threads computed."""
+    blocked_ns = part.amounts_ns[_BLOCKED]
+    return blocked_ns > 2.5e9 * TICK_S and 4 * part.others_cpu_ns >= blocked_ns
+
+
 def _waits_for_gil(part: _Slice) -> bool:
     """Return whether the blocked time was spent waking up again and again while other threads computed."""
     before, after, blocked_ns = part.before, part.after, part.amounts_ns[_BLOCKED]
@@ -220,10 +230,9 @@ def _waits_for_gil(part: _Slice) -> bool:
     if part.wakeups * GIL_WAKEUP_NS < blocked_ns:
         return False
     waits = {each.wait for each in (before, after)}
-    was_watchdog_held_up = blocked_ns > 2.5e9 * TICK_S
     if Wait.WORKER in waits:
         return False
-    return was_watchdog_held_up or waits <= {Wait.NOT_SAMPLED, Wait.RUNNING, Wait.LOCK}
+    return _was_watchdog_held_up(part) or waits <= {Wait.NOT_SAMPLED, Wait.RUNNING, Wait.LOCK}
 
 
 def _laid_out(

@@ -15,3 +15,20 @@ def test_a_job_that_begins_late_waited_for_the_thread_that_computed(rival, expec
     timelines = ProcessTimelines(cycle.readings + worker.readings, worker.intervals)
     waiting, job = _through_workers(timelines.of_thread(1, 0, 52 * MS), timelines)
     assert (waiting.end_ns, waiting.label[:2], job.label[:3]) == (50 * MS, expected, ("computing", "", "pool"))
+
+
+@pytest.mark.parametrize(
+    ("job_ms", "others_ms", "expected"),
+    [
+        (170, 170, [("gil", 170), ("lock_or_sleep", 2)]),
+        (200, 170, [("lock_or_sleep", 172)]),
+        (170, 0, [("lock_or_sleep", 172)]),
+    ],
+    ids=["the job has just ended", "the job still runs", "no thread held up the watchdog"],
+)
+def test_a_late_sample_does_not_hide_the_wait_for_a_job(job_ms, others_ms, expected):
+    cycle = Thread().step(blocked=172, others=others_ms, wakeups=2, wait=Wait.SLEEP, where="bot:f:2")
+    worker = Thread(2).step(blocked=job_ms, others=others_ms, wakeups=34).pause(Pause.JOB, job_ms, "pool")
+    timelines = ProcessTimelines(cycle.readings + worker.readings, worker.intervals)
+    path = _through_workers(timelines.of_thread(1, 0, 172 * MS), timelines)
+    assert [(each.label.cause, (each.end_ns - each.start_ns) // MS) for each in path] == expected
