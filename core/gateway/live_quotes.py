@@ -86,11 +86,13 @@ class LiveQuotes:
         if late_ms > self._market.step_ms:
             return f"decided on old prices (step {request.step} was over {late_ms / 1e3:.1f} s ago)"
         symbol = self._market.traded.symbols[request.instrument]
-        middle = self.books.middle(request.instrument)
-        if middle is None:
+        bids, asks = self.books.book(request.instrument)
+        if not bids or not asks:
             return f"the venue has no fresh quote ({symbol})"
-        most = int(price_band(np.array([round(middle)]), self._limits())[0])
-        if abs(request.limit_ticks - middle) > most:
-            away_bps = abs(request.limit_ticks / middle - 1) * 10_000
+        # The planner measures the band from the close, which may lie anywhere from the bid to the ask.
+        nearest_ticks = min(max(request.limit_ticks, bids[0][0]), asks[0][0])
+        band_ticks = int(price_band(np.array([nearest_ticks]), self._limits())[0])
+        if abs(request.limit_ticks - nearest_ticks) > band_ticks:
+            away_bps = abs(request.limit_ticks / max(nearest_ticks, 1) - 1) * 10_000
             return f"its price is too far from the venue's quote ({away_bps:.0f} basis points, {symbol})"
         return ""

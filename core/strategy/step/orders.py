@@ -21,6 +21,8 @@ from core.strategy.step.books import Books
 
 HEADROOM: Final = 0.95
 """Fraction of a hard limit that targets may use, so that a limit price slightly off the mark is not vetoed."""
+_COARSE_PRICE_TICKS: Final = 50
+"""Below this price, `HEADROOM` does not cover a limit price two ticks above the close and a commission."""
 ROUNDING_REPORTED_FRACTION: Final = 0.01
 """Fraction of a quantity that rounding must remove to be reported as a cut; nearly every quantity is rounded."""
 _LOTS_UNREPORTED: Final = 1 / ROUNDING_REPORTED_FRACTION
@@ -222,7 +224,7 @@ class Orders:
             self._cuts[Cut.VENUE_RULE].add(at)
             return
         books, limits = self._books, self._limits
-        largest = max(int(HEADROOM * limits.order_notional_max / (books.closes[at] * self._price_factor)), exempt_lots)
+        largest = max(int(HEADROOM * limits.order_notional_max / self._budget_price(at)), exempt_lots)
         if abs(change) > largest:
             if change * books.expected_lots[at] < 0:
                 largest = self._exit_slice(at, largest)
@@ -231,6 +233,13 @@ class Orders:
         if limits.short_max_bps == 0:
             change = max(change, min(books.selling_lots[at] - books.held_lots[at], 0))
         self._changes[at] = change
+
+    def _budget_price(self, at: int) -> float:
+        """Return the price in ticks at which an order counts against the order size limit and the cash."""
+        close = self._books.closes[at]
+        if close < _COARSE_PRICE_TICKS:
+            return max(close * self._price_factor, close + self._config.limit_offset_ticks_min)
+        return close * self._price_factor
 
     def _exit_slice(self, at: int, lots: int) -> int:
         """Return `lots`, or the whole position if the slice, or what it leaves behind, is too small to be ordered."""
@@ -245,10 +254,10 @@ class Orders:
         """On a spot account, which has no credit, cut all purchases in proportion to the free cash."""
         if self._limits.short_max_bps or not self._changes:
             return
-        books, factor = self._books, self._price_factor
+        books = self._books
         buys = {at: lots for at, lots in sorted(self._changes.items()) if lots > 0}
-        reserved = sum(lots * (close * factor) for lots, close in zip(books.buying_lots, books.closes, strict=True))
-        cost = sum(lots * (books.closes[at] * factor) for at, lots in buys.items())
+        reserved = sum(lots * self._budget_price(at) for at, lots in enumerate(books.buying_lots) if lots)
+        cost = sum(lots * self._budget_price(at) for at, lots in buys.items())
         share = max(HEADROOM * float(books.booked_cash) - reserved, 0.0) / max(cost, 1.0)
         for at, lots in buys.items() if share < 1.0 else ():
             self._changes[at] = max(int(lots * share), min(lots, -books.expected_lots[at]))  # a short may be covered

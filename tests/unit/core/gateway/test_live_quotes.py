@@ -26,8 +26,9 @@ def request(step: int, price: int, instrument: int = 0) -> OrderRequest:
     ("step", "price", "instrument", "reason"),
     [
         (10, 10_050, 0, ""),
-        (10, 10_101, 0, "too far from the venue's quote (101 basis points, AAA)"),
-        (10, 9_890, 0, "110 basis points"),
+        (10, 10_101, 0, ""),
+        (10, 10_102, 0, "too far from the venue's quote (101 basis points, AAA)"),
+        (10, 9_890, 0, "109 basis points"),
         (8, 10_000, 0, "step 8 was over 2.5 s ago"),
         (9, 10_000, 0, "step 9 was over 1.5 s ago"),
         (10, 10_000, 1, "no fresh quote (BBB)"),
