@@ -141,7 +141,7 @@ class OrderGuard:
     def requests(self, epoch: int, index: int, payload: bytes) -> list[OrderRequest]:
         """Return the orders that `payload` produces if it commits at `index` of `epoch`. Raises GuardError."""
         self._decisions(payload)
-        return list(_requests(epoch, index, payload).values())
+        return list(requests_in(epoch, index, payload).values())
 
     def verify_certificate(self, committed: Committed) -> None:
         """Check that an entry of any kind was committed.
@@ -229,7 +229,7 @@ class OrderGuard:
         """Return the orders at rows `positions` of a committed entry. Raises GuardError if a row holds no order."""
         payload = self.payload(committed, part)
         self._decisions(payload)
-        wanted = _requests(committed.epoch, committed.entry.index, payload)
+        wanted = requests_in(committed.epoch, committed.entry.index, payload)
         if missing := sorted(set(positions).difference(wanted)):
             raise GuardError(
                 f"log entry {committed.entry.index} has no order at the requested proposal indexes {missing}"
@@ -401,7 +401,7 @@ def _decisions_of(payload: bytes) -> _Decisions:
 
 
 @lru_cache(maxsize=VERIFIED_MAX)
-def _requests(epoch: int, index: int, payload: bytes) -> Mapping[int, OrderRequest]:
+def requests_in(epoch: int, index: int, payload: bytes) -> Mapping[int, OrderRequest]:
     """Return the orders of a payload of decisions, by row. Cached, because both preparing and sending need them."""
     decisions, digest, requests = _decisions_of(payload), hashlib.sha256(payload).digest(), {}
     ioc, deadline_ms = TimeInForce.IOC, decisions.batch.deadline_ms

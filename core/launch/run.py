@@ -134,16 +134,29 @@ async def run_cycles(
     """
     settings = settings.model_copy(update={"cycles": cycles})
     session = new_session(settings, session_directory, traded, console)
-    began_s = time.time()
     started = start_swarm(settings, owned=True, session=session, live=live)
+    return await follow_run(started, settings, json_file=json_file, console=console)
+
+
+async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Path | None, console: Console) -> bool:
+    """Wait for the `settings.cycles` cycles of a swarm that has just started, and finish as `run_cycles` does."""
+    session = started.session
+    cycles = settings.cycles
+    status = session.read_swarm()
+    began_s = time.time() if status is None else status.started_ns / 1e9
     # Imported here, so that the swarm starts during the import.
     from core.client.client import SwarmClient
     from core.recorder.process import complete_recording
 
     interrupted = asyncio.Event()
+
+    def on_ctrl_c() -> None:
+        session.mark_finished()
+        interrupted.set()
+
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, interrupted.set)
+    loop.add_signal_handler(signal.SIGINT, on_ctrl_c)
+    loop.add_signal_handler(signal.SIGTERM, interrupted.set)
     client = SwarmClient(session, owns_swarm=True, keep_cycles=cycles + 100)
     try:
         await client.connect()
@@ -155,6 +168,7 @@ async def run_cycles(
             work.cancel()
             raise KeyboardInterrupt
         measured = await work
+        session.mark_finished()
     finally:
         remarks(console).print("stopping the swarm", style="dim")
         await client.close()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.gateway.adapters.live_venue import give_leave
+from core.gateway.adapters.live_venue import give_leave, holdings_notice
 from core.launch import early_supervisor
 from core.launch.host import host_processes
 from core.launch.supervisor import last_line
@@ -30,7 +30,10 @@ from core.runtime.module_command import ONE_THREAD, module_command
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
 from core.runtime.session.attendance import Attendance
+from core.runtime.session.takeover import must_own_positions
 from core.runtime.settings import ConfigError, Settings
+from core.runtime.strategy_files import changed_files
+from core.runtime.strategy_source import strategy_sources
 from net.transport.loopback import IPV4, IPV6, family_of, has_address, loopback
 
 if TYPE_CHECKING:
@@ -66,13 +69,19 @@ def new_session(
     Without a `directory`, first remove the stored sessions beyond `kept_sessions`. Their names are printed to `console`
     and added to the new session's events.
     """
-    sentences = prune_sessions(settings.kept_sessions) if directory is None else []
-    for sentence in sentences:
-        remarks(console or PlainConsole(stderr=True)).print(sentence, highlight=False, markup=False, soft_wrap=True)
+    sentences = prune_old_sessions(settings, console) if directory is None else []
     session = create_session(settings, directory or early_supervisor.planned_directory(), traded)
     for sentence in sentences:
         session.add_event(Severity.INFO, "session", sentence)
     return session
+
+
+def prune_old_sessions(settings: Settings, console: Console | None) -> list[str]:
+    """Remove the stored sessions beyond `kept_sessions`. Print and return the messages that name them."""
+    sentences = prune_sessions(settings.kept_sessions)
+    for sentence in sentences:
+        remarks(console or PlainConsole(stderr=True)).print(sentence, highlight=False, markup=False, soft_wrap=True)
+    return sentences
 
 
 def start_swarm(settings: Settings, *, owned: bool, session: Session | None = None, live: bool = False) -> StartedSwarm:
@@ -90,12 +99,17 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
         transport_settings(settings)  # This refuses a QUIC library that is not installed.
     if session is None:
         session = new_session(settings)
+    must_own_positions(session)
     if any(name.startswith("gateway") for name in host_processes(session, settings)):
         give_leave(session, settings, live)
     refuse_taken_ports(session, settings)
     report_damaged_cache(session)
     report_small_datagrams(session)
     Attendance(session).waive()  # The session's previous run may have been a demonstration.
+    if settings.venue_address:
+        session.mark_unfinished()
+    if notice := changed_strategy_notice(session):
+        session.add_event(Severity.WARNING, "session", notice)
     log_file = session.folder("log") / "supervisor.log"
     early = early_supervisor.take(session.directory, owned=owned)
     process = _spawn_supervisor(session.directory, log_file, owned) if early is None else early.process
@@ -108,6 +122,21 @@ def start_swarm(settings: Settings, *, owned: bool, session: Session | None = No
     if early is not None:
         early.release()  # only now, so that the status above cannot overwrite the supervisor's own
     return StartedSwarm(session, process)
+
+
+def changed_strategy_notice(session: Session) -> str:
+    """Return a warning if the user has edited a strategy's files since the session copied them; otherwise ''."""
+    folder = session.directory / "strategy"
+    if not folder.is_dir():
+        return ""
+    files = [source.file for source in strategy_sources(session.settings().strategy) if source.file is not None]
+    if not (changed := changed_files(files, folder)):
+        return ""
+    more = f" and {len(changed) - 1:,} more of the strategy's files" if len(changed) > 1 else ""
+    return (
+        f"{changed[0]}{more} changed after this session was created, and the session runs its stored copy; to run the "
+        "edited strategy, stop this session and start a new one"
+    )
 
 
 def _spawn_supervisor(directory: Path, log_file: Path, owned: bool) -> subprocess.Popen[bytes]:
@@ -180,11 +209,25 @@ def take_from_exchange(
 
     They are returned unchanged for the embedded venue and for FIX. Raises ConfigError if the exchange cannot be used.
     """
-    if not settings.venue_address or settings.gateway_protocol == "fix":
+    if not reads_account(settings):
         return settings, traded
+    from core.gateway.adapters.preflight import settings_from
+
+    view = view_exchange(settings, traded)
+    taken = settings_from(view, settings)
+    describe_account(view, taken, say)
+    return taken, check_data(taken)
+
+
+def reads_account(settings: Settings) -> bool:
+    """Return whether a new session starts from the balances of an account at an exchange."""
+    return bool(settings.venue_address) and settings.gateway_protocol != "fix"
+
+
+def view_exchange(settings: Settings, traded: Instruments | OpenedMarket) -> ExchangeView:
+    """Fetch the exchange's order rules, prices and account. Raises ConfigError if the exchange cannot be used."""
     from core.gateway.adapters.factory import look_at
-    from core.gateway.adapters.live_venue import holdings_notice
-    from core.gateway.adapters.preflight import clock_trouble, settings_from
+    from core.gateway.adapters.preflight import clock_trouble
     from core.gateway.connector import ConnectorError
 
     symbols = traded.symbols if isinstance(traded, Instruments) else traded.market.traded.symbols
@@ -201,13 +244,16 @@ def take_from_exchange(
         ) from None
     if not settings.market and (trouble := clock_trouble(view)):  # a live market has the exchange's clock
         raise ConfigError(f"{mask_url(settings.venue_address)}: {trouble}")
-    taken = settings_from(view, settings)
+    return view
+
+
+def describe_account(view: ExchangeView, taken: Settings, say: Callable[[str], None]) -> None:
+    """Say how much of the account a new session with the settings `taken` uses."""
     quote = view.symbols[0].quote
     used = f", of which the swarm uses {taken.starting_cash:,.2f}" if taken.capital else ""
     say(f"the account has {view.holding(quote):,.2f} {quote}{used}")
     if taken.starting_holdings or taken.existing_holdings == "keep":
         say(holdings_notice(taken))
-    return taken, check_data(taken)
 
 
 @ended_by_interrupt()

@@ -36,6 +36,8 @@ RULES_OF_LIVE_TIMES: Final = 4
 """The first version whose monitors accept a cycle's times since the close of its bar."""
 RULES_OF_CONDITIONS: Final = 5
 """The first version in which an operator can inject a condition (`core.model.conditions`)."""
+RULES_OF_TAKEOVERS: Final = 5
+"""The first version whose initial state can hold an earlier session's stops and halt."""
 NEWEST_RULES: Final = 5
 """The newest version that this release supports; new sessions start with it."""
 

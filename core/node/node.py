@@ -79,7 +79,7 @@ from core.runtime.session.attendance import Attendance
 from core.runtime.session.market import market_data
 from core.state.deadlines import deadlines_of
 from core.state.late_opinions import portfolio_before
-from core.state.snapshot import genesis_state
+from core.state.snapshot import session_genesis
 from core.tracing.causes.chosen_cycles import ChosenCycles
 from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
@@ -104,7 +104,7 @@ class Node(FormerNodeMethods):
         """Signs an entry's Raft certificate, which otherwise has no signer, so that the gateway accepts it."""
         chain = session.roster_chain()
         data = market_data(session, self._settings)
-        self._state = genesis_state(self._settings, data.spec, chain.first)
+        self._state = session_genesis(session, self._settings, data.spec)
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
         self._chosen = ChosenCycles()

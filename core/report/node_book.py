@@ -16,7 +16,8 @@ from core.runtime.session.market import market_spec
 from core.state.entries import OpenDecision
 from core.state.machine import SwarmState
 from core.state.signed_changes import MODE_OF
-from core.state.snapshot import genesis_state, restore_snapshot
+from core.state.snapshot import restore_snapshot, session_genesis
+from net.consensus.certificate import unwrapped
 from net.consensus.effects import Commit, RestoreState
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from net.consensus.replica.core import Replica
@@ -65,7 +66,7 @@ def replay_node(session: Session, node: int, log_file: Path | None = None) -> No
     `log_file` is a copy to read instead of the node's own log; without it, the node must be stopped. Raises LogError.
     """
     settings, roster = session.settings(), session.first_roster()
-    state = genesis_state(settings, market_spec(session, settings), roster)
+    state = session_genesis(session, settings, market_spec(session, settings))
     identity = Identity.generate(node)  # nothing that the replay signs is sent, and the node's key stays on its host
     with DurableLog(log_file or session.folder(f"node-{node}") / "log", "none") as log:
         records = log.read_all()
@@ -115,8 +116,16 @@ def _undecided(records: list[bytes], decided_index: int) -> dict[tuple[int, int]
                 del found[place]
             for entry in record.entries:
                 if entry.index > decided_index:
-                    found[record.epoch, entry.index] = (entry,)
+                    found[record.epoch, entry.index] = (_without_witness(entry),)
         elif isinstance(record, BlockRecord) and not record.witness and record.entry.index > decided_index:
             place = (record.epoch, record.entry.index)
             found[place] = (*found.get(place, ()), record.entry)
     return found
+
+
+def _without_witness(entry: Entry) -> Entry:
+    """Return a critical entry of auto mode as the state machine would get it. Other entries are unchanged."""
+    try:
+        return unwrapped(entry)[0]
+    except ValueError:
+        return entry

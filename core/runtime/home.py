@@ -36,6 +36,17 @@ def trust_marker(directory: Path, evidence: bytes) -> Path:
     return home_directory() / "trusted" / hashlib.sha256(os.fsencode(directory) + b"\0" + evidence).hexdigest()
 
 
+def trusted_directories() -> list[Path]:
+    """Return the session directories that have a trust marker. Every release marks those that it creates elsewhere."""
+    directories = []
+    with contextlib.suppress(OSError):
+        for marker in (home_directory() / "trusted").iterdir():
+            with contextlib.suppress(OSError):
+                if named := marker.read_bytes():
+                    directories.append(Path(os.fsdecode(named)))
+    return directories
+
+
 def set_trust_marker(directory: Path, evidence: bytes) -> None:
     """Create the `trust_marker` file, and delete the markers of sessions that are gone. Raises OSError."""
     marker = trust_marker(directory, evidence)

@@ -6,7 +6,9 @@ The code is parsed, not run, so a file that only `start` or a rare branch opens 
 from __future__ import annotations
 
 import ast
+import contextlib
 import errno
+import filecmp
 import os
 import re
 import shutil
@@ -66,6 +68,22 @@ def copy_files(files: Mapping[Path, Path], folder: Path) -> None:
     for relative, file in files.items():
         (folder / relative).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, folder / relative)
+
+
+def changed_files(strategies: Iterable[Path], folder: Path) -> list[Path]:
+    """Return the strategy files, and the files that they use, that differ from their copies in `folder`.
+
+    A strategy file that is not on this machine counts as unchanged.
+    """
+    originals = {Path(file.name): file for file in strategies if os.path.isfile(file)}
+    with contextlib.suppress(OSError):
+        originals |= files_beside(originals.values())
+    changed = []
+    for relative, file in originals.items():
+        with contextlib.suppress(OSError):
+            if not (folder / relative).exists() or not filecmp.cmp(file, folder / relative, shallow=False):
+                changed.append(file)
+    return changed
 
 
 def _used_by(file: Path) -> Iterator[Path]:

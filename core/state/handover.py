@@ -96,7 +96,7 @@ def encode_handover(state: SwarmState, epoch: int) -> bytes:
         decided_steps=tuple(state.decided_step.tolist()),
         last_trade_ids=tuple(map(portfolio.last_trade_id, range(portfolio.instruments))),
         orders=tuple(
-            InheritedOrder(_request(each), generations.counted.get(each.client_order_id, {})) for each in inherited
+            InheritedOrder(request_of(each), generations.counted.get(each.client_order_id, {})) for each in inherited
         ),
         orders_filled=filled,
         orders_unfilled=sum(state.orders_closed.values()) - filled - state.orders_closed.get(OrderState.DENIED, 0),
@@ -117,7 +117,7 @@ def handover_bytes(data: bytes) -> bytes:
     return hashlib.sha256(b"tradetui handover" + data).digest()
 
 
-def _request(decision: OpenDecision) -> OrderRequest:
+def request_of(decision: OpenDecision) -> OrderRequest:
     return OrderRequest(
         client_order_id=decision.client_order_id,
         instrument=decision.instrument,

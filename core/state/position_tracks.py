@@ -17,9 +17,9 @@ class Tracks(NamedTuple):
     Prices are in ticks and targets in lots. The lists are shared: do not modify them."""
 
     steps: list[int]
-    """Step of the last decision; -1 before the first."""
+    """Step of the last decision; -1 before the first. The decisions of an earlier session have negative steps."""
     closes: list[int]
-    """Closing price at the last decision."""
+    """Closing price at the last decision; 0 before the first."""
     signals: list[int]
     """Sign of the last target; after a stop, the side of the position that was stopped."""
     targets: list[int]
@@ -114,6 +114,10 @@ class PositionTracks:
         return isinstance(other, PositionTracks) and self.to_row() == other.to_row()
 
     __hash__ = None  # type: ignore[assignment]
+
+    @property
+    def latest(self) -> Tracks:
+        return self._latest
 
     def before(self, step: int) -> Tracks:
         """Return the tracks without the decisions of `step`."""

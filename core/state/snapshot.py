@@ -24,8 +24,9 @@ from core.model.conditions import Condition
 from core.model.records import OrderState
 from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.model.toggles import from_dict, parse_toggles
-from core.runtime.session import GATEWAY_ID
+from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session.market import starting_holdings
+from core.runtime.session.takeover import read_opening
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import parse_parameters
 from core.state.agreed_bars import AgreedBars
@@ -321,6 +322,21 @@ def genesis_state(settings: Settings, spec: MarketSpec, roster: Roster) -> Swarm
     )
     state.generations.keys = {entry.id: entry.public_key for entry in roster.of_role("gateway")}
     state.injected = InjectedCondition(is_allowed=not settings.venue_address)
+    return state
+
+
+def session_genesis(session: Session, settings: Settings, spec: MarketSpec) -> SwarmState:
+    """Return `genesis_state` with the stops and the trading state that the session took over from earlier ones."""
+    state = genesis_state(settings, spec, session.first_roster())
+    opening = read_opening(session)
+    # The latest tracks and the previous ones are the same.
+    state.tracks = PositionTracks.from_row((*opening.tracks, *opening.tracks), len(spec.instruments))
+    if opening.trading_change:
+        change = decode_trading(opening.trading_change)
+        state.trading = change.state
+        state.trading_pressed_ns = change.pressed_ns
+        state.trading_reason = change.reason
+        state.trading_change = change
     return state
 
 

@@ -220,6 +220,8 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             stop = opening.owns_swarm
         if stop and not opening.read_only:
             console.print("stopping the swarm", style="dim")
+            if opening.watched is None or not opening.watched.has_changed:  # Saving a file must not lift a halt.
+                session.mark_finished()
             asyncio.run(stop_session(session))
             attendance.waive()
         else:
@@ -236,7 +238,8 @@ def _existing_swarm(
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
-    from core.launch.start import check_data, start_swarm
+    from core.launch.start import changed_strategy_notice, check_data, start_swarm
+    from core.runtime.session.takeover import must_own_positions
     from tui.keys import own_keys
 
     early_supervisor.discard()
@@ -249,10 +252,13 @@ def _existing_swarm(
     if session.running() is None:
         confirm_trust(session, getattr(arguments, "trust", False), console)
     if must_start:
+        must_own_positions(session)
         settings = session.settings(to_run=True)
         check_data(settings, session.instruments())
         confirm_live(settings, arguments.live)
         start_swarm(settings, owned=False, session=session, live=arguments.live)
+        if changed := changed_strategy_notice(session):
+            console.print(changed, style="yellow", highlight=False, markup=False)
     console.print(f"attaching to {session.directory.name}", style="dim")
     if notice := _unused_settings(arguments, session):
         console.print(notice, style="yellow", highlight=False)
@@ -260,17 +266,14 @@ def _existing_swarm(
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
-    from core.commands.swarm.arguments import check_new_swarm
-    from core.launch.start import new_session, start_swarm
+    from core.commands.swarm.starting import start_new_swarm
     from tui.keys import own_keys, parse_keys
 
     settings = settings_of(arguments)
     _check_tour(arguments, settings)
     keymap = parse_keys(settings.keys) or own_keys()
-    settings, traded = check_new_swarm(settings, arguments.live, console)
-    session = new_session(settings, arguments.session, traded, console)
-    start_swarm(settings, owned=False, session=session, live=arguments.live)
-    return session, _Opening(keymap, owns_swarm=True, is_new=True)
+    started = start_new_swarm(settings, arguments.session, console, owned=False, live=arguments.live)
+    return started.session, _Opening(keymap, owns_swarm=True, is_new=True)
 
 
 def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:

@@ -54,7 +54,7 @@ def add_init_command(commands: Commands) -> None:
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.founding import init_swarm
     from core.gateway.adapters.live_venue import why_kept_here
-    from core.launch.start import check_data, take_from_exchange
+    from core.launch.start import check_data, reads_account, take_from_exchange
     from core.strategy.load import check_strategies
 
     name = arguments.name
@@ -65,6 +65,10 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
         raise ConfigError(reason)
     check_strategies(settings)
     settings, traded = take_from_exchange(settings, check_data(settings, say=say), say)
+    if reads_account(settings):
+        from core.commands.swarm.takeover.new_session import warn_of_positions
+
+        warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)
     console.print(f"created {session.directory} with the key of operator-0", highlight=False, markup=False)
     say(NEXT_STEPS.format(nodes=settings.nodes))

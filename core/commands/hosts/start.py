@@ -13,6 +13,7 @@ from core.commands.arguments import Commands, add_live_flag, add_trust_flag
 from core.commands.hosts.permit import add_permit_flag, take_permit
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session
 from core.model.phase import RunState
+from core.runtime.consoles import remarks
 from core.runtime.errors import SessionError
 
 if TYPE_CHECKING:
@@ -37,7 +38,9 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
     """Check that the session may run unattended, and return its settings and this host's processes."""
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch.host import host_processes
+    from core.runtime.session.takeover import must_own_positions
 
+    must_own_positions(session)
     settings = session.settings(to_run=True)
     processes = host_processes(session, settings)
     if not processes:
@@ -53,7 +56,7 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.trust import confirm_trust
-    from core.launch.start import start_swarm
+    from core.launch.start import changed_strategy_notice, start_swarm
     from core.runtime.hosts.admission import awaited
     from core.runtime.hosts.systemd import logout_kills_processes
     from core.runtime.session import stop_session
@@ -76,6 +79,8 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
     console.print(f"{session.directory.name}: {outcome}", highlight=False, markup=False, soft_wrap=True)
     if failure:
         return 1
+    if changed := changed_strategy_notice(session):
+        remarks(console).print(changed, style="yellow", highlight=False, markup=False, soft_wrap=True)
     if logout_kills_processes():
         warning = (
             "systemd may end these processes when this login ends, because KillUserProcesses is on; stop them with "

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from functools import partial
-from typing import TYPE_CHECKING
 
 from rich.console import Console
 
@@ -15,11 +13,7 @@ from core.commands.session_argument import add_session_argument, profiled_progra
 from core.commands.settings_flags import add_settings_flags, settings_of
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag
-from core.runtime.settings import ConfigError, Settings
-
-if TYPE_CHECKING:
-    from core.market.live.opening import OpenedMarket
-    from core.market.spec import Instruments
+from core.runtime.settings import ConfigError
 
 
 def add_run_command(commands: Commands) -> None:
@@ -37,34 +31,15 @@ def add_run_command(commands: Commands) -> None:
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
-    from core.launch.run import run_cycles
+    from core.commands.swarm.starting import start_new_swarm
+    from core.launch.run import follow_run
 
     if arguments.cycles < 1:
         raise ConfigError(f"--cycles {arguments.cycles}: must be at least 1")
     settings = settings_of(arguments).model_copy(update={"cycles": arguments.cycles})
-    settings, traded = check_new_swarm(settings, arguments.live, remarks(console))
-    work = run_cycles(
-        settings, arguments.cycles, arguments.json, arguments.session, console, live=arguments.live, traded=traded
-    )
+    started = start_new_swarm(settings, arguments.session, remarks(console), owned=True, live=arguments.live)
+    work = follow_run(started, started.session.settings(), json_file=arguments.json, console=console)
     return 0 if asyncio.run(work) else 1
-
-
-def check_new_swarm(settings: Settings, live: bool, console: Console) -> tuple[Settings, Instruments | OpenedMarket]:
-    """Check the strategy, market data and venue before starting a swarm.
-
-    Return the settings and the market, updated with the exchange's account balances and lot sizes.
-    """
-    from core.gateway.adapters.live_venue import confirm_holdings, confirm_live
-    from core.launch.start import check_data, take_from_exchange
-    from core.strategy.load import check_strategies
-
-    say = partial(console.print, style="dim", highlight=False, markup=False)
-    check_strategies(settings)
-    traded = check_data(settings, say=say, with_dates=True)
-    confirm_live(settings, live)
-    settings, traded = take_from_exchange(settings, traded, say)
-    confirm_holdings(settings)
-    return settings, traded
 
 
 def add_stop_command(commands: Commands) -> None:
@@ -85,6 +60,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
     session = running_session(arguments.session)
     if arguments.session is None and not arguments.local:
         confirm_stop(session)
+    session.mark_finished()
     return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
 
 

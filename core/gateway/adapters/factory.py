@@ -19,6 +19,7 @@ from core.protocols.credentials import Credentials
 from core.protocols.fix.party import Counterparty, parse_fields, parse_questions
 from core.protocols.websocket import PATH
 from core.runtime.session import Session
+from core.runtime.session.takeover import must_own_positions
 from core.runtime.settings import ConfigError, Settings
 from net.transport.loopback import host_port, loopback
 
@@ -29,9 +30,18 @@ if TYPE_CHECKING:  # The ccxt adapter imports aiohttp, which would delay the sta
 def make_connector(session: Session, settings: Settings, scale: MarketScale, chosen: GatewaySettings) -> Connector:
     """Create the connector for the venue and protocol in `settings`.
 
-    Raises ConfigError for a bad venue address, and SessionError for a remote venue without live permission.
+    Raises ConfigError for a bad venue address, and SessionError for a remote venue without live permission or a
+    session whose positions belong to another session.
     """
     refuse_without_leave(session, settings)
+    must_own_positions(session)
+    return unchecked_connector(session, settings, scale=scale, chosen=chosen)
+
+
+def unchecked_connector(
+    session: Session, settings: Settings, *, scale: MarketScale, chosen: GatewaySettings
+) -> Connector:
+    """Create a connector without checking that the session may trade. The caller must place no order with it."""
     address = venue_address(settings)
     environment = dict(os.environ)
 

@@ -164,7 +164,8 @@ def confirm_holdings(settings: Settings, ask: Callable[[str], str] | None = None
 
     This follows `confirm_live`, because the exchange is not contacted before that confirmation.
     """
-    if not settings.starting_holdings or settings.gateway_protocol == "fix" or not needs_leave(settings):
+    may_sell = settings.starting_holdings and settings.existing_holdings == "trade"
+    if not may_sell or settings.gateway_protocol == "fix" or not needs_leave(settings):
         return
     with contextlib.suppress(EOFError):
         if (ask or input)(f"Note that {holdings_notice(settings)}. Type yes to continue: ").strip() == "yes":

@@ -42,6 +42,14 @@ class Balance:
 
 
 @dataclass(frozen=True, slots=True)
+class Holding:
+    """An amount with which a session starts, and the price at which it is booked."""
+
+    amount: Decimal
+    price: Decimal
+
+
+@dataclass(frozen=True, slots=True)
 class ExchangeView:
     """What an exchange reported about itself and the account."""
 
@@ -175,28 +183,49 @@ def settings_from(view: ExchangeView, settings: Settings) -> Settings:
     What `existing_holdings` and `capital` keep aside is left out. Raises ConfigError if nothing is left to trade with,
     or the account has less cash than `capital`.
     """
+    return starting_settings(view, settings, cash=usable_cash(view, settings), holdings=usable_holdings(view, settings))
+
+
+def usable_holdings(view: ExchangeView, settings: Settings) -> dict[str, Holding]:
+    """Return the account's holdings at current prices, by symbol; none if they are kept aside."""
+    if settings.existing_holdings == "keep":
+        return {}
+    holdings = {}
+    for rules, price in zip(view.symbols, view.prices, strict=True):
+        amount = view.holding(rules.base)
+        if price and amount and amount >= rules.quantity.step:
+            holdings[rules.symbol] = Holding(amount, price)
+    return holdings
+
+
+def usable_cash(view: ExchangeView, settings: Settings) -> Decimal:
+    """Return `capital`, or else the account's cash. Raises ConfigError if the account has less than `capital`."""
     quote = view.symbols[0].quote
-    held, priced = [], list(zip(view.symbols, view.prices, strict=True))
-    keeps = settings.existing_holdings == "keep"
-    traded = [] if keeps else priced
-    for rules, price in traded:
-        if price and (amount := view.holding(rules.base)) >= rules.quantity.step:
-            held.append(f"{rules.symbol}={amount.normalize():f}@{price.normalize():f}")
     cash = view.holding(quote)
     if settings.capital > float(cash):
         raise ConfigError(
             f"capital = {settings.capital:,.2f}, but the account holds only {cash:,.2f} {quote}; lower it, or fund the "
             "account"
         )
-    cash = Decimal(str(settings.capital)) or cash
-    if not cash and keeps:
+    return Decimal(str(settings.capital)) or cash
+
+
+def starting_settings(
+    view: ExchangeView, settings: Settings, *, cash: Decimal, holdings: Mapping[str, Holding]
+) -> Settings:
+    """Return `settings` with this starting portfolio, and valid lot sizes. Raises ConfigError if it is empty."""
+    quote = view.symbols[0].quote
+    keeps = settings.existing_holdings == "keep"
+    held = [f"{name}={each.amount.normalize():f}@{each.price.normalize():f}" for name, each in holdings.items()]
+    if not cash and not held and keeps:
         raise ConfigError(f"the account holds no {quote}, and its holdings are kept aside; fund the account first")
     if not cash and not held:
         raise ConfigError(
             f"the account holds no {quote} and none of the traded instruments, so it cannot trade; fund the account "
             "first"
         )
-    worth = cash + sum(view.holding(rules.base) * price for rules, price in traded)
+    worth = cash + sum(each.amount * each.price for each in holdings.values())
+    priced = zip(view.symbols, view.prices, strict=True)
     steps = {rules.symbol: _order_step(rules.quantity.step, price, worth) for rules, price in priced}
     lots = ",".join(f"{symbol}={step.normalize():f}" for symbol, step in steps.items() if step)
     changes = {

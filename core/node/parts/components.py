@@ -32,6 +32,7 @@ from core.node.prices import Prices
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import transport_settings
 from core.runtime.session import GATEWAY_ID, Session
+from core.runtime.session.takeover import read_opening
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
 from core.state.deadlines import deadlines_of
@@ -110,6 +111,9 @@ class NodeTrader(Trader):
         )
         if exchange is not None:
             self.clock_ns = exchange.source.clock.now_ns
+        opening = read_opening(session)
+        if opening.day_ns:
+            self._planner.risk.open_day(opening.day_ns, lap=0, equity=opening.day_equity_quanta)
 
 
 class NodeOpinions(Opinions):

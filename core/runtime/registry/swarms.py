@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from core.runtime.home import sessions_root
+from core.runtime.home import sessions_root, trusted_directories
 from core.runtime.registry.account import Account
 from core.runtime.registry.index import Entry, describe, read_entries
 from core.runtime.registry.processes import SwarmProcesses, directory_run_by, scan_processes
@@ -75,6 +75,8 @@ def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
     directories = {*entries, *scanned}
     with contextlib.suppress(OSError):
         directories.update(file.parent.resolve() for file in sessions_root().glob("*/session.toml"))
+    if with_stopped:  # Earlier releases kept no index.
+        directories.update(each for each in trusted_directories() if Session(each).was_created_here())
     for directory in sorted(directories, reverse=True):
         session = Session(directory)
         if os.path.exists(session.program_file):

@@ -44,14 +44,15 @@ class MissedBars:
 
     def _gaps(self, step: int) -> dict[int, int]:
         """Return the first missed step before `step` of each instrument that is held."""
-        each = zip(self._state.tracks.before(step).steps, self._state.portfolio.positions.tolist(), strict=True)
-        return {at: last + 1 for at, (last, held) in enumerate(each) if held and 0 <= last < step - 1}
+        tracks = self._state.tracks.before(step)
+        each = zip(tracks.steps, tracks.closes, self._state.portfolio.positions.tolist(), strict=True)
+        return {at: last + 1 for at, (last, close, held) in enumerate(each) if held and close and last < step - 1}
 
     async def fetch(self, step: int) -> None:
         """Fetch the missed closes that are too old for the feed. `closes` reports those that could not be fetched."""
         gaps = self._gaps(step)
         self._fetched = {at: closes for at, closes in self._fetched.items() if at in gaps}
-        old = {at: max(first, self._asked_until.get(at, 0), step - FETCHED_MAX) for at, first in gaps.items()}
+        old = {at: max(first, self._asked_until.get(at, first), step - FETCHED_MAX) for at, first in gaps.items()}
         if not (old := {at: first for at, first in old.items() if first < step - RECENT_STEPS}):
             return
         try:
@@ -79,7 +80,7 @@ class MissedBars:
             if not traded(at):
                 continue
             known = dict(self._fetched.get(at, {}))
-            for missed in range(max(first, step - ROWS_KEPT), step):
+            for missed in range(max(first, step - ROWS_KEPT, -bars.first), step):
                 if (bar := bars.bar(bars.first + missed, at)) is not None:
                     known[missed] = bar[3]
             if closes := [close for missed, close in sorted(known.items()) if first <= missed < step]:

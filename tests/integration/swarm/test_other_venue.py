@@ -87,7 +87,7 @@ import sys
 from core.gateway import live_venue
 live_venue.SANDBOX_HOSTS = ("sandbox.example",)
 from core.launch import start
-start.start_swarm = start.take_from_exchange = None
+start.start_swarm = start.view_exchange = None
 from tui.cli.commands import main
 sys.argv = ["tradetui", *sys.argv[1:]]
 main()

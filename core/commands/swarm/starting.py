@@ -1,0 +1,36 @@
+"""Starts a new swarm for `tradetui` and `tradetui run`."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from rich.console import Console
+
+from core.gateway.adapters.live_venue import confirm_live
+from core.launch import start
+from core.runtime.settings import Settings
+from core.strategy.load import check_strategies
+
+
+def start_new_swarm(
+    settings: Settings, directory: Path | None, console: Console, *, owned: bool, live: bool
+) -> start.StartedSwarm:
+    """Check the strategy, the market and the venue, create a session, and start its swarm.
+
+    At an exchange, the session takes over what earlier sessions left open. For `owned` and `live`, see `start_swarm`.
+    Raises ConfigError or SessionError.
+    """
+    say = partial(console.print, style="dim", highlight=False, markup=False)
+    check_strategies(settings)
+    traded = start.check_data(settings, say=say, with_dates=True)
+    confirm_live(settings, live)
+    if not start.reads_account(settings):
+        session = start.new_session(settings, directory, traded=traded, console=console)
+        return start.start_swarm(settings, owned=owned, session=session, live=live)
+    # Imported late, because it loads the code of the nodes and the gateway.
+    from core.commands.swarm.takeover.new_session import account_lock, create_successor
+
+    with account_lock(settings, say):
+        session = create_successor(settings, traded, directory=directory, console=console)
+        return start.start_swarm(session.settings(), owned=owned, session=session, live=live)

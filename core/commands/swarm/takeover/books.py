@@ -1,0 +1,298 @@
+"""Reads the final books of a stopped session from its logs and journals, without changing them."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections import Counter
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Final
+
+from core.gateway.connector import VenueUpdate
+from core.gateway.guard import GuardError, requests_in
+from core.gateway.holdings import Holdings
+from core.gateway.in_force import TradingGate
+from core.gateway.storage.rows import order_of
+from core.market.errors import MarketDataError
+from core.market.live.market_file import NAME, read_steps
+from core.market.symbols import plain_symbol
+from core.model.orders import FINAL, TRANSFER, OrderRequest
+from core.model.proposals import is_absent
+from core.model.scale import scale_of
+from core.report.node_book import NodeBook
+from core.report.orders.sources import OrderSources, Report, order_sources
+from core.runtime.session import Session, SessionError, gateway_name
+from core.runtime.session.market import live_market, market_data
+from core.runtime.session.takeover import Position, read_opening, read_takeover
+from core.state.entries import DecisionBatch, decode
+from core.state.handover import request_of
+from core.state.portfolio import Fill
+from core.state.signed_changes import STRICTNESS, TradingChange, TradingState
+from core.state.snapshot import session_genesis
+from net.consensus.payload_batch import payloads_of
+
+DAY_MS: Final = 86_400_000
+
+
+def day_of(closing_ms: int) -> int:
+    """Return the UTC day of a bar. A bar that ends at midnight belongs to the day before."""
+    return (closing_ms - 1) // DAY_MS
+
+
+@dataclass(frozen=True, slots=True)
+class Restriction:
+    """A trading state, with its reason and the symbols that `flatten` is closing."""
+
+    state: TradingState = TradingState.ACTIVE
+    reason: str = ""
+    closing: tuple[str, ...] = ()
+
+
+class FinalBooks:
+    """A session's longest log, plus the fills that only its journal or the venue has."""
+
+    def __init__(self, session: Session, sources: OrderSources) -> None:
+        self.session = session
+        self._settings = session.settings()
+        self._data = market_data(session, self._settings)
+        self._market = live_market(session) if self._settings.market else None
+        self.scale = scale_of(self._data.spec)
+        self._symbols = [plain_symbol(name) for name in self.scale.instruments]
+        genesis = session_genesis(session, self._settings, self._data.spec)
+        self._state = genesis if sources.longest is None else sources.longest.state
+
+        self.day: int | None = None
+        """The UTC day of the last decided bar; None on recorded prices."""
+        self._midnight_step = -1
+        if self._market is not None:
+            self.day = day_of(self._market.closing_ms(max(0, int(self._state.decided_step.max()))))
+            self._midnight_step = self._market.step_at(self.day * DAY_MS) - 1
+        self._day_lots: Counter[int] = Counter()
+        self._day_cash_quanta = 0
+
+        self._held_lots: list[int] = genesis.portfolio.positions.tolist()
+        """The positions after the reports that have been read so far."""
+        self._adopted_lots = self._adopted_at_start()
+        self.open_orders = {name: request_of(each) for name, each in self._state.open_decisions.items()}
+        self.unsent: set[str] = set()
+        """The open orders that never reached the journal, into which a gateway writes each order before sending it."""
+        self.last_filled: OrderRequest | None = None
+        self.last_fill_ms = 0
+        self._reported_trades: set[tuple[str, int]] = set()
+        self._fractions = Holdings()
+        self._read_journal(sources)
+        for report in sources.reports():
+            self._read_report(report)
+
+    def _adopted_at_start(self) -> list[int]:
+        takeover = read_takeover(self.session)
+        bought = {} if takeover is None else takeover.bought
+        each = zip(self._symbols, self._held_lots, self.scale.lots, strict=True)
+        return [max(0, lots - int(bought.get(symbol, 0) / lot.step)) for symbol, lots, lot in each]
+
+    def _read_journal(self, sources: OrderSources) -> None:
+        journal = sources.current
+        if journal is None:
+            self._doubt_unmarked_entries(sources.books)
+            return
+        self._fractions = Holdings(journal.reader.value("rests", ()))
+        decisions = self._state.open_decisions
+        self.unsent = {name for name, each in decisions.items() if each.generation >= journal.first_generation}
+        beyond_log: dict[int, OrderRequest] = {}
+        for row in journal.reader.orders():
+            order = order_of(row, ())
+            request = order.request
+            self.unsent.discard(request.client_order_id)
+            if order.state in FINAL:
+                self.open_orders.pop(request.client_order_id, None)
+            else:
+                self.open_orders.setdefault(request.client_order_id, request)
+            if order.cumulative_quantity:
+                self.last_filled = request
+            if request.index > self._state.applied_index:
+                beyond_log[request.index] = request
+        for index in sorted(beyond_log):
+            self._track_unmarked_entry(beyond_log[index], sources.books)
+
+    def _doubt_unmarked_entries(self, logs: list[NodeBook]) -> None:
+        """Count the orders of the logs' last entries as open. A log marks an entry as committed only later."""
+        for log in logs:
+            for (epoch, index), entries in log.undecided.items():
+                if index <= self._state.applied_index:
+                    continue
+                for payload in (payload for entry in entries for payload in payloads_of(entry)):
+                    with contextlib.suppress(GuardError):  # The payload holds no decisions.
+                        requests = requests_in(epoch, index, payload).values()
+                        self.open_orders |= {each.client_order_id: each for each in requests}
+
+    def _track_unmarked_entry(self, request: OrderRequest, logs: list[NodeBook]) -> None:
+        """Record the targets and stops of an entry that was executed before any log had marked it as committed."""
+        log = next((each for each in logs if each.holds_undecided(request)), None)
+        if log is None:
+            return
+        for batch in map(decode, payloads_of(log.undecided[request.epoch, request.index][-1])):
+            if isinstance(batch, DecisionBatch) and batch.bars is not None:
+                priced = ~is_absent(batch.bars)
+                closes = batch.bars["close"][priced].tolist()
+                positions = self._state.portfolio.positions.tolist()
+                self._state.tracks.decided(batch.proposals[priced].tolist(), closes, positions)
+
+    def _read_report(self, report: Report) -> None:
+        at = report.instrument
+        is_logged = report.sequence <= self._state.last_report
+        if report.name == TRANSFER:
+            lots = report.price_ticks
+            self._held_lots[at] += lots
+            self._adopted_lots[at] = max(0, self._adopted_lots[at] + lots)
+            if not is_logged:
+                self._state.portfolio.transfer(at, lots=lots, cash=-report.fee_quanta, price=self._mark(at))
+            return
+        if report.name in self.open_orders:
+            self._reported_trades.add((report.name, report.trade_id))
+        if report.lots:
+            fill = Fill(
+                client_order_id=report.name,
+                trade_id=report.trade_id,
+                instrument=at,
+                side=report.side,
+                quantity=report.lots,
+                price=report.price_ticks,
+                fee=report.fee_quanta,
+                step=0 if report.terms is None else report.terms[-1],
+            )
+            self._count(fill, report.ts_ns)
+            if not is_logged:
+                self._state.portfolio.apply([fill])
+
+    def _count(self, fill: Fill, ts_ns: int) -> None:
+        at = fill.instrument
+        lots = fill.side * fill.quantity
+        self._held_lots[at] += lots
+        self._adopted_lots[at] = max(0, min(self._adopted_lots[at], self._held_lots[at]))
+        self.last_fill_ms = max(self.last_fill_ms, ts_ns // 1_000_000)
+        if fill.step >= self._midnight_step:
+            self._day_lots[at] += lots
+            self._day_cash_quanta -= lots * fill.price + fill.fee
+
+    def book(self, request: OrderRequest, update: VenueUpdate) -> None:
+        """Book the trades of an ended order that neither the log nor the journal has."""
+        for trade in update.trades:
+            if (request.client_order_id, trade.trade_id) in self._reported_trades:
+                continue
+            lots, fee = self._fractions.book(request.instrument, request.side, trade)
+            if lots:
+                fill = Fill(
+                    client_order_id=request.client_order_id,
+                    trade_id=trade.trade_id,
+                    instrument=request.instrument,
+                    side=request.side,
+                    quantity=lots,
+                    price=trade.price_ticks,
+                    fee=fee,
+                    step=request.step,
+                )
+                self._count(fill, trade.ts_ns)
+                self._state.portfolio.apply([fill])
+
+    @property
+    def cash(self) -> Decimal:
+        return self._state.portfolio.cash * self.scale.quantum.step
+
+    def positions(self) -> dict[str, Position]:
+        """Return, by symbol, the open positions and the triggered stops."""
+        found = {symbol: self._position(at) for at, symbol in enumerate(self._symbols)}
+        return {symbol: each for symbol, each in found.items() if each.amount or each.stop}
+
+    def _position(self, at: int) -> Position:
+        tracks = self._state.tracks.latest
+        tick = self.scale.ticks[at].step
+        lot = self.scale.lots[at].step
+        lots: int = self._state.portfolio.positions.item(at)
+        entry_price = Decimal(str(self._state.portfolio.average_price(at))) * tick
+        was_decided = tracks.closes[at] > 0
+        # The tracks show a position only from the first decision after its fill.
+        is_tracked = tracks.sides[at] * lots > 0
+        entry_step = tracks.entry_steps[at] if is_tracked else tracks.steps[at]
+        adopted_lots = 0 if self._settings.existing_holdings == "keep" else self._adopted_lots[at]
+        return Position(
+            amount=lots * lot,
+            entry_price=entry_price,
+            close=self._mark(at) * tick,
+            high=tracks.highs[at] * tick if is_tracked else entry_price,
+            low=tracks.lows[at] * tick if is_tracked else entry_price,
+            adopted=max(0, min(adopted_lots, lots)) * lot,
+            unfilled=(tracks.targets[at] - lots) * lot if was_decided else Decimal(0),
+            signal=tracks.signals[at],
+            stop=tracks.stops[at],
+            entered_ms=self._closing_ms(entry_step) if was_decided else 0,
+            decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
+        )
+
+    def _closing_ms(self, step: int) -> int:
+        return 0 if self._market is None else self._market.closing_ms(step)
+
+    def _mark(self, at: int) -> int:
+        return int(self._state.marks[at]) or self._close_before_start(at)
+
+    def _close_before_start(self, at: int) -> int:
+        row = self._data.layout.row_of(0)
+        return max(1, int(self._data.events.closes(row - 1, row)[0, at]))
+
+    def day_loss(self) -> Decimal | None:
+        """Return the loss of `day` up to each position's `close`; None if the day's first prices are not on record."""
+        profit = self._day_cash_quanta
+        closes = self._midnight_closes()
+        for at, lots in enumerate(self._state.portfolio.positions.tolist()):
+            profit += lots * self._mark(at)
+            if lots_at_midnight := lots - self._day_lots[at]:
+                if at not in closes:
+                    return None
+                profit -= lots_at_midnight * closes[at]
+        opening = read_opening(self.session)
+        if day_of(opening.day_ns // 1_000_000) == self.day:
+            profit -= opening.day_loss_quanta
+        return -profit * self.scale.quantum.step
+
+    def _midnight_closes(self) -> dict[int, int]:
+        """Return the known closes in ticks at the start of `day`, or at the session's start if that was later."""
+        step = self._midnight_step
+        if step < 0 or self._market is None or self._state.live_bars is None:
+            return {at: self._close_before_start(at) for at in range(len(self._symbols))}
+        bars = self._state.live_bars.rows()
+        bars = bars[(bars["step"] == step) & ~is_absent(bars)]
+        closes = dict(zip(bars["instrument"].tolist(), bars["close"].tolist(), strict=True))
+        if len(closes) < len(self._symbols):
+            with contextlib.suppress(OSError, ValueError, IndexError):
+                recorded = read_steps(self.session.directory / NAME, self._market)[step, :, 3]
+                return dict(enumerate(recorded.tolist())) | closes
+        return closes
+
+    def restriction(self) -> Restriction:
+        """Return the log's trading state, or one that the active gateway had applied ahead of the log."""
+        state = self._state
+        gateway = state.generations.current.gateway
+        gate = TradingGate(state.trading_signers, gateway, self.session.directory / gateway_name(gateway) / "trading")
+        is_outdated = 0 < gate.pressed_ns < state.trading_pressed_ns
+        is_stricter = STRICTNESS[gate.state] > STRICTNESS[state.trading] and not is_outdated
+        was_resumed = gate.state is TradingState.ACTIVE and gate.pressed_ns > state.trading_pressed_ns
+        was_renewed = gate.state is state.trading and gate.pressed_ns > state.trading_pressed_ns
+        if is_stricter or was_resumed or was_renewed:
+            return Restriction(gate.state, gate.reason, self._closed_by(gate.uncommitted))
+        return Restriction(state.trading, state.trading_reason, self._closed_by(state.trading_change))
+
+    def _closed_by(self, change: TradingChange | None) -> tuple[str, ...]:
+        closing = () if change is None else change.closing
+        return tuple(symbol for at, symbol in enumerate(self._symbols) if at in closing)
+
+
+def read_books(session: Session) -> FinalBooks:
+    """Read a stopped session's books. Raises SessionError if they are damaged."""
+    try:
+        with order_sources(session) as sources:
+            return FinalBooks(session, sources)
+    except (OSError, ValueError, RuntimeError, sqlite3.Error, MarketDataError) as error:
+        raise SessionError(
+            f"{error}. If one node's log is damaged, move that file away. To give up the session's positions, move "
+            f"{session.directory} away"
+        ) from error

@@ -1,0 +1,202 @@
+"""Decides what a new session starts with, from what earlier sessions left and what the account holds. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from decimal import Decimal
+
+from msgspec.structs import replace
+
+from core.commands.swarm.takeover.books import Restriction
+from core.gateway.adapters.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
+from core.market.symbols import plain_symbol
+from core.model.records import Severity
+from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_TAKEOVERS
+from core.runtime.session.takeover import Position
+from core.runtime.settings import ConfigError, Settings
+from core.state.signed_changes import STRICTNESS, TradingState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Legacy:
+    """What one earlier session passes on. Its cash, halt and loss go only to its first successor."""
+
+    name: str
+    positions: dict[str, Position]
+    keeps_holdings: bool = False
+    capital: Decimal = Decimal(0)
+    was_interrupted: bool = False
+    cash: Decimal | None = None
+    restriction: Restriction = field(default_factory=Restriction)
+    day_losses: dict[int, Decimal] = field(default_factory=dict)
+    """The loss of the session's last day, by UTC day."""
+
+
+def figure(number: Decimal) -> str:
+    """Format an amount or a price with up to ten significant digits, and without an exponent."""
+    return f"{Decimal(f'{number:.10g}').normalize():,f}"
+
+
+def merged(first: Position | None, second: Position) -> Position:
+    """Add up two positions in one symbol. The larger one decides the state of the stops."""
+    if first is None:
+        return second
+    amount = first.amount + second.amount
+    if amount <= 0:
+        return first
+    cost = first.amount * first.entry_price + second.amount * second.entry_price
+    larger = first if first.amount >= second.amount else second
+    return replace(
+        larger,
+        amount=amount,
+        entry_price=cost / amount,
+        adopted=first.adopted + second.adopted,
+        stop=larger.stop or first.stop,
+        signal=first.signal if first.stop else larger.signal,
+    )
+
+
+class Inheritance:
+    """The settings, positions, trading state and daily loss of a new session, with notices that explain them."""
+
+    def __init__(self, settings: Settings, view: ExchangeView, legacies: Sequence[Legacy]) -> None:
+        """Raises ConfigError if the session cannot start with these settings."""
+        self._view = view
+        self._legacies = legacies
+        self._rules = {plain_symbol(each.symbol): each for each in view.symbols}
+        self._prices = dict(zip(self._rules, view.prices, strict=True))
+        self.notices: list[tuple[Severity, str]] = []
+        self.positions: dict[str, Position] = {}
+        self.restriction = Restriction()
+        self.day_losses: dict[int, Decimal] = {}
+        self._cost_without_cash = Decimal(0)
+        """The cost of the positions that no inherited capital has paid for."""
+        self._funded = [each for each in legacies if each.capital and each.cash is not None]
+        self.settings = self._keeping_aside(settings)
+        for legacy in legacies:
+            for symbol, position in legacy.positions.items():
+                self._take_position(legacy, symbol, position)
+            self._take_restriction(legacy)
+            for day, loss in legacy.day_losses.items():
+                self.day_losses[day] = self.day_losses.get(day, Decimal(0)) + loss
+        self.settings = starting_settings(view, self.settings, cash=self._cash(), holdings=self._holdings())
+
+    def note(self, text: str) -> None:
+        self.notices.append((Severity.INFO, text))
+
+    def warn(self, text: str) -> None:
+        self.notices.append((Severity.WARNING, text))
+
+    def is_sellable(self, symbol: str, amount: Decimal) -> bool:
+        """Return whether the exchange would accept an order for `amount`."""
+        rules = self._rules[symbol]
+        price = self._prices[symbol]
+        is_worth_enough = not price or amount * price >= rules.notional.least
+        return amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
+
+    def _keeping_aside(self, settings: Settings) -> Settings:
+        """Return `settings` with the earlier sessions' `existing_holdings` and `capital`, unless the user set them."""
+        changes: dict[str, object] = {}
+        keeper = next((each for each in self._legacies if each.keeps_holdings), None)
+        if keeper is not None and "existing_holdings" not in settings.model_fields_set:
+            changes["existing_holdings"] = "keep"
+            self.note(f"your holdings stay aside, as in session {keeper.name}; --existing-holdings trade ends that")
+        limited = self._funded or [each for each in self._legacies if each.capital][:1]
+        if limited and "capital" not in settings.model_fields_set:
+            capital = sum(each.capital for each in limited)
+            changes["capital"] = float(capital)
+            self.note(f"the capital stays {capital:,.2f}, as in session {limited[0].name}; --capital 0 uses all cash")
+        if changes and settings.rules < RULES_OF_GENERATIONS:
+            raise ConfigError(
+                f"an earlier session kept part of this account aside, which needs rules = {RULES_OF_GENERATIONS} or "
+                "later; raise `rules`, or add --existing-holdings trade --capital 0"
+            )
+        return settings.model_copy(update=changes)
+
+    def _take_position(self, legacy: Legacy, symbol: str, position: Position) -> None:
+        if position.amount < 0:
+            self.warn(
+                f"cannot take over the short position of {figure(-position.amount)} {symbol} from session "
+                f"{legacy.name}: it is booked at the current price, from which its stops are then measured"
+            )
+            return
+        position = self._available(legacy, symbol, position)
+        if self.is_sellable(symbol, position.amount):
+            self.note(
+                f"took over {figure(position.amount)} {symbol} from session {legacy.name}: entry price "
+                f"{figure(position.entry_price)}, high {figure(max(position.high, position.entry_price))}"
+            )
+        elif position.stop and legacy.was_interrupted:
+            self.note(f"{symbol} was stopped out in session {legacy.name}, and stays flat until its signal changes")
+        elif position.amount:
+            # Dust must neither delay the next entry nor lend it an old high.
+            price = self._prices[symbol] or position.close
+            position = replace(position, signal=0, stop=0, high=price, low=price, entered_ms=0, decided_ms=0)
+        else:
+            return
+        self.positions[symbol] = merged(self.positions.get(symbol), position)
+        if not (legacy.capital and self._funded):
+            self._cost_without_cash += (position.amount - position.adopted) * position.entry_price
+
+    def _available(self, legacy: Legacy, symbol: str, position: Position) -> Position:
+        """Return the part of a position that the account still holds, and that the owner does not keep aside."""
+        held = self._view.holding(self._rules[symbol].base)
+        if symbol in self.positions:
+            held -= self.positions[symbol].amount
+        amount = max(Decimal(0), min(position.amount, held))
+        missing = position.amount - amount
+        if self.is_sellable(symbol, missing):
+            self.warn(
+                f"session {legacy.name} left {figure(position.amount)} {symbol}, but the account holds only "
+                f"{figure(amount)}; the rest was sold or withdrawn"
+            )
+        adopted = max(Decimal(0), position.adopted - missing)
+        if adopted and self.settings.existing_holdings == "keep":
+            self.note(f"{figure(adopted)} {symbol} stay aside, because session {legacy.name} did not buy them")
+            return replace(position, amount=amount - adopted, adopted=Decimal(0), unfilled=Decimal(0))
+        return replace(position, amount=amount, adopted=adopted)
+
+    def _take_restriction(self, legacy: Legacy) -> None:
+        restriction = legacy.restriction
+        if restriction.state is TradingState.ACTIVE:
+            return
+        state = f"{restriction.state} ({restriction.reason})" if restriction.reason else str(restriction.state)
+        if not legacy.was_interrupted:
+            self.warn(f"trading was {state} when you stopped session {legacy.name}; that does not carry over")
+            return
+        if self.settings.rules < RULES_OF_TAKEOVERS:
+            raise ConfigError(
+                f"trading was {state} in the interrupted session {legacy.name}, and carrying that over needs rules = "
+                f"{RULES_OF_TAKEOVERS}; raise `rules`, or resume that session"
+            )
+        self.warn(f"trading stays {state}, as in the interrupted session {legacy.name}; `tradetui resume` ends that")
+        if STRICTNESS[restriction.state] > STRICTNESS[self.restriction.state]:
+            self.restriction = restriction
+
+    def _cash(self) -> Decimal:
+        """Return the starting cash. With `capital`, earlier purchases, profits and losses count against it."""
+        capital = Decimal(str(self.settings.capital))
+        if not capital or not (self._funded or self._cost_without_cash):
+            return usable_cash(self._view, self.settings)
+        spent = sum(each.capital - (each.cash or 0) for each in self._funded) + self._cost_without_cash
+        cash = max(Decimal(0), capital - spent)
+        if not cash and not self._holdings():
+            raise ConfigError(f"capital = {capital:,.2f}, but earlier sessions have used {spent:,.2f}; raise it")
+        in_account = self._view.holding(self._view.symbols[0].quote)
+        self.note(f"after the trades of earlier sessions, the capital of {capital:,.2f} leaves {cash:,.2f} in cash")
+        if round(cash - in_account, 2) > 0:
+            self.warn(f"the account holds only {in_account:,.2f} of that cash")
+        return min(cash, in_account)
+
+    def _holdings(self) -> dict[str, Holding]:
+        """Return the positions at their entry prices, plus any other usable holdings at the current price."""
+        holdings = usable_holdings(self._view, self.settings)
+        for symbol, position in self.positions.items():
+            if not position.amount:
+                continue
+            name = self._rules[symbol].symbol
+            whole = holdings.get(name, Holding(position.amount, position.entry_price))
+            cost = position.amount * position.entry_price + (whole.amount - position.amount) * whole.price
+            holdings[name] = Holding(whole.amount, cost / whole.amount)
+        return holdings

@@ -1,0 +1,125 @@
+"""Creates a session on an exchange's account, with what it takes over from the account's earlier sessions."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rich.console import Console
+
+from core.commands.swarm.takeover.inheritance import Inheritance
+from core.commands.swarm.takeover.opening import Conversion
+from core.commands.swarm.takeover.predecessors import Predecessors, swarms_on
+from core.gateway.adapters.live_venue import confirm_holdings
+from core.launch import early_supervisor
+from core.launch.start import check_data, describe_account, prune_old_sessions, view_exchange
+from core.market.symbols import plain_symbol
+from core.model.records import Severity
+from core.runtime.home import unnamed_session_directory
+from core.runtime.registry.account import Account, account_of
+from core.runtime.registry.index import index_folder, register
+from core.runtime.session import Session, SessionError, create_session
+from core.runtime.session.takeover import commit, pending
+from core.runtime.settings import Settings
+from net.storage.files import try_lock_file
+
+if TYPE_CHECKING:
+    from core.market.live.opening import OpenedMarket
+    from core.market.spec import Instruments
+
+LOCK_WAIT_S: Final = 300.0
+POLL_S: Final = 0.25
+
+
+def _account(settings: Settings) -> Account:
+    account = account_of(settings, os.environ)
+    assert account is not None, "the embedded venue has no lasting account"
+    return account
+
+
+@contextlib.contextmanager
+def account_lock(settings: Settings, say: Callable[[str], None]) -> Iterator[None]:
+    """Let one command at a time start a session on an account. Raises SessionError if another takes too long."""
+    account = _account(settings)
+    name = hashlib.sha256(f"{account.venue} {account.key_fingerprint}".encode()).hexdigest()[:32]
+    file = index_folder() / f"{name}.lock"
+    with contextlib.ExitStack() as stack:
+        # Without a writable home directory there is no index either, so `create_successor` takes nothing over.
+        with contextlib.suppress(OSError):
+            file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            deadline_s = time.monotonic() + LOCK_WAIT_S
+            if (lock := try_lock_file(file)) is None:
+                say("waiting for another command that is starting a session on this account")
+            while lock is None:
+                if time.monotonic() > deadline_s:
+                    raise SessionError(f"another command still locks {file}; answer its question or end it, then retry")
+                time.sleep(POLL_S)
+                lock = try_lock_file(file)
+            stack.enter_context(lock)
+        yield
+
+
+def create_successor(
+    settings: Settings, traded: Instruments | OpenedMarket, directory: Path | None, console: Console
+) -> Session:
+    """Create the session, and print what it took over. Hold `account_lock` until its swarm has started.
+
+    Raises ConfigError or SessionError.
+    """
+    show = partial(console.print, highlight=False, markup=False, soft_wrap=True)
+    say = partial(show, style="dim")
+    account = _account(settings)
+    swarms = swarms_on(account)
+    viewed_s = time.time()
+    view = view_exchange(settings, traded)
+    predecessors = Predecessors(account, settings, view=view, say=say)
+    predecessors.collect(swarms, [plain_symbol(each.symbol) for each in view.symbols])
+    if predecessors.balances_final_s > viewed_s:
+        time.sleep(max(0.0, predecessors.balances_final_s - time.time()))
+        view = view_exchange(settings, traded)
+
+    inheritance = Inheritance(settings, view, predecessors.legacies)
+    settings = inheritance.settings
+    describe_account(view, settings, say)
+    traded = check_data(settings)
+    confirm_holdings(settings)
+
+    pruned = prune_old_sessions(settings, console) if directory is None else []
+    session = Session((directory or early_supervisor.planned_directory() or unnamed_session_directory()).resolve())
+    try:
+        with pending(session):
+            create_session(settings, session.directory, traded)
+        takeover = Conversion(session, inheritance).takeover()
+        if predecessors.cessions:
+            register(session)  # Later sessions must find the positions even if this one never starts.
+        commit(session, takeover, predecessors.cessions)
+    except OSError as error:
+        raise SessionError(
+            f"no session can be made in {session.directory}: {error}; choose a writable folder with --session for this "
+            "session, or with TRADETUI_HOME for all"
+        ) from error
+
+    for text in pruned:
+        session.add_event(Severity.INFO, "session", text)
+    for severity, text in (*inheritance.notices, *((Severity.WARNING, text) for text in predecessors.warnings)):
+        session.add_event(severity, "takeover", text)
+        show(text, style="yellow" if severity is Severity.WARNING else None)
+    return session
+
+
+def warn_of_positions(settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]) -> None:
+    """Name the positions of the account's earlier sessions, for a multi-host swarm, which takes none over."""
+    account = _account(settings)
+    if not (swarms := swarms_on(account)):
+        return
+    predecessors = Predecessors(account, settings, view=view_exchange(settings, traded), say=say)
+    predecessors.collect(swarms, ())
+    say("a swarm on several hosts takes over no positions, halt or loss from this account's earlier sessions")
+    for text in predecessors.warnings:
+        say(text)

@@ -1,0 +1,107 @@
+"""Finds out at the venue how a stopped session's open orders ended, and cancels any that still rest there."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator
+from typing import Final
+
+from core.commands.swarm.takeover.books import FinalBooks
+from core.gateway.adapters.factory import unchecked_connector
+from core.gateway.connector import Connector, RenamesOrders, RulesSource, VenueClock, VenueUpdate
+from core.gateway.doubts import SETTLE_MS
+from core.gateway.settings import GatewaySettings
+from core.market.live.exchange_clock import ExchangeClock
+from core.model.orders import FINAL, OrderRequest
+from core.runtime.session import SessionError
+from core.runtime.settings import Settings
+
+PAUSE_S: Final = 2.0
+PATIENCE_MS: Final = 30_000
+"""How long the venue may take to end an order and list its trades."""
+
+
+class _NoStream:
+    """A `LinkHandler` that ignores the stream: every order is queried, and a lost link fails the next query."""
+
+    def updated(self, update: VenueUpdate) -> None:
+        pass
+
+    def drained(self) -> None:
+        pass
+
+    def lost(self, reason: str) -> None:
+        pass
+
+
+class OrderLookup:
+    """Queries an earlier session's orders with the new session's keys. It never places an order.
+
+    Its methods raise ConnectorError or OSError if the venue does not respond.
+    """
+
+    def __init__(self, books: FinalBooks, settings: Settings, clock_skew_ms: float) -> None:
+        self._books = books
+        self._clock = ExchangeClock()
+        self._clock.heard(round(time.time() * 1e3 + clock_skew_ms))
+        chosen = GatewaySettings(books.session.directory, recv_window_ms=5_000, clock=self._clock)
+        self._connector: Connector = unchecked_connector(books.session, settings, scale=books.scale, chosen=chosen)
+
+    async def is_same_account(self) -> bool:
+        """Return whether the account has the session's last filled order, or one of its open orders."""
+        requests = list(self._books.open_orders.values())
+        if self._books.last_filled is not None:
+            requests.insert(0, self._books.last_filled)
+        async with self._connected(requests):
+            for request in requests:
+                if await self._connector.query(request) is not None:
+                    return True
+        return False
+
+    async def settle(self) -> None:
+        """Wait until every open order has ended, and book its fills. Raises SessionError if one stays in doubt."""
+        requests = list(self._books.open_orders.values())
+        began_ms = self._clock.now_ms()
+        async with self._connected(requests):
+            for request in requests:
+                await self._settle(request, (request.deadline_ms or began_ms) + SETTLE_MS)
+
+    @contextlib.asynccontextmanager
+    async def _connected(self, requests: list[OrderRequest]) -> AsyncIterator[None]:
+        connector = self._connector
+        if isinstance(connector, RulesSource):
+            connector.allow_unlisted()
+        try:
+            await connector.connect(_NoStream())
+            if isinstance(connector, RenamesOrders):
+                connector.expect(request.client_order_id for request in requests)
+            yield
+        finally:
+            await connector.close()
+
+    async def _settle(self, request: OrderRequest, visible_ms: int) -> None:
+        """Settle one order. If it reached the venue in time, queries find it from `visible_ms` on."""
+        connector = self._connector
+        give_up_ms = max(visible_ms, self._clock.now_ms()) + PATIENCE_MS
+        while (asked_ms := self._clock.now_ms()) < give_up_ms:
+            update = await connector.query(request)
+            if update is None:
+                if request.client_order_id in self._books.unsent:
+                    return
+                if asked_ms > visible_ms:
+                    if isinstance(connector, VenueClock) and connector.enforces_deadlines:
+                        return
+                    break
+            elif update.state not in FINAL:
+                connector.cancel(request, lambda answer: None)
+            elif sum(trade.quantity_lots for trade in update.trades) >= update.cumulative_quantity:
+                self._books.book(request, update)
+                return
+            await asyncio.sleep(PAUSE_S)
+        directory = self._books.session.directory
+        raise SessionError(
+            f"order {request.client_order_id} is in doubt; resume the session with `tradetui start {directory}`, and "
+            "run `tradetui resolve`"
+        )

@@ -1,0 +1,218 @@
+"""A new session takes over what the account's earlier sessions left open. The exchange's balances are the judge."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+from collections.abc import Callable
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+
+from core.protocols.credentials import load_credentials
+from core.report.verify import verify
+from core.runtime.module_command import KEY_VARIABLE, SECRET_VARIABLE
+from core.runtime.registry.index import index_folder
+from core.runtime.session import Session, SessionError
+from core.runtime.session.takeover import read_opening
+from core.runtime.settings import parse_holdings
+from core.state.signed_changes import TradingState
+from tests.support.virtual.account import virtual_account, write_prices
+from tests.support.virtual.swarm import VirtualSwarm
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.virtual, pytest.mark.slow]
+
+KEPT = 500
+BOTH = "binance:AAAUSDT,BBBUSDT"
+
+
+@pytest.fixture(autouse=True)
+def own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+def strategy(folder: Path, options: str = "") -> str:
+    file = folder / "hold.py"
+    file.write_text(
+        "from tradetui import Strategy, Targets\n"
+        "class Hold(Strategy):\n"
+        "    def signals(self, market):\n"
+        f"        return Targets([1.0] * len(market), sizes=0.1, rebalance=False, {options})\n",
+        encoding="utf-8",
+    )
+    return str(file)
+
+
+def path_of(*closes: float) -> Callable[[int], float]:
+    return lambda bar: 100 + bar % 3 / 100 if bar < 0 else closes[min(bar, len(closes) - 1)]
+
+
+def account_with(folder: Path, closes: tuple[float, ...] = (100,), *arguments: str):
+    prices = write_prices(folder / "prices.csv", {"AAAUSDT": path_of(*closes), "BBBUSDT": path_of(100)})
+    balances = ("--balance", "USDT=100000", "--balance", f"AAA={KEPT}")
+    flags = {"market": "binance:AAAUSDT", "strategy": strategy(folder), "existing_holdings": "keep"}
+    return virtual_account(folder, prices, *balances, *arguments, recording_mb_max=0, **flags)
+
+
+def held(swarm: VirtualSwarm, symbol: str = "AAAUSDT") -> Decimal:
+    return Decimal(str(sum(row.quantity for row in swarm.snapshot().positions if row.instrument == symbol)))
+
+
+def taken(session: Session, symbol: str = "AAAUSDT") -> Decimal:
+    holdings = parse_holdings(session.settings().starting_holdings)
+    return Decimal(str(sum(amount for name, amount, _ in holdings if name == symbol)))
+
+
+def about(amount: Decimal | int):
+    """Compare to within less than a lot, which commissions leave over."""
+    return pytest.approx(Decimal(amount), abs=Decimal("0.9999"))
+
+
+def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 110, 107, 106, 104)) as account:
+            first = await account.start()
+            await account.trade_bars(first, 3)
+            bought = await account.balance("AAA") - KEPT
+            assert bought > 90
+            entry_price = first.snapshot().positions[0].average_price
+            await account.crash(first)
+
+            second = await account.start(strategy=strategy(tmp_path, "trailing_stop=0.05"), existing_holdings=None)
+            assert f"AAAUSDT from session {first.session.directory}: entry price" in account.printed
+            await account.trade_bars(second)
+            assert await account.balance("AAA") == KEPT + bought
+            assert held(second) == about(bought)
+            assert second.snapshot().positions[0].average_price == pytest.approx(entry_price, abs=0.005)
+            await account.trade_bars(second)
+            assert await account.balance("AAA") == about(KEPT)
+            await account.shut_down(second)
+            assert verify(second.session).findings == []
+
+            with pytest.raises(SessionError, match="session-2 has taken over"):
+                await account.resume(first.session)
+            third = await account.start()
+            await account.trade_bars(third)
+            assert await account.balance("AAA") == about(KEPT), "a reboot must not undo the stop"
+
+    asyncio.run(trade())
+
+
+def test_a_stop_that_was_reached_between_two_sessions_sells_on_another_bar_length(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, *[90] * 4, 100)) as account:
+            first = await account.start(strategy=strategy(tmp_path, "stop_loss=0.05"))
+            await account.trade_bars(first)
+            assert await account.balance("AAA") > KEPT + 90
+            await account.crash(first)
+            account.machine.suspend(8 * 3_600)
+            await account.trade_bars(await account.start(step="2h"))
+            assert await account.balance("AAA") == about(KEPT)
+
+    asyncio.run(trade())
+
+
+def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 90)) as account:
+            first = await account.start(capital=50_000)
+            await account.trade_bars(first, 2)
+            await first.rest()
+            equity = first.snapshot().equity
+            await account.shut_down(first)
+            await account.create()
+
+            third = await account.start(market=BOTH, daily_loss_fraction_max=0.005)
+            assert f"today's loss of {50_000 - equity:,.2f} counts" in account.printed
+            assert third.snapshot().trading == TradingState.HALTED
+            await third.client.change_trading(TradingState.ACTIVE, "")
+            await account.trade_bars(third)
+            assert third.snapshot().trading == TradingState.ACTIVE
+            assert third.snapshot().equity == pytest.approx(equity, abs=0.01)
+            assert await account.balance("BBB") == 0
+            account.machine.suspend(86_400)
+            await account.trade_bars(third, 2)  # The first bar after a suspend may be late.
+            assert await account.balance("BBB") > 40
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("known_to", ["journal", "venue", "venue, with the journal lost", "nobody, with it lost"])
+def test_an_order_whose_end_is_not_in_the_log_is_settled(tmp_path: Path, known_to: str) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path, (100,), "--latency", "300ms") as account:
+            first = await account.start()
+            first.skip_to_close()
+            if "nobody" in known_to:
+                await asyncio.sleep(1.9)
+                os.kill(first.pid("gateway"), signal.SIGSTOP)
+                await until(lambda: first.snapshot().results.orders_open, what="a decision")
+            else:
+                await until(lambda: first.snapshot().orders_sent_total, what="an order")
+            if known_to == "journal":
+                for node in range(4):
+                    os.kill(first.pid(f"node-{node}"), signal.SIGSTOP)
+                await until(lambda: first.snapshot().orders_filled_total, what="the gateway's fill")
+            await account.crash(first)
+            if "lost" in known_to:
+                shutil.rmtree(first.session.directory / "gateway")
+
+            second = await account.create()
+            assert ("settling its 1 open order" in account.printed) == (known_to != "journal")
+            bought = await account.balance("AAA") - KEPT
+            assert (bought > 90) == ("nobody" not in known_to)
+            assert taken(second) == about(bought)
+
+    asyncio.run(trade())
+
+
+def test_a_position_in_a_dropped_symbol_waits_for_a_later_session(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            first = await account.start(market=BOTH)
+            await account.trade_bars(first)
+            await first.rest()
+            await account.stop(first)
+            shutil.copytree(first.session.directory, tmp_path / "home" / "sessions" / "backup")
+            bought = await account.balance("AAA") - KEPT
+
+            second = await account.create(lot_sizes="AAAUSDT=7")
+            assert f"BBBUSDT of session {first.session.directory}: no stop" in account.printed
+            assert "less than this session's lot of 7" in account.printed
+            assert not read_opening(second).trading_change
+            await account.trade_by_hand("BBBUSDT", -30)
+            await account.trade_by_hand("AAAUSDT", 20)
+
+            third = await account.create(market=BOTH)
+            assert "the rest was sold or withdrawn" in account.printed
+            assert taken(third) == about(bought)
+            assert taken(third, "BBBUSDT") == about(await account.balance("BBB"))
+
+    asyncio.run(trade())
+
+
+def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_record(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            keys = load_credentials(account.venue.settings.keys_file)
+            monkeypatch.setenv(KEY_VARIABLE, keys.api_key)
+            monkeypatch.setenv(SECRET_VARIABLE, keys.secret)
+            first = await account.start(venue_keys="", rules=4)
+            await account.trade_bars(first)
+            await account.crash(first)
+            # Earlier releases wrote neither of these.
+            shutil.rmtree(index_folder(), ignore_errors=True)
+            (first.session.directory / "takeover.json").unlink()
+
+            both = await asyncio.gather(account.start(), account.start())
+            bought = await account.balance("AAA") - KEPT
+            assert bought > 90
+            assert sorted(map(held, both)) == [0, about(bought)]
+
+    asyncio.run(trade())

@@ -1,0 +1,81 @@
+"""What a new session starts with, on an account that holds 10,000 in cash and 600 AAA at a price of 12."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+import pytest
+
+from core.commands.swarm.takeover.books import Restriction
+from core.commands.swarm.takeover.inheritance import Inheritance, Legacy
+from core.gateway.adapters.preflight import Balance, ExchangeView
+from core.market.symbol_rules import Range, SymbolRules
+from core.model.proposals import Reason
+from core.runtime.session.takeover import Position
+from core.runtime.settings import ConfigError, load_settings
+from core.state.signed_changes import TradingState
+
+VIEW = ExchangeView(
+    clock_skew_ms=0.0,
+    symbols=(SymbolRules("AAA/USDT", "TRADING", "AAA", "USDT", quantity=Range(step=Decimal(1))),),
+    prices=(Decimal(12),),
+    limits=(),
+    kind="spot",
+    can_trade=True,
+    balances={"USDT": Balance(Decimal(10_000), Decimal(0)), "AAA": Balance(Decimal(550), Decimal(50))},
+)
+
+
+def left(amount: int = 100, entry: int = 6, adopted: int = 0, stop: int = 0, **fields) -> Legacy:
+    prices = dict.fromkeys(("entry_price", "close", "high", "low"), Decimal(entry))
+    position = Position(amount=Decimal(amount), adopted=Decimal(adopted), signal=1, stop=stop, **prices)
+    return Legacy(name="monday", positions={"AAAUSDT": position}, **fields)
+
+
+def inherit(*legacies: Legacy, **flags: object) -> Inheritance:
+    return Inheritance(load_settings(venue_address="ws://127.0.0.1:9", **flags), VIEW, legacies)
+
+
+@pytest.mark.parametrize(
+    ("legacies", "choice", "expected"),
+    [
+        ([left(keeps_holdings=True)], None, "AAA/USDT=100@6"),
+        ([left(keeps_holdings=True)], "trade", "AAA/USDT=600@11"),
+        ([left(600)], None, "AAA/USDT=600@6"),
+        ([left(600, adopted=500)], "keep", "AAA/USDT=100@6"),
+        ([left(600, adopted=600)], "keep", ""),
+        ([left(700)], "keep", "AAA/USDT=600@6"),
+        ([left(300), left(400, entry=8)], "keep", "AAA/USDT=600@7"),
+        ([left(-5)], "keep", ""),
+    ],
+)
+def test_the_starting_holdings(legacies: list[Legacy], choice: str | None, expected: str) -> None:
+    assert inherit(*legacies, existing_holdings=choice).settings.starting_holdings == expected
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "cash"),
+    [(4_000, None, 3_300), (4_000, 4_000, 3_300), (4_000, 5_000, 4_300), (4_000, 0, 10_000), (0, 4_000, 3_400)],
+)
+def test_capital_that_was_spent_is_not_granted_again(before: int, now: int | None, cash: int) -> None:
+    legacy = left(capital=Decimal(before), cash=Decimal(3_300), keeps_holdings=True)
+    assert inherit(legacy, capital=now).settings.starting_cash == cash
+
+
+def test_invested_capital_may_exceed_the_accounts_cash() -> None:
+    legacy = left(capital=Decimal(10_500), cash=Decimal(9_900))
+    assert inherit(legacy, capital=10_500).settings.starting_cash == 9_900
+
+
+@pytest.mark.parametrize("was_interrupted", [True, False])
+def test_a_halt_and_a_finished_stop_outlive_only_an_interrupted_session(was_interrupted: bool) -> None:
+    halt = Restriction(TradingState.HALTED, "by hand")
+    found = inherit(left(0, stop=Reason.STOP_LOSS.value, restriction=halt, was_interrupted=was_interrupted))
+    assert (found.restriction == halt) is was_interrupted
+    assert bool(found.positions) is was_interrupted
+    assert any("halted (by hand)" in text for _, text in found.notices)
+
+
+def test_older_rules_refuse_to_drop_a_halt() -> None:
+    with pytest.raises(ConfigError, match="needs rules = 5"):
+        inherit(left(restriction=Restriction(TradingState.HALTED), was_interrupted=True), rules=4)

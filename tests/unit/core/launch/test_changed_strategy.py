@@ -1,0 +1,25 @@
+"""A session that runs its stored copy of an edited strategy says so."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from core.launch.start import changed_strategy_notice
+from core.market.spec import Instruments
+from core.runtime.session import create_session
+from core.runtime.settings import load_settings
+
+
+@pytest.mark.parametrize("name", ["idea.py", "levels.py"])
+def test_the_notice_names_the_edited_file(tmp_path: Path, name: str) -> None:
+    (tmp_path / "idea.py").write_text("import levels\n", encoding="utf-8")
+    (tmp_path / "levels.py").write_text("STOP = 0.1\n", encoding="utf-8")
+    settings = load_settings(strategy=str(tmp_path / "idea.py"))
+    session = create_session(settings, tmp_path / "session", Instruments(("AAA",), 1.0, 1.0))
+    assert changed_strategy_notice(session) == ""
+    (tmp_path / name).write_text("STOP = 0.05\n", encoding="utf-8")
+    assert changed_strategy_notice(session).startswith(f"{tmp_path / name} changed")
+    (tmp_path / name).unlink()
+    assert changed_strategy_notice(session) == ""
