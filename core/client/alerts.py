@@ -24,7 +24,7 @@ from core.model.records import Severity, SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.plain_text import age, plain
-from core.state.signed_changes import TradingState
+from core.state.signed_changes import FOLDER_LOST, TradingState
 from net.consensus.membership import byzantine_faults, byzantine_quorum, majority
 
 STALE_AFTER_S = 3.0
@@ -121,7 +121,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         text = f"no update from the swarm for {age(silent_s)}: the figures shown are stale"
         found.append(Alert(Severity.ERROR, text, "silence"))
     if snapshot.trading == TradingState.HALTED:
-        text = f"HALTED, {snapshot.trading_reason}: no orders are sent; `tradetui resume` ends it"
+        remedy = "`tradetui resume` ends it"
+        if snapshot.trading_reason == FOLDER_LOST:
+            remedy = "move it back and resume, or run `tradetui stop` and check the account's positions"
+        text = f"HALTED, {snapshot.trading_reason}: no orders are sent; {remedy}"
         found.append(Alert(Severity.ERROR, text, HALTED))
     if snapshot.trading == TradingState.REDUCING:
         text = (
@@ -138,6 +141,8 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         for away in (each.name for each in snapshot.gateways if each.state == "away"):
             text = f"{away} is unreachable: there is no standby gateway until it is back"
             found.append(Alert(Severity.WARNING, text, "standby"))
+    if snapshot.shared_account:
+        found.append(Alert(Severity.ERROR, plain(snapshot.shared_account), "shared account"))
     found += _orders(snapshot)
     found += _disagreements(snapshot)
     found += _nodes(snapshot)

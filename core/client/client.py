@@ -29,7 +29,8 @@ from core.model.resolution import OrderInDoubt, Resolution
 from core.model.rules import RULES_OF_CONDITIONS
 from core.model.toggles import TOGGLE_KEYS, Toggles, from_dict, pressed
 from core.runtime.endpoints import peer_name
-from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name, stop_session
+from core.runtime.registry.stranded import stop_swarm
+from core.runtime.session import GATEWAY_ID, Session, SessionError, gateway_name
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
 from core.state.limits import Limits
@@ -101,7 +102,7 @@ class SwarmClient(SwarmLink):
         """Stop every process and wait until they have ended. Raises SessionError if some may still run."""
         if self.session is not None and not self.is_remote:
             self.session.mark_finished()
-            await stop_session(self.session)
+            await stop_swarm(self.session)
         elif self.read_only:
             raise SessionError(READ_ONLY)
         elif left := await stop_members(self, lambda line: None):

@@ -260,6 +260,7 @@ class SwarmNews:
             orders_rejected_total=gateway.orders_rejected if gateway else 0,
             orders_in_doubt=linked.orders_in_doubt if linked else 0,
             books=linked.books if linked else BooksCheck(),
+            shared_account=linked.shared_account if linked else "",
             orders_to_resolve=linked.orders_to_resolve if linked else 0,
             orders=tuple(islice(reversed(self._orders.values()), ORDERS_KEPT)),
             positions=newest.positions if newest else (),

@@ -13,6 +13,7 @@ from rich.table import Table
 from core.commands.arguments import Commands
 from core.commands.hosts.gather import add_local_flag, gathered
 from core.commands.session_argument import NEWEST, add_session_argument, newest_session, running_session
+from core.runtime.errors import SessionError
 from core.runtime.output_file import add_json_flag, write_json
 from core.runtime.plain_text import plain
 from net.former_names import forward
@@ -34,6 +35,9 @@ def add_order_commands(commands: Commands) -> None:
         )
         add_session_argument(command)
         command.set_defaults(run=_change_trading)
+        if name == "kill":
+            command.add_argument("--all", action="store_true", help="halt all your swarms, wherever their folders are")
+            command.set_defaults(run=_kill)
     proof = commands.add_parser(
         "verify", help="check in a session's logs and journals that no decision was lost and no order was sent twice"
     )
@@ -91,12 +95,27 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
     return 0 if verdict.is_clean else 1
 
 
+def _kill(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.swarm.kill import kill_all, kill_one
+
+    if not arguments.all:
+        return 0 if asyncio.run(kill_one(arguments.session, arguments.reason, console)) else 1
+    if arguments.session is not None:
+        raise SessionError("nothing was halted: give either --all or a session")
+    return 0 if asyncio.run(kill_all(arguments.reason, console)) else 1
+
+
 def _change_trading(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.other_swarms import name_other_swarms
     from core.commands.swarm.trading import STATE_OF, change_trading
 
     session = running_session(arguments.session)
     work = change_trading(session, STATE_OF[arguments.command], arguments.reason, console)
-    return 0 if asyncio.run(work) else 1
+    try:
+        return 0 if asyncio.run(work) else 1
+    finally:
+        if arguments.session is None and arguments.command == "reduce":
+            name_other_swarms(session, "reduce", console)
 
 
 # Keep the names that release 0.1 defined in this module importable.

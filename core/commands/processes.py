@@ -52,7 +52,7 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
     from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR, is_service, notify
 
     try:
-        return _run_foreground(arguments)
+        return _run_foreground(arguments, console)
     except Exception as error:
         if not (is_service() and needs_repair(error)):
             raise
@@ -61,7 +61,8 @@ def _run_process(arguments: argparse.Namespace, console: Console) -> int:
         return EXIT_NEEDS_REPAIR
 
 
-def _run_foreground(arguments: argparse.Namespace) -> int:
+def _run_foreground(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.other_swarms import confirm_shared_restart
     from core.gateway.adapters.live_venue import confirm_live, give_leave
     from core.launch.companion import recorder_beside
     from core.launch.process import run_process
@@ -75,6 +76,7 @@ def _run_foreground(arguments: argparse.Namespace) -> int:
     if name == "gateway":
         name = gateway_name(GATEWAY_ID + getattr(arguments, "id", 0))
         confirm_live(session.settings(), arguments.live, session=session)
+        confirm_shared_restart(session, session.settings(), console)
         give_leave(session, session.settings(), arguments.live)
     listen, health = getattr(arguments, "listen", None), getattr(arguments, "health", None)
     with recorder_beside(name, session):

@@ -76,12 +76,28 @@ def running_session(directory: Path | None) -> Session:
         session = named_session(directory)
         session.must_be_swarm()
         return session
-    session = find_session(None)
+    try:
+        session = find_session(None)
+    except SessionError as error:
+        _note_unlisted_swarms(error)
+        raise
     if (count := len(active_sessions())) > 1:
         PlainConsole(stderr=True).print(
             f"using session {session.directory.name}, the newest of {count} sessions that are running", highlight=False
         )
     return session
+
+
+def _note_unlisted_swarms(error: SessionError) -> None:
+    """Add a note to `error` for each active swarm that is not a default, as it has no folder in the home directory."""
+    from core.commands.other_swarms import swarm_sentence
+    from core.runtime.registry.swarms import active_swarms
+
+    for swarm in active_swarms():
+        if not swarm.has_folder:
+            error.add_note(f"but {swarm_sentence(swarm)}; `tradetui stop {swarm.name}` stops it")
+        elif not swarm.is_in_home:
+            error.add_note(f"but {swarm_sentence(swarm)}; add `--session {swarm.name}` to use it")
 
 
 def profiled_program(directory: Path | None, *, by_default: bool = False) -> Session | None:

@@ -39,7 +39,7 @@ def add_sessions_command(commands: Commands) -> None:
         "--older-than-days",
         type=float,
         metavar="N",
-        help="instead of naming sessions, delete every stopped session older than this many days",
+        help="instead of naming sessions, delete every session that has been stopped for more than this many days",
     )
     remove.add_argument("--force", action="store_true", help="also delete sessions that traded at an outside venue")
     remove.set_defaults(run=_remove)
@@ -66,9 +66,25 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
         console.print(table)
     count = f"{len(rows) or 'no'} session{'' if len(rows) == 1 else 's'}"
     remarks(console).print(f"{count} in {sessions_root()}", style="dim", highlight=False)
+    elsewhere = _list_elsewhere(console)
     if arguments.json is not None:
-        write_json(arguments.json, {"sessions": rows})
+        write_json(arguments.json, {"sessions": rows, "elsewhere": elsewhere})
     return 0
+
+
+def _list_elsewhere(console: Console) -> list[dict[str, object]]:
+    """Print the active swarms that have no folder in the home directory, and return their JSON rows."""
+    from core.commands.other_swarms import swarm_sentence
+    from core.runtime.registry.swarms import active_swarms
+
+    rows: list[dict[str, object]] = []
+    for swarm in active_swarms():
+        if swarm.is_in_home and swarm.has_folder:
+            continue
+        remarks(console).print(swarm_sentence(swarm), highlight=False, soft_wrap=True)
+        state = swarm.activity.name.lower()
+        rows.append({"directory": str(swarm.session.directory), "state": state, "has_folder": swarm.has_folder})
+    return rows
 
 
 def _program(stored: StoredSession) -> str:

@@ -57,6 +57,7 @@ class MonitorFeed:
         """Timestamp of the last applied change of the trading state."""
         self.generation = 0
         self.is_standby = False
+        self.shared_account = ""
         self.count_doubts: Callable[[], tuple[int, int]] = lambda: (0, 0)
         """Returns how many orders have an unknown outcome, and how many of those may need an operator's decision."""
         self.check_books: Callable[[], BooksCheck] = BooksCheck
@@ -173,6 +174,7 @@ class MonitorFeed:
             signed_ns=self.signed_ns,
             generation=self.generation,
             standby=self.is_standby,
+            shared_account=self.shared_account,
             orders_sent=self._totals["sent"],
             orders_filled=self._totals["filled"],
             orders_rejected=self._totals["unfilled"],

@@ -15,6 +15,7 @@ from core.gateway.generations.condition import GatewayCondition
 from core.gateway.generations.failover import Failover
 from core.gateway.generations.journals import JOURNAL_LOST, JournalCheck
 from core.gateway.generations.parts import GatewayParts, Signers, SwarmLink
+from core.gateway.generations.surroundings import halt_without_folder, report_overlaps
 from core.gateway.guard import OrderGuard
 from core.gateway.in_force import GatewayMembers, GatewayToggles, LimitsGate, TradingGate
 from core.gateway.kill_switch import KillSwitch
@@ -47,6 +48,7 @@ from core.runtime.process_care import essential
 from core.runtime.push_schedule import LAST_WORD_S
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError, gateway_name
 from core.runtime.session.market import live_market, market_data
+from core.runtime.session.presence import FolderWatch
 from core.runtime.settings import Settings
 from core.state.order_messages import Appointed, ConditionReport, Members, OperatorChange, Refused, ReportsSince
 from core.state.signed_changes import MODE_OF
@@ -66,6 +68,7 @@ class GatewayProcess:
     """Dispatches the swarm's messages to the parts of a gateway, which is either active or a standby."""
 
     def __init__(self, session: Session, listen: str | None = None, gateway_id: int = GATEWAY_ID) -> None:
+        self._folder = FolderWatch(session)
         settings = session.settings(to_run=True)
         self._chain, self._is_spread = session.roster_chain(), session.is_spread()
         entry, name = self._chain.roster.get(gateway_id), gateway_name(gateway_id)
@@ -175,6 +178,13 @@ class GatewayProcess:
             Severity.ERROR, f"cannot store a change of the members: {error}"
         )
         await RosterFollower(self._chain, self._endpoint, self._on_roster).run(asks_first=self._is_spread)
+
+    async def watch_surroundings(self, session: Session) -> None:
+        """Halt if the session's folder is lost, and report other swarms on the account, until cancelled."""
+        await asyncio.gather(
+            halt_without_folder(self._folder, self._failover, switch=self._switch, feed=self._feed),
+            report_overlaps(session, self._feed),
+        )
 
     def _on_roster(self, change: RosterChange) -> None:
         self._swarm.signers.update()
@@ -360,8 +370,10 @@ async def run_gateway_process(
     body = GatewayProcess(session, listen, gateway_id)
     await body.start()
     following = essential(body.follow_roster())
+    watching = essential(body.watch_surroundings(session))
     HEALTH.why_not_ready = body.why_not_ready
     ready()
     await stopping.wait()
     following.cancel()
+    watching.cancel()
     await body.close()

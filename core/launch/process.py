@@ -19,6 +19,7 @@ from typing import Final
 import uvloop
 
 from core.gateway.adapters.live_venue import needs_leave, refuse_without_leave
+from core.launch.hangs import is_watched, send_heartbeats
 from core.launch.host import own_address
 from core.launch.supervisor import ENDED_BY, in_words, stop_when_closed
 from core.model.records import Severity
@@ -82,6 +83,7 @@ async def _run(
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
     watchdog = asyncio.create_task(feed_watchdog())
+    heartbeats = asyncio.create_task(send_heartbeats()) if owned and is_watched(name) else None
     collector = asyncio.create_task(collect_in_small_steps())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
@@ -100,6 +102,8 @@ async def _run(
         raise
     finally:
         watchdog.cancel()
+        if heartbeats is not None:
+            heartbeats.cancel()
         collector.cancel()
         permit.cancel()
     if permit.done():

@@ -27,9 +27,11 @@ from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
+from core.runtime.registry.stranded import refuse_occupied_folder
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
 from core.runtime.session.attendance import Attendance
+from core.runtime.session.presence import has_folder
 from core.runtime.session.takeover import must_own_positions
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_files import changed_files
@@ -69,6 +71,8 @@ def new_session(
     Without a `directory`, first remove the stored sessions beyond `kept_sessions`. Their names are printed to `console`
     and added to the new session's events.
     """
+    if directory is not None:
+        refuse_occupied_folder(directory)
     sentences = prune_old_sessions(settings, console) if directory is None else []
     session = create_session(settings, directory or early_supervisor.planned_directory(), traded)
     for sentence in sentences:
@@ -195,6 +199,8 @@ def _is_free(kind: socket.SocketKind, host: str, port: int, deadline_s: float) -
 
 def why_it_stopped(session: Session) -> str:
     """Return why a swarm stopped by itself: the supervisor's final phase, or else the last line of its log."""
+    if not os.path.isdir(session.directory / "log") and not has_folder(session):
+        return "its folder was deleted or moved"
     state = session.read_swarm()
     phase = state.phase if state is not None else ""
     if RunState.of(phase) in (RunState.FAILED, RunState.STOPPED):

@@ -1,4 +1,4 @@
-"""Starts the processes of a local swarm, restarts those that die, and leaves none behind.
+"""Starts the processes of a local swarm, restarts those that die or hang, and leaves none behind.
 
 The supervisor is a separate process, so closing the monitor does not stop trading. Each child holds the read end of a
 pipe. When the supervisor is gone, for whatever reason, the pipe closes and the child ends. In the same way, a
@@ -21,9 +21,10 @@ from typing import BinaryIO
 
 from core.gateway.adapters.live_venue import take_leave_away
 from core.launch.forking import ForkedProcess, Forking
+from core.launch.hangs import CHECK_INTERVAL_S, HEARTBEAT, HangWatch, allowance_s, is_watched
 from core.launch.host import host_processes
 from core.model.phase import COMPILING, RunState
-from core.model.records import Severity
+from core.model.records import Fault, Severity
 from core.runtime.disk_trouble import explained, is_full, names_full_disk
 from core.runtime.hosts.systemd import EXIT_NEEDS_REPAIR
 from core.runtime.kernel_compiling import CompilerError, all_compiled, compile_in_subprocess
@@ -31,6 +32,7 @@ from core.runtime.module_command import environment_of, module_command
 from core.runtime.process_care import processor_s
 from core.runtime.registry.index import register_or_warn
 from core.runtime.session import ProcessState, Session, SessionError, SupervisorStatus
+from core.runtime.session.presence import FolderWatch
 from core.runtime.session.use import in_use
 from core.runtime.settings import Settings
 from core.runtime.waiting import is_set_within
@@ -93,6 +95,8 @@ class Child:
         """Why the process is no longer restarted; empty while it is."""
         self.is_damaged = False
         """Whether the last exit had a cause that a restart cannot fix, such as a damaged file."""
+        self.hang_watch: HangWatch | None = None
+        """Set while the process of a gateway or node runs, and has not been killed for hanging."""
 
     async def last_word(self) -> None:
         """Wait until the output of an ended process has been read."""
@@ -122,6 +126,7 @@ class Supervisor:
         """Without `forking`, each process is started as a new interpreter."""
         self._session = session
         self._settings = settings
+        self._folder = FolderWatch(session)
         self._children = [Child(name) for name in host_processes(session, settings)]
         self._is_spread = session.is_spread()
         self._watchers: dict[str, asyncio.Task[None]] = {}
@@ -176,6 +181,7 @@ class Supervisor:
         self._session.forget_pauses()
         compiler: asyncio.Task[None] | None = None
         rotating = asyncio.create_task(self._rotate_logs())
+        checking = asyncio.create_task(self._kill_hung_members())
         try:
             times = [("", self._started_ns / 1e9), ("imports", time.time())]
             for group in ("venue", "gateway", "nodes"):
@@ -207,6 +213,7 @@ class Supervisor:
         finally:
             self._stopping.set()
             rotating.cancel()
+            checking.cancel()
             if compiler is not None:
                 compiler.cancel()
                 await asyncio.gather(compiler, return_exceptions=True)
@@ -223,6 +230,43 @@ class Supervisor:
                 for child in self._children:
                     if self._log_file(child) in rotated:
                         child.log_from = 0
+
+    async def _kill_hung_members(self) -> None:
+        """Kill each hung gateway or node. `_keep_alive` replaces it, but only once the system has reported its exit."""
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            for child in self._children if self._ready else ():  # `_all_ready` watches the first start.
+                self._kill_if_hung(child)
+
+    def _kill_if_hung(self, child: Child) -> None:
+        if child.hang_watch is None or child.process is None:
+            return
+        symptom = child.hang_watch.check(is_starting=not child.ready.is_set())
+        if not symptom:
+            return
+        if self._is_paused_on_purpose(child):
+            child.hang_watch.reset()
+            return
+        child.hang_watch = None
+        child.cause = f"it hung ({symptom})"
+        with contextlib.suppress(ProcessLookupError):
+            child.process.kill()
+        text = f"{child.name} hangs ({symptom}); it is replaced as soon as process {child.process.pid} has ended"
+        self._session.add_event(Severity.ERROR, "supervisor", text)
+
+    def _is_paused_on_purpose(self, child: Child) -> bool:
+        try:
+            faults = self._session.read_faults()
+        except (SessionError, OSError):
+            return False
+        return any(child.name == f"node-{node}" and fault is Fault.PAUSED for node, fault in faults.items())
+
+    async def _until_folder_is_back(self) -> None:
+        """Wait while the session's folder is lost, because a member must not restart without its records."""
+        while self._folder.is_lost():
+            if not any(child.ready.is_set() for child in self._children):
+                self.stop()
+            await asyncio.sleep(DISK_AGAIN_S)
 
     async def _until_stopped(self, work: Awaitable[None]) -> None:
         task = asyncio.ensure_future(work)
@@ -241,6 +285,8 @@ class Supervisor:
             for child in late:
                 if child.failure:
                     raise StartError(child.failure)
+                if self._folder.is_lost():
+                    raise StartError("the session's folder was deleted or moved")
                 if child.idle_s(self._forking.pid if self._forking else 0) > STUCK_S:
                     log = self._log_file(child)
                     raise StartError(f"{child.name} is stuck: not ready, and idle for {STUCK_S:g} s; see {log}")
@@ -277,6 +323,7 @@ class Supervisor:
         if before:  # The previous process of this name holds its files until it has ended.
             await asyncio.wait(before)
         while True:
+            await self._until_folder_is_back()
             cause = await self._lives(child)
             if child.is_stopping:
                 return
@@ -313,6 +360,7 @@ class Supervisor:
             return f"cannot be started: {explained(error)}"
         assert child.process is not None
         code = await child.process.wait()
+        child.hang_watch = None
         child.is_damaged = code == EXIT_NEEDS_REPAIR
         await child.last_word()
         cause = f"killed by {signal.Signals(-code).name}" if code < 0 else f"ended with code {code}"
@@ -320,6 +368,7 @@ class Supervisor:
         return cause + (f": {words}" if words else "")
 
     async def _start(self, child: Child) -> None:
+        self._session.folder("log")
         with self._log_file(child).open("ab") as log:
             child.log_from = log.tell()
             child.process = await self._fork(child, log) or await asyncio.create_subprocess_exec(
@@ -331,6 +380,8 @@ class Supervisor:
             )
         child.started = time.monotonic()
         child.state, child.cause = "starting", ""
+        if is_watched(child.name):
+            child.hang_watch = HangWatch(child.process.pid, allowance_s(child.name, self._settings))
         child.reader = asyncio.create_task(self._read(child, child.process))
         self._say(self._phase)
 
@@ -358,6 +409,8 @@ class Supervisor:
                 return
             if line.startswith(ENDED_BY):
                 child.cause = line.removeprefix(ENDED_BY).decode(errors="replace").strip()
+            elif line.endswith(HEARTBEAT) and child.hang_watch is not None:
+                child.hang_watch.on_heartbeat()
             elif line.strip() == b"ready":
                 child.state = "running"
                 child.ready.set()
@@ -366,7 +419,7 @@ class Supervisor:
                     self._session.add_event(Severity.INFO, child.name, "started again")
 
     def _log_file(self, child: Child) -> Path:
-        return self._session.folder("log") / f"{child.name}.log"
+        return self._session.directory / "log" / f"{child.name}.log"
 
     async def _stop_children(self) -> None:
         """Stop the processes in an order that loses no report. Each one is supervised until its turn.
@@ -398,7 +451,7 @@ class Supervisor:
         """
         reports_failure = child.name == "recorder" and bool(self._failure)
         is_starting = child.name in self._watchers and child.state in ("restarting", "starting")
-        if is_starting and (self._ready or reports_failure):
+        if is_starting and (self._ready or reports_failure) and not self._folder.is_lost():
             await is_set_within(child.ready, timeout_s)
 
     async def _stop_stage(self, children: list[Child], more_s: float = 0.0) -> None:

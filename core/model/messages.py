@@ -220,6 +220,8 @@ class GatewayReport:
     orders_to_resolve: int = 0
     """Number of `orders_in_doubt` that have no deadline at the venue, and so may need `tradetui resolve`."""
     books: BooksCheck = field(default_factory=BooksCheck)
+    shared_account: str = ""
+    """A warning that names other swarms on the same account and symbols; empty if none is known."""
 
 
 def epoch_to_dict(epoch: Epoch) -> dict[str, Any]:

@@ -360,6 +360,8 @@ class SwarmSnapshot:
     """Whether the swarm's positions and cash equal the account's."""
     condition: Condition = Condition.NONE
     """The injected condition that is in force."""
+    shared_account: str = ""
+    """A warning that names other swarms on the same account and symbols; empty if none is known."""
 
     @property
     def loop(self) -> Loop:

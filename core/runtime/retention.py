@@ -64,10 +64,26 @@ def stored_sessions() -> list[StoredSession]:
     others, found = OtherProcesses(), []
     for directory in _directories():
         with contextlib.suppress(FileNotFoundError):  # Another command is removing it.
-            session, age_s = Session(directory), time.time() - directory.stat().st_mtime
+            session = Session(directory)
+            age_s = time.time() - _started_or_stopped_s(session)
             found.append(StoredSession(directory, age_s, _state(session, others), _venue(session)))
     # A session dated in the future was made before the clock was set back, so it is older than the rest.
     return sorted(found, key=lambda each: (each.age_s < 0, each.age_s))
+
+
+def _started_or_stopped_s(session: Session) -> float:
+    """Return the Unix time at which a running session started, or at which any other last wrote its own records.
+
+    The folder's timestamp serves only for a session that never ran: a report changes it, and trading does not.
+    """
+    if (status := session.running()) is not None:
+        return status.started_ns / 1e9
+    written_s = []
+    for pattern in ("swarm.json", "recording.duckdb*", "node-*/*"):
+        for file in session.directory.glob(pattern):
+            with contextlib.suppress(OSError):
+                written_s.append(file.stat().st_mtime)
+    return max(written_s, default=session.directory.stat().st_mtime)
 
 
 def _state(session: Session, others: OtherProcesses) -> State:

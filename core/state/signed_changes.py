@@ -219,6 +219,9 @@ def decode_condition(data: bytes) -> ConditionChange:
 REASON_BYTES_MAX: Final = 200
 FLATTEN_NEEDS_RULES: Final = "flatten needs newer rules; upgrade every member, then run `tradetui members rules`"
 
+FOLDER_LOST = "the session's folder was deleted or moved"
+"""The reason that a gateway signs for this halt. Monitors recognise it, so it must not change."""
+
 
 class TradingState(StrEnum):
     ACTIVE = "active"

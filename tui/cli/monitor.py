@@ -206,7 +206,7 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
     """Show the monitor, then stop the swarm or say that it keeps running."""
     import uvloop
 
-    from core.runtime.session import stop_session
+    from core.runtime.registry.stranded import stop_swarm
     from core.runtime.session.attendance import Attendance, runs_endlessly_at_full_speed
 
     attendance = Attendance(session)
@@ -222,7 +222,7 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
             console.print("stopping the swarm", style="dim")
             if opening.watched is None or not opening.watched.has_changed:  # Saving a file must not lift a halt.
                 session.mark_finished()
-            asyncio.run(stop_session(session))
+            asyncio.run(stop_swarm(session))
             attendance.waive()
         else:
             if opening.was_unattended and not attendance.is_required:
@@ -235,6 +235,7 @@ def _existing_swarm(
 ) -> tuple[Session, _Opening]:
     """Prepare to attach to the session `running` or, if that is None, to the one named on the command line. A stopped
     local swarm is restarted. Return the session and the options for opening the monitor."""
+    from core.commands.other_swarms import confirm_shared_restart
     from core.commands.trust import confirm_trust
     from core.gateway.adapters.live_venue import confirm_live
     from core.launch import early_supervisor
@@ -256,6 +257,7 @@ def _existing_swarm(
         settings = session.settings(to_run=True)
         check_data(settings, session.instruments())
         confirm_live(settings, arguments.live)
+        confirm_shared_restart(session, settings, console)
         start_swarm(settings, owned=False, session=session, live=arguments.live)
         if changed := changed_strategy_notice(session):
             console.print(changed, style="yellow", highlight=False, markup=False)

@@ -17,7 +17,7 @@ from typing import Final, NoReturn
 from core.client.seats import take_seat
 from core.commands.session_argument import add_session_argument
 from core.model.messages import Control, application
-from core.runtime.session import Session, SessionError, find_session
+from core.runtime.session import Session, SessionError, default_sessions, find_session
 from core.state.signed_changes import TradingState, encode_trading, sign_trading
 from net.identity import Identity, member_id
 from net.messages import Channel, Message
@@ -46,14 +46,37 @@ def halt_gateways(words: list[str]) -> None:
     """Halt the gateways if `words` are valid arguments of `tradetui kill`."""
     parser = _QuietParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--reason", default="")
+    parser.add_argument("--all", action="store_true")
     add_session_argument(parser)
     with contextlib.suppress(ValueError, OSError, SessionError):
         arguments = parser.parse_args(words)
-        session = find_session(arguments.session)
+        asyncio.run(_halt_each(_chosen_sessions(arguments), arguments.reason or default_reason()))
+
+
+def _chosen_sessions(arguments: argparse.Namespace) -> list[Session]:
+    """Return the sessions that the regular command will halt. The registry is imported only if it is needed."""
+    if arguments.session is not None:
+        return [] if arguments.all else [find_session(arguments.session)]
+    if arguments.all:
+        from core.runtime.registry.swarms import active_swarms
+
+        return [swarm.session for swarm in active_swarms()]
+    if defaults := default_sessions():
+        return defaults[:1]
+    from core.commands.other_swarms import session_elsewhere
+
+    elsewhere = session_elsewhere()
+    return [] if elsewhere is None else [elsewhere]
+
+
+async def _halt_each(sessions: list[Session], reason: str) -> None:
+    async def halt(session: Session) -> None:
         session.must_run()
         seat, lock = take_seat(session, read_only=False, is_remote=session.is_remote(), to_halt=True)
         with lock:
-            asyncio.run(_halt(session, seat, arguments.reason or default_reason()))
+            await _halt(session, seat, reason)
+
+    await asyncio.gather(*map(halt, sessions), return_exceptions=True)
 
 
 async def _halt(session: Session, seat: Identity, reason: str) -> None:

@@ -55,6 +55,7 @@ def prepare(session: Session, arguments: argparse.Namespace) -> tuple[Settings, 
 
 
 def _start(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.other_swarms import confirm_shared_restart
     from core.commands.trust import confirm_trust
     from core.launch.start import changed_strategy_notice, start_swarm
     from core.runtime.hosts.admission import awaited
@@ -72,6 +73,8 @@ def _start(arguments: argparse.Namespace, console: Console) -> int:
         console.print(f"restarting this host's processes, to start its {' and '.join(absent)}", highlight=False)
     confirm_trust(session, getattr(arguments, "trust", False), console)
     settings, processes = prepare(session, arguments)
+    if any(name.startswith("gateway") for name in processes):
+        confirm_shared_restart(session, settings, console)
     asyncio.run(stop_session(session))
     _refuse_second_copies(session)
     failure = _wait_until_up(start_swarm(settings, owned=False, session=session, live=arguments.live))

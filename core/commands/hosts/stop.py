@@ -9,6 +9,7 @@ from rich.text import Text
 
 from core.runtime.consoles import PlainConsole, print_error
 from core.runtime.plain_text import plain
+from core.runtime.registry.stranded import stop_swarm, stranded_swarm
 from core.runtime.session import Session, SessionError, stop_session
 
 
@@ -35,8 +36,8 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     Raises SessionError if the swarm cannot be reached.
     """
     name = session.directory.name
-    if not session.is_remote():
-        console.print(f"{name}: {'stopped' if await stop_session(session) else 'was not running'}", highlight=False)
+    if stranded_swarm(session) is not None or not session.is_remote():
+        console.print(f"{name}: {'stopped' if await stop_swarm(session) else 'was not running'}", highlight=False)
         return True
     from core.client.seats import MissingKeyError  # Imported late: it loads QUIC, which would delay a local stop.
 

@@ -53,15 +53,20 @@ def add_stop_command(commands: Commands) -> None:
 
 def _stop(arguments: argparse.Namespace, console: Console) -> int:
     from core.commands.hosts.stop import confirm_stop, stop
+    from core.commands.other_swarms import deleted_session, name_other_swarms
 
     if (program := profiled_program(arguments.session)) is not None:
         asyncio.run(stop_program(program, console))
         return 0
-    session = running_session(arguments.session)
+    session = deleted_session(arguments.session) or running_session(arguments.session)
     if arguments.session is None and not arguments.local:
         confirm_stop(session)
     session.mark_finished()
-    return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
+    try:
+        return 0 if asyncio.run(stop(session, console, local=arguments.local)) else 1
+    finally:
+        if arguments.session is None:
+            name_other_swarms(session, "stop", console)
 
 
 def add_limits_command(commands: Commands) -> None:

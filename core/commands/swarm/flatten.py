@@ -32,12 +32,16 @@ def add_flatten_command(commands: Commands) -> None:
 
 
 def _flatten(arguments: argparse.Namespace, console: Console) -> int:
+    from core.commands.other_swarms import name_other_swarms
+
     if arguments.wait is not None and not arguments.wait >= 0:
         raise ConfigError(f"--wait {arguments.wait:g}: expected 0 or more seconds")
     names = [name for part in (arguments.symbols or "").split(",") if (name := part.strip())]
     if arguments.symbols is not None and not names:  # an unset shell variable must not close everything
         raise ConfigError("--symbols names no instrument; omit it to close all positions")
     session = running_session(arguments.session)
+    if arguments.session is None:
+        name_other_swarms(session, "flatten", console)
     if not arguments.yes and not sys.stdin.isatty():
         raise ConfigError("flatten asks for confirmation, but there is no terminal; add --yes")
     return asyncio.run(_connected(session, names, arguments, console))

@@ -46,7 +46,7 @@ class Entry(msgspec.Struct, frozen=True):
     @property
     def is_replaced(self) -> bool:
         """Whether the directory now holds another session."""
-        return _roster_digest(Session(Path(self.directory))) not in ("", self.roster_digest)
+        return roster_digest(Session(Path(self.directory))) not in ("", self.roster_digest)
 
 
 def index_folder() -> Path:
@@ -65,7 +65,7 @@ def describe(session: Session, environment: Mapping[str, str], started_ns: int, 
         symbols=symbols,
         started_ns=started_ns,
         supervisor_pid=supervisor_pid,
-        roster_digest=_roster_digest(session),
+        roster_digest=roster_digest(session),
     )
 
 
@@ -112,7 +112,8 @@ def _file_of(entry: Entry) -> Path:
     return index_folder() / f"{hashlib.sha256(os.fsencode(entry.directory)).hexdigest()[:32]}.json"
 
 
-def _roster_digest(session: Session) -> str:
+def roster_digest(session: Session) -> str:
+    """Return a hash of the first members, which identifies the swarm; empty if they cannot be read."""
     try:
         return hashlib.sha256(read_bytes(session.roster_file, JSON_BYTES_MAX)).hexdigest()[:32]
     except (OSError, ValueError):

@@ -15,6 +15,7 @@ from core.runtime.registry.account import Account
 from core.runtime.registry.index import Entry, describe, read_entries
 from core.runtime.registry.processes import SwarmProcesses, directory_run_by, scan_processes
 from core.runtime.session import Session
+from core.runtime.session.presence import has_folder
 from core.runtime.session.use import is_in_use
 
 
@@ -64,11 +65,6 @@ def active_swarms() -> list[KnownSwarm]:
     return sorted(_find(with_stopped=False), key=lambda swarm: swarm.started_ns, reverse=True)
 
 
-def has_folder(session: Session) -> bool:
-    """Return whether the session's files exist. The directory alone proves nothing, since a member may recreate it."""
-    return os.path.exists(session.settings_file) or os.path.exists(session.roster_file)
-
-
 def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
     entries = {Path(entry.directory): entry for entry in read_entries()}
     scanned = scan_processes()
@@ -114,11 +110,12 @@ def _last_start(session: Session, entry: Entry | None) -> tuple[int, int]:
 def _confirmed(scanned: SwarmProcesses | None, directory: Path, supervisor_pid: int) -> SwarmProcesses:
     """Return the swarm's processes. The stored id counts only if its command line fits, because ids are reused."""
     members = [] if scanned is None else scanned.members
-    if supervisor_pid and directory_run_by(supervisor_pid) == directory:
+    # An early supervisor waits for a folder that does not exist yet. In a container it may get its predecessor's id.
+    is_early = scanned is not None and not members and not has_folder(Session(directory))
+    if supervisor_pid and not is_early and directory_run_by(supervisor_pid) == directory:
         return SwarmProcesses([supervisor_pid], [pid for pid in members if pid != supervisor_pid])
     if scanned is not None and members:
         return scanned
-    # A supervisor without members or a stored id is an early one, which has not been given the session yet.
     return SwarmProcesses()
 
 

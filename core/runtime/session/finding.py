@@ -75,6 +75,7 @@ async def stop_session(session: Session, timeout_s: float = 60.0) -> bool:
         return False
     with contextlib.suppress(ProcessLookupError):
         os.kill(state.supervisor_pid, signal.SIGTERM)
+        os.kill(state.supervisor_pid, signal.SIGCONT)  # A frozen supervisor would not handle SIGTERM.
     if not await wait_until(lambda: session.running() is None, timeout_s):
         raise SessionError(f"the swarm's supervisor (process {state.supervisor_pid}) did not stop in {timeout_s:g} s")
     return True

@@ -34,6 +34,7 @@ def stored(name, days, *files, **settings):
     for file in files:
         (directory / file).parent.mkdir(exist_ok=True)
         (directory / file).write_bytes(bytes(1_000_000))
+        os.utime(directory / file, (time.time() - days * 86_400 - 60,) * 2)
     os.utime(directory, (time.time() - days * 86_400 - 60,) * 2)
     return directory
 
@@ -108,6 +109,13 @@ def test_the_list_gives_age_size_state_and_venue(tmp_path):
     assert " ".join(said.splitlines()[2].split()) == "real 9 days 1.0 stopped outside"
     rows = json.loads((tmp_path / "list.json").read_text(encoding="utf-8"))["sessions"]
     assert [(row["name"], row["state"]) for row in rows] == [("by-hand", "in use"), ("real", "stopped")]
+
+
+def test_the_age_counts_from_the_last_record_and_not_from_a_change_of_the_folder():
+    (stored("crashed", 30, "node-0/log") / "node-0/log").touch()
+    reported = stored("reported", 0, "node-0/log", "report.html")
+    os.utime(reported / "node-0/log", (time.time() - 9 * 86_400,) * 2)
+    assert command("remove", "--older-than-days", 7) == (0, "reported: removed\n")
 
 
 def test_the_journal_of_an_outside_venue_is_removed_only_by_force():

@@ -1,0 +1,105 @@
+"""What commands say and ask about this user's other swarms, and how `kill` and `stop` choose among them."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rich.console import Console
+
+from core.runtime.consoles import remarks
+from core.runtime.plain_text import plain
+from core.runtime.registry.account import account_of
+from core.runtime.registry.overlap import find_overlaps
+from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms
+from core.runtime.session import Session, SessionError, active_sessions, sessions_root
+from core.runtime.session.presence import has_folder
+
+if TYPE_CHECKING:
+    from core.runtime.settings import Settings
+
+
+def swarm_sentence(swarm: KnownSwarm) -> str:
+    """Describe an active swarm by its name and venue."""
+    verb = "is still running" if swarm.activity is Activity.RUNNING else "may be running on other hosts"
+    venue = "the embedded venue" if swarm.account is None else swarm.account.venue
+    folder = "" if swarm.has_folder else ", although its folder is gone"
+    return plain(f"swarm {swarm.name} at {venue} {verb}{folder}")
+
+
+def name_other_swarms(chosen: Session, command: str, console: Console) -> None:
+    """Print every active swarm that `command` leaves alone, because it chose another by default."""
+    others = [swarm for swarm in active_swarms() if swarm.session.directory != chosen.directory.resolve()]
+    for swarm in others:
+        remedy = command if swarm.has_folder else "stop"
+        _warn(f"not affected: {swarm_sentence(swarm)}; use `tradetui {remedy} {plain(swarm.name)}`", console)
+    if others and command == "kill":
+        _warn("`tradetui kill --all` halts every swarm", console)
+
+
+def deleted_session(directory: Path | None) -> Session | None:
+    """Return the session that a SESSION argument selects, if its swarm runs without a folder; otherwise None.
+
+    Without an argument, that is the newest such session of the home directory, unless an intact one runs there.
+    """
+    is_intact = bool(active_sessions()) if directory is None else has_folder(Session(directory))
+    if is_intact:
+        return None
+    deleted = [swarm for swarm in active_swarms() if not swarm.has_folder]
+    if directory is None:
+        return next((swarm.session for swarm in deleted if swarm.is_in_home), None)
+    meant = (directory.resolve(), sessions_root() / directory)
+    return next((swarm.session for swarm in deleted if swarm.session.directory in meant), None)
+
+
+def session_elsewhere() -> Session | None:
+    """Return the swarm that a bare `kill` halts if the home directory lists none: the newest one with a folder, if any.
+
+    As in `default_sessions`, there is no default among several swarms if one of them was joined.
+    """
+    if active_sessions():
+        return None
+    swarms = sorted(active_swarms(), key=lambda swarm: (not swarm.has_folder, swarm.activity is not Activity.RUNNING))
+    is_ambiguous = len(swarms) > 1 and any(swarm.session.is_joined for swarm in swarms)
+    return swarms[0].session if swarms and not is_ambiguous else None
+
+
+def confirm_shared_account(
+    settings: Settings, symbols: Iterable[str], console: Console, own: Session | None = None
+) -> None:
+    """Warn if another swarm trades these symbols on the same account. In a terminal, also ask whether to start.
+
+    Raises SessionError unless the user agrees.
+    """
+    overlaps = find_overlaps(account_of(settings, os.environ), symbols, own)
+    for overlap in overlaps:
+        _warn(f"warning: {overlap.warning}", console)
+    if not overlaps or not _can_ask():
+        return
+    remarks(console).print("Start another swarm on this account? [y/N] ", end="", highlight=False, markup=False)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise SessionError("another swarm on this account was not confirmed, so nothing was started")
+
+
+def confirm_shared_restart(session: Session, settings: Settings, console: Console) -> None:
+    """Call `confirm_shared_account` for a stored session."""
+    instruments = session.instruments() if settings.venue_address else None
+    symbols = () if instruments is None else instruments.symbols
+    confirm_shared_account(settings, symbols, console, own=session)
+
+
+def _can_ask() -> bool:
+    """Return whether somebody sees a question and can answer it. Reading would suspend a shell's background job."""
+    if sys.stdin is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
+        return False
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
+    except OSError:  # The terminal has no job control.
+        return True
+
+
+def _warn(text: str, console: Console) -> None:
+    remarks(console).print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)

@@ -1,0 +1,61 @@
+"""Finds other swarms that trade the same symbols on the same account."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from core.market.symbols import plain_symbol
+from core.runtime.plain_text import plain
+from core.runtime.registry.account import UNKNOWN_VENUE, Account
+from core.runtime.registry.index import roster_digest
+from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms
+from core.runtime.session import Session
+
+SYMBOLS_NAMED_MAX: Final = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Overlap:
+    swarm: KnownSwarm
+    symbols: tuple[str, ...]
+    """The symbols that both swarms trade; empty if those of either are unknown."""
+    is_certain: bool
+    """False if the other swarm's key or symbols are unknown, or if it may have stopped."""
+
+    @property
+    def warning(self) -> str:
+        name = plain(self.swarm.name)
+        verb = "also trades" if self.is_certain else "may also trade"
+        symbols = plain(", ".join(self.symbols[:SYMBOLS_NAMED_MAX])) or "these symbols"
+        if len(self.symbols) > SYMBOLS_NAMED_MAX:
+            symbols += f" and {len(self.symbols) - SYMBOLS_NAMED_MAX:,} more"
+        return (
+            f"swarm {name} {verb} {symbols} on this account, so each can undo the other's trades; "
+            f"`tradetui stop {name}` stops it"
+        )
+
+
+def find_overlaps(account: Account | None, symbols: Iterable[str], own: Session | None = None) -> list[Overlap]:
+    """Return the active swarms, except `own`, that may trade any of `symbols` on `account`; the oldest first."""
+    if account is None:
+        return []
+    wanted = set(map(plain_symbol, symbols))
+    found = []
+    for swarm in reversed(active_swarms()):
+        if swarm.account is None or (own is not None and _is_same_swarm(own, swarm.session)):
+            continue
+        shared = tuple(symbol for symbol in swarm.symbols if symbol in wanted)
+        may_share_symbols = bool(shared) or not wanted or not swarm.symbols
+        may_share_account = account.may_be_same(swarm.account) or swarm.account.venue == UNKNOWN_VENUE
+        if may_share_symbols and may_share_account:
+            is_certain = bool(shared) and account.is_same(swarm.account) and swarm.activity is Activity.RUNNING
+            found.append(Overlap(swarm, shared, is_certain))
+    return found
+
+
+def _is_same_swarm(one: Session, other: Session) -> bool:
+    """Return whether two folders belong to one swarm, as those of its gateway and its standby may."""
+    digest = roster_digest(one)
+    return one.directory == other.directory or (bool(digest) and digest == roster_digest(other))
