@@ -66,7 +66,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     check_strategies(settings)
     settings, traded = take_from_exchange(settings, check_data(settings, say=say), say)
     if reads_account(settings):
-        from core.commands.swarm.takeover.new_session import warn_of_positions
+        from core.commands.takeover.new_session import warn_of_positions
 
         warn_of_positions(settings, traded, say)
     session = init_swarm(settings, arguments.session or sessions_root() / name, traded)

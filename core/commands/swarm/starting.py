@@ -34,7 +34,7 @@ def start_new_swarm(
         session = start.new_session(settings, directory, traded=traded, console=console)
         return start.start_swarm(settings, owned=owned, session=session, live=live)
     # Imported late, because it loads the code of the nodes and the gateway.
-    from core.commands.swarm.takeover.new_session import account_lock, create_successor
+    from core.commands.takeover.new_session import account_lock, create_successor
 
     if directory is not None:
         refuse_occupied_folder(directory)

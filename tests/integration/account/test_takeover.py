@@ -216,3 +216,21 @@ def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_re
             assert sorted(map(held, both)) == [0, about(bought)]
 
     asyncio.run(trade())
+
+
+def test_keeping_holdings_after_a_session_on_recorded_prices_takes_only_what_that_bought(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            recorded = {"market": None, "market_address": None, "data": str(tmp_path / "prices.csv"), "pace": "2/s"}
+            first = await account.start(existing_holdings="trade", **recorded)
+            await until(lambda: held(first, "BBBUSDT") > 0, what="a purchase")
+            await first.rest()
+            await account.stop(first)
+            await account.create(existing_holdings="trade", **recorded)
+
+            third = await account.create(market=BOTH)
+            assert await account.balance("AAA") > 100
+            assert taken(third) == 0
+            assert taken(third, "BBBUSDT") == about(await account.balance("BBB"))
+
+    asyncio.run(trade())

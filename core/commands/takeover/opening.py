@@ -8,8 +8,8 @@ from decimal import Decimal
 
 from msgspec.structs import replace
 
-from core.commands.swarm.takeover.books import day_of
-from core.commands.swarm.takeover.inheritance import Inheritance, figure
+from core.commands.takeover.books import day_of
+from core.commands.takeover.inheritance import Inheritance, figure
 from core.market.symbols import plain_symbol
 from core.model.rules import RULES_OF_TAKEOVERS
 from core.model.scale import scale_of

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 from msgspec.structs import replace
 
-from core.commands.swarm.takeover.books import Restriction
+from core.commands.takeover.books import Restriction
 from core.gateway.adapters.preflight import ExchangeView, Holding, starting_settings, usable_cash, usable_holdings
 from core.market.symbols import plain_symbol
 from core.model.records import Severity

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Final
 
-from core.commands.swarm.takeover.books import FinalBooks, read_books
-from core.commands.swarm.takeover.inheritance import Legacy, figure, merged
-from core.commands.swarm.takeover.settling import OrderLookup
+from core.commands.takeover.books import FinalBooks, read_books
+from core.commands.takeover.inheritance import Legacy, figure, merged
+from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol

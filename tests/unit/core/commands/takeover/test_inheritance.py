@@ -6,8 +6,8 @@ from decimal import Decimal
 
 import pytest
 
-from core.commands.swarm.takeover.books import Restriction
-from core.commands.swarm.takeover.inheritance import Inheritance, Legacy
+from core.commands.takeover.books import Restriction
+from core.commands.takeover.inheritance import Inheritance, Legacy
 from core.gateway.adapters.preflight import Balance, ExchangeView
 from core.market.symbol_rules import Range, SymbolRules
 from core.model.proposals import Reason

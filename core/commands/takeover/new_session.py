@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.swarm.takeover.inheritance import Inheritance
-from core.commands.swarm.takeover.opening import Conversion
-from core.commands.swarm.takeover.predecessors import Predecessors, swarms_on
+from core.commands.takeover.inheritance import Inheritance
+from core.commands.takeover.opening import Conversion
+from core.commands.takeover.predecessors import Predecessors, swarms_on
 from core.gateway.adapters.live_venue import confirm_holdings
 from core.launch import early_supervisor
 from core.launch.start import check_data, describe_account, prune_old_sessions, view_exchange

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator
 from typing import Final
 
-from core.commands.swarm.takeover.books import FinalBooks
+from core.commands.takeover.books import FinalBooks
 from core.gateway.adapters.factory import unchecked_connector
 from core.gateway.connector import Connector, RenamesOrders, RulesSource, VenueClock, VenueUpdate
 from core.gateway.doubts import SETTLE_MS
