@@ -339,7 +339,8 @@ EVERYWHERE: Final[Rows] = (
      "the age of the last price and “budget”, the share of a step's duration that the last cycle took. An order is "
      "denied as too old once its prices are a whole step old. That age includes time spent waiting for prices "
      "and for the gateway, so orders can be too old even with a budget far below 100 %. “clock” appears if "
-     "the leader's machine is ahead of (+) or behind (-) the exchange's clock."),
+     "the leader's machine is ahead of (+) or behind (-) the exchange's clock. With bars of 5 s or more, “next bar” "
+     "is the time until the next cycle, and between bars the first screen names the last cycle and the positions."),
     ("red and yellow lines", "These lines are alerts that need your attention, most severe first; they are shown "
      "above dialogs too. An alert disappears when its cause ends, except for misbehaviour proven by a node's "
      "signatures, which stays. The setting on_alert (S) sends alerts to a command or a URL."),

@@ -20,7 +20,7 @@ from core.analysis.rhythm import HeavyCycles, cycles_per_s, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, newer_than
 from core.analysis.verdict.links import LinkTracker
 from core.analysis.verdict.outcome import Fills
-from core.client.alerts import Alert, alerts
+from core.client.alerts import Alert, alerts, has_started
 from core.client.profile_snapshot import PairDiff
 from core.client.quote_reading import QuoteReading
 from core.model.book_ladder import BookLadder
@@ -163,7 +163,7 @@ class View:
 
     @property
     def started(self) -> bool:
-        return self.snapshot.cycles_total > 0 and (self.snapshot.program is None or bool(self.snapshot.cycles))
+        return has_started(self.snapshot) and (self.snapshot.program is None or bool(self.snapshot.cycles))
 
 
 class ViewBuilder:

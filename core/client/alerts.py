@@ -14,6 +14,7 @@ from core.model.node_status import (
     InstrumentStatus,
     MarketStatus,
     RuleNotice,
+    WaitingExit,
     strategy_differences,
     strategy_faults,
     strategy_warnings,
@@ -97,7 +98,7 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
 
 
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
-    """Return the alerts, worst first. A swarm that has run no cycle yet reports only a failure or a full disk.
+    """Return the alerts, worst first. A swarm that is still starting reports only a failure or a full disk.
 
     `drift` is the latest drift check. `mended` is True if the user's strategies have recovered from their failures.
     """
@@ -109,7 +110,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, plain(snapshot.phase), FAILED))
     elif disk := FullDisk.in_phase(snapshot.phase):
         found.append(Alert(Severity.ERROR, plain(disk.message), "full disk"))
-    if not snapshot.cycles_total:
+    if not has_started(snapshot):
         return tuple(found)
     if snapshot.run_state is RunState.STOPPED:
         # Every other alert would only be a consequence of the stop.
@@ -201,7 +202,19 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
     denied = next((node.denied_cycles for node in snapshot.nodes if node.node == snapshot.leader), "")
     if denied and snapshot.trading != TradingState.HALTED:
         found.append(Alert(Severity.ERROR, plain(denied), Topic.DENIED_CYCLES.value))
+    if snapshot.trading != TradingState.HALTED:
+        notable = (each for each in waiting_exits(snapshot) if each.is_notable)
+        found += [Alert(Severity.ERROR, plain(each.text), f"exit from {plain(each.instrument)}") for each in notable]
     return found
+
+
+def waiting_exits(snapshot: SwarmSnapshot) -> tuple[WaitingExit, ...]:
+    return next((node.waiting_exits for node in snapshot.nodes if node.node == snapshot.leader), ())
+
+
+def has_started(snapshot: SwarmSnapshot) -> bool:
+    """Return whether the start-up is over. With long live bars, that is well before the first cycle."""
+    return snapshot.cycles_total > 0 or any(node.market and node.market.awaits_first_bar for node in snapshot.nodes)
 
 
 def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
@@ -209,6 +222,14 @@ def market_of(snapshot: SwarmSnapshot) -> MarketStatus | None:
     told = [node for node in snapshot.nodes if node.market is not None]
     told.sort(key=lambda node: (node.node != snapshot.leader, not node.reachable))
     return told[0].market if told else None
+
+
+def next_bar_s(snapshot: SwarmSnapshot, now_ns: int) -> float | None:
+    """Return the seconds until the current live bar closes; None on a recording, or if the nodes do not say."""
+    market = market_of(snapshot)
+    if market is None or not market.next_close_ms:
+        return None
+    return max(0.0, (market.next_close_ms + market.clock_skew_ms) / 1e3 - now_ns / 1e9)
 
 
 def rule_notices_of(snapshot: SwarmSnapshot) -> tuple[RuleNotice, ...] | None:

@@ -6,10 +6,11 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from core.client.alerts import market_of, rule_notices_of
+from core.client.alerts import market_of, rule_notices_of, waiting_exits
 from core.market.symbols import resolve_symbol
+from core.model.node_status import ExitObstacle
 from core.model.orders import FINAL
-from core.model.records import SwarmSnapshot
+from core.model.records import SwarmSnapshot, VenueState
 from core.model.resolution import OrderInDoubt
 from core.model.rules import RULES_OF_EXITS
 from core.runtime.session import SessionError
@@ -58,31 +59,52 @@ async def flatten(client: Swarm, instruments: tuple[int, ...], reason: str) -> s
     said = await client.close_positions(instruments, reason)
     if TradingState.reported_by(said) is not TradingState.REDUCING:
         raise SessionError(f"nothing is closed: {said}")
-    await wait_until(lambda: client.snapshot().trading == TradingState.REDUCING, STATUS_WAIT_S)
+    index = _commit_index(snapshot)
+
+    def is_shown() -> bool:
+        now = client.snapshot()
+        return now.trading == TradingState.REDUCING and _commit_index(now) > index
+
+    await wait_until(is_shown, STATUS_WAIT_S)
     market = market_of(snapshot)
-    return said if market is None else f"{said}; the orders go at the next step, within {market.step_ms / 1e3:g} s"
+    if market is None or market.exits_between_bars:
+        return said
+    return (
+        f"{said}; under this session's rules the orders go at the next step, within {market.step_ms / 1e3:g} s; "
+        "`tradetui members rules` sends them at once"
+    )
 
 
-def _dust(snapshot: SwarmSnapshot) -> dict[str, str]:
-    """Return, by symbol, the explanation of each position that is too small to be closed."""
+def _commit_index(snapshot: SwarmSnapshot) -> int:
+    leaders = (node.replica for node in snapshot.nodes if node.node == snapshot.leader)
+    return next((replica.commit_index for replica in leaders if replica is not None), 0)
+
+
+def _unsellable(snapshot: SwarmSnapshot) -> dict[str, str]:
+    """Return, by symbol, the explanation of each position that is too small to be closed, or locked."""
     notices = (each for each in rule_notices_of(snapshot) or () if not each.is_change)
-    return {each.instrument: each.text.removeprefix(f"{each.instrument}: ") for each in notices}
+    found = {each.instrument: each.text.removeprefix(f"{each.instrument}: ") for each in notices}
+    lasting = (each for each in waiting_exits(snapshot) if each.obstacle in (ExitObstacle.DUST, ExitObstacle.LOCKED))
+    return found | {each.instrument: each.obstacle.text for each in lasting}
 
 
 async def what_remains(
     client: Swarm, instruments: Sequence[int], wait_s: float | None = None
 ) -> tuple[bool, list[str]]:
     """Wait until the positions are closed. Return whether they are, and lines that say what remains and why."""
+    market = market_of(client.snapshot())
+    is_immediate = market is not None and market.exits_between_bars
     if wait_s is None:
-        market = market_of(client.snapshot())
-        wait_s = WAIT_S + (0 if market is None else WAIT_STEPS * market.step_ms / 1e3)
+        wait_s = WAIT_S + (0 if market is None or is_immediate else WAIT_STEPS * market.step_ms / 1e3)
     cycles = client.snapshot().cycles_total
 
     def is_done() -> bool:
-        # An order that was decided before the request may still fill, so wait for the cycles that book it.
+        # An order that was decided before the request may still fill, so wait until it is booked.
         now = client.snapshot()
         held = {now.positions[at].instrument for at in instruments if now.positions and now.positions[at].quantity}
-        return now.cycles_total > cycles and bool(now.positions) and held.issubset(_dust(now))
+        has_no_orders = is_immediate and now.results is not None and not now.results.orders_open
+        is_booked = has_no_orders or now.cycles_total > cycles
+        return is_booked and bool(now.positions) and held.issubset(_unsellable(now))
 
     await wait_until(is_done, wait_s)
     snapshot, doubtful = client.snapshot(), set()
@@ -94,7 +116,11 @@ async def what_remains(
     market = market_of(snapshot)
     ended = (order for order in reversed(snapshot.orders) if order.state in FINAL)
     reasons = {order.instrument: order.reason and f"the last order ended with: {order.reason}" for order in ended}
-    reasons |= _dust(snapshot)
+    unsent = (each for each in waiting_exits(snapshot) if each.obstacle is not ExitObstacle.UNFILLED)
+    reasons |= {each.instrument: each.obstacle.text for each in unsent}
+    reasons |= _unsellable(snapshot)
+    if not snapshot.gateway_connected or snapshot.venue is VenueState.DOWN:
+        reasons = {row.instrument: "the gateway or the venue is unreachable" for row in snapshot.positions}
     reasons |= {each.symbol: f"the instrument is {each.state}" for each in (market.instruments if market else ())}
     reasons |= dict.fromkeys(doubtful, "skipped while an order is in doubt; see `tradetui resolve`")
     lines = [

@@ -137,6 +137,8 @@ class Balances:
     rests: tuple[Decimal, ...] = field(default=(), compare=False)
     """What rounding down to whole units left over: first the cash's fraction of a quantum, then each instrument's
     fraction of a lot. Empty if the venue has no fractions."""
+    free_lots: tuple[tuple[int, int], ...] = field(default=(), compare=False)
+    """(instrument, lots that can be sold) for each holding of which open orders lock a part."""
 
 
 @dataclass(frozen=True, slots=True)

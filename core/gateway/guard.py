@@ -20,10 +20,11 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.gateway.exits.offers import ExitOffers
 from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInForce, client_order_id
 from core.model.proposals import ProposalRow, Side, Veto, tally
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
-from core.state.entries import DecisionBatch, PayloadError, decode
+from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
 from core.state.handover import Handover
 from core.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, reduces_only
 from core.state.machine import JUDGED_INDICES_MAX
@@ -97,6 +98,7 @@ class OrderGuard:
         self.generation = 0
         """The number of the appointment under which this gateway is active; 0 before the first."""
         self.decided = DecidedSteps()
+        self.exit_offers = ExitOffers()
         self._verified: dict[tuple[int, int], Committed] = {}
 
     def start_from(self, handover: Handover) -> None:
@@ -133,6 +135,10 @@ class OrderGuard:
 
     def set_limits(self, limits: Limits) -> None:
         self._limits = limits
+
+    @property
+    def limits(self) -> Limits:
+        return self._limits
 
     @property
     def portfolio(self) -> Portfolio:
@@ -201,6 +207,10 @@ class OrderGuard:
         self.verify_certificate(committed)
         self._refuse_unknown_rules(committed)
         for part, batch in self._all_decisions(committed):
+            if isinstance(batch, ExitBatch):  # it decides no step
+                if committed.certificate.mode is Mode.AUTO and committed.witness is None:
+                    raise GuardError(f"entry {committed.entry.index} holds exits but has no Byzantine certificate")
+                continue
             self._refuse_unwitnessed(committed, batch.proposals)
             if is_by_quorum(committed):
                 for instrument in batch.proposals["instrument"].tolist():
@@ -244,6 +254,8 @@ class OrderGuard:
         """
         decisions = self._decisions(self.payload(committed, part))
         self._refuse_denied(committed.entry.index, part, decisions, requests)
+        if isinstance(decisions.batch, ExitBatch):
+            return self._check_exits(committed, requests, part)
         batch, positions = decisions.batch, [request.position for request in requests]
         marks = self._marks.copy()
         for _, _, price, _, _, instrument, _, _ in decisions.rows:
@@ -270,6 +282,17 @@ class OrderGuard:
                 source = "vetoed by the peers" if veto else "outside the gateway's limits"
                 denials[request.client_order_id] = f"{source}: {_veto_name(veto or limit)}"
         return denials
+
+    def _check_exits(self, committed: Committed, requests: list[OrderRequest], part: int) -> dict[str, str]:
+        """Check orders between two bars: this gateway must have priced them, and they may only reduce positions."""
+        names = [request.client_order_id for request in requests]
+        if self.trading is TradingState.HALTED:
+            return dict.fromkeys(names, "trading is halted")
+        if not self.exit_offers.use((committed.entry.index, part), self.payload(committed, part)):
+            return dict.fromkeys(names, "a newer exit has replaced this one")
+        reduces = reduces_only(self.decisions(committed, part).proposals, self._portfolio)
+        reason = "the position has shrunk since this exit was priced"
+        return {request.client_order_id: reason for request in requests if not reduces[request.position]}
 
     def exits_among(self, requests: list[OrderRequest]) -> set[str]:
         """Return the ids of the orders that trade against a position, whether they reduce, close or reverse it."""
@@ -338,6 +361,8 @@ class OrderGuard:
                 f"entry {index}: the swarm denied the order because it was judged on a stale state (entry "
                 f"{batch.judged_index})"
             )
+        if isinstance(batch, ExitBatch):
+            return
         for request in requests:
             stated = batch.limit_vetoes[request.position] if batch.limit_vetoes else Veto.NONE
             if stated:

@@ -27,6 +27,7 @@ from core.model.orders import ExecutionReport, OrderRequest
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
+from core.state.entries import ExitBatch
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
@@ -97,6 +98,8 @@ class OrderDesk:
         self._step = -1
         self._acknowledged: deque[int] = deque(maxlen=64)
         """The latest steps with an acknowledged order. A slow step may be acknowledged after its successor."""
+        self._exit_entries: deque[int] = deque(maxlen=64)
+        """The latest log entries with exits between two bars. Their time since the close is not a latency."""
         self._end_times = EndTimes()
         self._round_trip_ms: float | None = None
         self._next_deadline_check_s = 0.0
@@ -216,7 +219,8 @@ class OrderDesk:
         if not fresh:
             return
         vetoed: dict[str, str] = {}
-        if not batch.opinions:
+        is_between_bars = isinstance(batch, ExitBatch)
+        if not batch.opinions and not is_between_bars:
             try:
                 vetoed = veto_denials(batch, fresh, asked.opinions, self._guard.verifiers(committed.epoch))
             except ValueError:  # The opinions may be signed by the voters of the leader's later epoch.
@@ -228,7 +232,9 @@ class OrderDesk:
             denials = doubt_denials(fresh, self._gateway.open_orders()) | denials
         if self._paper_rules is not None:
             denials = self._paper_rules.denials(fresh) | denials
-        if self._quotes is not None:
+        if is_between_bars:  # priced at this gateway's own quotes, whose age the deadline limits
+            self._exit_entries.append(committed.entry.index)
+        elif self._quotes is not None:
             denials = self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]
         denied: dict[str, list[OrderRequest]] = {}
@@ -241,7 +247,8 @@ class OrderDesk:
             return
         proven = (committed.epoch, committed.certificate.term)
         payload = self._guard.payload(committed, part)
-        authority = Authority(asked.epoch, asked.term, committed, payload, proven, is_by_quorum(committed))
+        decides_step = is_by_quorum(committed) and not is_between_bars
+        authority = Authority(asked.epoch, asked.term, committed, payload, proven, decides_step)
         exits = self._guard.exits_among(sendable)
         sendable.sort(key=lambda request: request.client_order_id not in exits)
         try:
@@ -292,7 +299,7 @@ class OrderDesk:
             self._end_times.ended(request.step, request.client_order_id)
         if not isinstance(answer, NoAnswer):
             self._track_round_trip(trip_ms)
-        if self._quotes is None or request.step in self._acknowledged:
+        if self._quotes is None or request.step in self._acknowledged or request.index in self._exit_entries:
             return
         if isinstance(answer, VenueUpdate) and answer.state is not OrderState.REJECTED:
             self._acknowledged.append(request.step)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from core.gateway.adapters.factory import make_connector, own_venue_urls
+from core.gateway.exits.desk import ExitDesk
 from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
 from core.gateway.generations.condition import GatewayCondition
 from core.gateway.generations.failover import Failover
@@ -50,7 +51,17 @@ from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError,
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.presence import FolderWatch
 from core.runtime.settings import Settings
-from core.state.order_messages import Appointed, ConditionReport, Members, OperatorChange, Refused, ReportsSince
+from core.state.deadlines import deadlines_of
+from core.state.order_messages import (
+    Appointed,
+    ConditionReport,
+    ExitsDue,
+    Members,
+    OperatorChange,
+    PriceExits,
+    Refused,
+    ReportsSince,
+)
 from core.state.signed_changes import MODE_OF
 from core.state.snapshot import genesis_state
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
@@ -114,6 +125,7 @@ class GatewayProcess:
         self._failover = Failover(
             parts, self._switch, lambda: make_connector(session, settings, scale_of(data.spec), chosen)
         )
+        self._exits = ExitDesk(parts, deadlines_of(settings, len(data.spec.symbols)), lambda: self._failover.active)
         credentials = partial(load_credentials, session.venue_keys_file)
         venue = VenueTimes(session.venue_rest_port_file, credentials, chosen.now_ms)
         self._traces = TraceAnswers(endpoint, trace, venue if self._failover.connector.replays else None)
@@ -198,6 +210,7 @@ class GatewayProcess:
         if self._following is not None:
             self._following.cancel()
             await asyncio.gather(self._following, return_exceptions=True)
+        await self._exits.close()
         await self._failover.close(self._drain_s)
         await self._timekeeping.aclose()
         if self._paper_rules is not None:
@@ -251,7 +264,13 @@ class GatewayProcess:
 
     def _listens_to(self, sender: int, kind: int) -> bool:
         """Return whether to handle a message. Some kinds are accepted from unknown nodes, which may be new voters."""
-        if kind in (OrderKind.MEMBERS, OrderKind.GENERATION, OrderKind.TOGGLES, OrderKind.CONDITION):
+        if kind in (
+            OrderKind.MEMBERS,
+            OrderKind.GENERATION,
+            OrderKind.TOGGLES,
+            OrderKind.CONDITION,
+            OrderKind.EXITS_DUE,
+        ):
             return sender < GATEWAY_ID
         return sender in self._swarm.nodes
 
@@ -287,6 +306,10 @@ class GatewayProcess:
             sequence = ReportsSince.decode(body).sequence
             self._check_journal(sender, sequence)
             self._endpoint.send(sender, active.reports_message(sequence))
+        elif kind == OrderKind.EXITS_DUE:
+            self._exits.reported(sender, ExitsDue.decode(body))
+        elif kind == OrderKind.EXIT_PRICES:
+            self._exits.requested(sender, PriceExits.decode(body))
         elif kind == OrderKind.GENERATION:
             self._failover.hear(sender, Appointed.decode(body))
         elif kind == OrderKind.TOGGLES:

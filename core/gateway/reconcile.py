@@ -119,6 +119,15 @@ class Reconciler:
         self._left: Balances | None = None
         """The correction of `books` that this run has found and not booked; None until it has read the balances."""
         self._paid_aside_quanta = 0
+        self.free_lots: dict[int, int] = {}
+        """`Balances.free_lots` as last read, by instrument."""
+
+    async def read_free_lots(self) -> None:
+        """Update `free_lots`. Raises ConnectorError."""
+        self._note_free_lots(await self._connector.balances())
+
+    def _note_free_lots(self, venue: Balances | None) -> None:
+        self.free_lots = {} if venue is None else dict(venue.free_lots)
 
     async def run(self, under_way: Callable[[], frozenset[str]] | None = None) -> None:
         """Reconcile orders, trades and balances. Raises ConnectorError, leaving no partial change, if the link fails.
@@ -147,6 +156,7 @@ class Reconciler:
     async def _read_balances(self) -> Balances | None:
         """Query the account's balances, and journal the fills that arrived meanwhile."""
         venue = await self._connector.balances()
+        self._note_free_lots(venue)
         self._commit()
         self._left = None if venue is None or self.books is None else self._correction(self.books, venue)
         return venue

@@ -155,6 +155,8 @@ class OrderKind(IntEnum):
     VENUE_RULES = 24
     """Gateway to node: the body is an encoded `core.state.venue_rules.RulesUpdate`, to be committed."""
     CONDITION = 25
+    EXITS_DUE = 26
+    EXIT_PRICES = 27
 
 
 @dataclass(frozen=True, slots=True)

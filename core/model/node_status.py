@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
@@ -15,7 +16,7 @@ from net.messages import Mode
 
 @dataclass(frozen=True, slots=True)
 class OwnParameter:
-    """A parameter of the user's strategy, with its value at the last step."""
+    """A parameter of the user's strategy, with its value at the last step or, on a live market, for the next."""
 
     name: str
     value: int | float
@@ -42,6 +43,15 @@ class StrategyStatus:
     parameters: tuple[OwnParameter, ...] = ()
     warnings: tuple[str, ...] = ()
     """Warnings for the strategy's author about problems that are not failures."""
+
+    def with_values(self, values: Mapping[str, float]) -> StrategyStatus:
+        """Return the status with these committed parameter values, which the strategy gets only at its next step."""
+        parameters = []
+        for each in self.parameters:
+            value = values.get(each.name, each.value)
+            is_whole = isinstance(each.value, int) and float(value).is_integer()
+            parameters.append(replace(each, value=int(value) if is_whole else float(value)))
+        return replace(self, parameters=tuple(parameters))
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +118,8 @@ class Duty(StrEnum):
     """The leader has traded all the requested cycles."""
 
 
+PAUSED: Final = "paused"
+"""The first word of `NodeStatus.activity` during an outage. Like a `Duty`, it must not change."""
 NOT_VOTING: Final = "not voting"
 """The end of `NodeStatus.activity` while the node abstains. It is sent as text, because monitors of earlier releases
 show any activity but reject a new field. Recordings store it, so it must not change."""
@@ -167,6 +179,14 @@ class MarketStatus:
     """The HTTP status with which the exchange recently refused a request of this node's host; 0 if none or unknown."""
     refusal_pause_s: float = 0.0
     """Total length of the pause in requests that the exchange recently demanded; 0 if there was none."""
+    next_close_ms: int = 0
+    """Unix time, on the exchange's clock, at which the current bar closes; 0 from earlier releases."""
+    exits_between_bars: bool = False
+    """Whether the session's log version lets `flatten` act before that close."""
+    awaits_first_bar: bool = False
+    """Whether the swarm has had time to start, but no bar has been decided, because bars are long."""
+    is_overdue: bool = False
+    """Whether a closed bar should have been decided by now, and is not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,6 +199,53 @@ class RuleNotice:
     text: str
     is_change: bool
     """True for a change of the rules; False for a position that is too small to sell."""
+
+
+class ExitObstacle(StrEnum):
+    """Why a position that should be closed is still open. Members exchange the values, so they must not change."""
+
+    UNFILLED = "unfilled"
+    REFUSED = "refused"
+    UNCONFIRMED = "unconfirmed"
+    NO_RESPONSE = "no response"
+    NO_QUOTE = "no quote"
+    NOT_TRADED = "not traded"
+    WIDE_SPREAD = "wide spread"
+    LIMIT_PRICE = "limit price"
+    LOCKED = "locked"
+    DUST = "dust"
+
+    @property
+    def text(self) -> str:
+        return _OBSTACLE_TEXTS[self]
+
+
+_OBSTACLE_TEXTS: Final = {
+    ExitObstacle.UNFILLED: "its orders have not filled so far",
+    ExitObstacle.REFUSED: "its order was refused, and the strategy decides again at the next bar",
+    ExitObstacle.UNCONFIRMED: "too few nodes have confirmed the exit to the gateway",
+    ExitObstacle.NO_RESPONSE: "the gateway does not respond",
+    ExitObstacle.NO_QUOTE: "the venue has no fresh quote",
+    ExitObstacle.NOT_TRADED: "the venue takes no orders for it",
+    ExitObstacle.WIDE_SPREAD: "the spread is too wide for price_band_bps; `tradetui flatten` closes at the quote",
+    ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
+    ExitObstacle.LOCKED: "another order on the account locks it; cancel that order at the exchange",
+    ExitObstacle.DUST: "it is dust: the venue accepts no order this small",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingExit:
+    """A position on a live market that `flatten` or the strategy wants to close, and that is still open."""
+
+    instrument: str
+    obstacle: ExitObstacle
+    is_notable: bool = True
+    """Whether to raise an alert."""
+
+    @property
+    def text(self) -> str:
+        return f"the exit from {self.instrument} waits: {self.obstacle.text}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,11 +283,18 @@ class NodeStatus:
     """What the node's order history lacks, and why; empty if it is complete."""
     rule_notices: tuple[RuleNotice, ...] | None = None
     """Notices about the venue's order rules; None unless the log carries those rules."""
+    waiting_exits: tuple[WaitingExit, ...] = ()
+    """Empty unless this node leads."""
 
     @property
     def duty(self) -> Duty | None:
         """What the node is doing as leader, parsed from `activity`; None while it follows, waits or is paused."""
         return next((duty for duty in Duty if self.activity.startswith(duty)), None)
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the node leads, but runs no cycles because the gateway or the venue cannot take orders."""
+        return self.reachable and self.activity.startswith(PAUSED)
 
     @property
     def abstains(self) -> bool:

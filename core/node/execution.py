@@ -27,7 +27,17 @@ from core.node.optimistic.single_round import SingleRound
 from core.node.orders.backlog import Backlog
 from core.node.orders.fill_timer import FillTimer
 from core.state.entries import REPORT_DTYPE, OpenDecision, ReportBatch
-from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, ReportsSince, Wire
+from core.state.order_messages import (
+    Closed,
+    Execute,
+    Journaled,
+    Placed,
+    Prepare,
+    PriceExits,
+    Refused,
+    ReportsSince,
+    Wire,
+)
 from core.tracing.order_latency import OrderLatency
 from core.tracing.tracer import CycleTracer
 from net.messages import Application, Committed, CommittedEntries
@@ -109,6 +119,8 @@ class OrderFlow:
         """Ids of the orders that this leader has handled. `execute` adds ids, and `LeaderLoop` drops closed orders."""
         self._filled = 0
         self._unfilled = 0
+        self._uncounted: frozenset[str] = frozenset()
+        """Ids of the latest exits between two bars, which belong to no cycle's record."""
         self._unjournalled: asyncio.Future[None] | None = None
         """Resolves when the gateway has journalled the latest orders; None if `execute` has waited for that."""
         self._reports: deque[ReportBatch] = deque(maxlen=BATCHES_KEPT)
@@ -158,6 +170,14 @@ class OrderFlow:
             return
         for decision in decisions:
             await self._place((decision,), toggles, 1, fence)
+
+    def request_exits(self, request: PriceExits) -> None:
+        self._wire.send(self._gateway, request.message())
+
+    async def execute_exits(self, decisions: Sequence[OpenDecision], in_flight: int, fence: Fence) -> None:
+        """Send the orders of an `ExitBatch` in parallel, whatever the toggles, and wait until they have ended."""
+        self._uncounted = frozenset(each.client_order_id for each in decisions)
+        await self.execute(decisions, Toggles(parallel_orders=True), in_flight, fence)
 
     @contextmanager
     def timing(self, decisions: Sequence[OpenDecision], start_ns: int) -> Iterator[None]:
@@ -306,9 +326,12 @@ class OrderFlow:
             self._advance(placed.in_doubt, _CLOSED, is_confirmed=False)
         elif message.kind == OrderKind.CLOSED:
             closed = Closed.decode(message.body)
-            filled = closed.states.count(OrderState.FILLED.value)
+            states = closed.states
+            if self._uncounted:
+                states = [state for name, state in zip(closed.ids, states, strict=False) if name not in self._uncounted]
+            filled = states.count(OrderState.FILLED.value)
             self._filled += filled
-            self._unfilled += len(closed.states) - filled - closed.states.count(VETOED)
+            self._unfilled += len(states) - filled - states.count(VETOED)
             self._advance(closed.ids, _CLOSED)
             self.backlog.remove(closed.ids)
             if closed.ends is not None and closed.ends.round_trip_ms is not None:

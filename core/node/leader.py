@@ -1,8 +1,8 @@
 """The leader's main loop: takes over, runs trading cycles and reconciles with the gateway.
 
-Start reading at `LeaderLoop.run`. Between two cycles, the loop uses three parts of `core.node.leadership`:
-`toggle_changes` applies an operator's toggles, `reports` commits the gateway's reports, and `unattended` slows down a
-demonstration that nobody watches.
+Start reading at `LeaderLoop.run`. Between two cycles, the loop uses four parts of `core.node.leadership`:
+`toggle_changes` applies an operator's toggles, `reports` commits the gateway's reports, `exits` closes positions
+between two live bars, and `unattended` slows down a demonstration that nobody watches.
 """
 
 from __future__ import annotations
@@ -15,25 +15,27 @@ from typing import NamedTuple
 
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
-from core.model.node_status import Duty, done
+from core.model.node_status import PAUSED, Duty, WaitingExit, done
 from core.model.records import CycleRecord, Severity, VenueState
-from core.model.rules import RULES_OF_SINGLE_ROUND
 from core.model.toggles import Toggles
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle, CycleRunner
 from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, OrderFlow
 from core.node.leadership import unattended
+from core.node.leadership.exits import ExitSender
+from core.node.leadership.filler import filler_payload, is_checkpoint_near
 from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
 from core.node.leadership.pacer import Pacer
+from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
-from core.node.leadership.reports import ReportCommitter
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
 from core.node.leadership.toggle_changes import NotLeadingError as NotLeadingError
 from core.node.leadership.toggle_changes import ToggleAnswer as ToggleAnswer
 from core.node.leadership.toggle_changes import ToggleChanges
 from core.node.leadership.trading_parts import TradingParts, needs_lockstep
+from core.node.leadership.wakeup import Wakeup
 from core.node.live_prices import StepMissedError
 from core.node.lockstep.settlement import Settlement
 from core.node.opinions import OtherBarsError
@@ -42,12 +44,10 @@ from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
-from core.state.entries import (
-    LateOpinions,
-    OpenDecision,
-    encode_late_opinions,
-)
+from core.state.entries import OpenDecision
+from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
+from core.state.order_messages import ExitsPriced
 from core.state.signed_changes import ConditionChange, ToggleChange, TradingState
 from core.state.snapshot import is_proven
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
@@ -55,14 +55,14 @@ from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 CHECK_INTERVAL_S = 0.05
 TROUBLE_AGAIN_S = 1.0
 """Delay before orders are sent again to a gateway that could not accept them."""
+SLOW_PACE_S = 1.0
+"""The longest time that the setting `pace` may delay an operator's change."""
 PROOFS_TIMEOUT_S = 5.0
 CONDITION_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
-BATCHED_ENTRIES = 6
-"""Log entries that a cycle with batching may take: its batches, reports and late opinions."""
-NO_PART = 0xFFFF
-"""An index that no payload of a log entry has."""
+RETRY_STEP_S = 3.0
+"""Pause before a long bar is tried again for which no quorum responded. Exits and toggles go first."""
 
 
 class _Rest(NamedTuple):
@@ -122,6 +122,11 @@ class LeaderLoop:
             drain_orders=self._drain_orders,
         )
         self._reports = ReportCommitter(parts, venue=lambda: self.venue, event=event)
+        self._exits = ExitSender(parts)
+        self._woken = Wakeup()
+        self._retry_step_s = 0.0
+        self._pressed_ns = 0
+        """Timestamp of the last change of the trading state that the pace has taken into account."""
         self._settlement = Settlement(
             state=parts.state,
             orders=parts.orders,
@@ -134,8 +139,21 @@ class LeaderLoop:
 
     # Calls from the node's other components
 
+    def wake(self) -> None:
+        """End the loop's idle wait, because the log or something else that it acts on has changed."""
+        self._woken.set()
+
+    def exits_priced(self, response: ExitsPriced) -> None:
+        self._exits.priced(response)
+        self.wake()
+
+    @property
+    def waiting_exits(self) -> list[WaitingExit]:
+        return self._exits.waiting
+
     async def change_toggles(self, change: ToggleChange) -> ToggleAnswer:
         """Queue an operator's signed toggle change, and wait until the next cycle boundary has applied it."""
+        self.wake()
         return await self._toggle_changes.submit(change)
 
     async def change_condition(self, change: ConditionChange) -> str:
@@ -143,6 +161,7 @@ class LeaderLoop:
 
         Raises ValueError if the swarm refuses it, and NotLeadingError.
         """
+        self.wake()
         answer = await self._toggle_changes.submit(change)
         if self._state.injected.signed_ns != change.signed_ns:
             raise ValueError(answer.text)
@@ -156,6 +175,8 @@ class LeaderLoop:
         if state is self.venue:
             return
         self.venue = state
+        self.wake()
+        self._exits.start_over()
         if self._condition is not None:
             self._condition.forget()
         if state is not VenueState.CONNECTED:
@@ -223,6 +244,7 @@ class LeaderLoop:
                     await self._trade(step)
         finally:
             self.activity = "following"
+            self._exits.start_over()
             self.stand_down()
 
     async def _trade(self, step: int) -> None:
@@ -239,6 +261,8 @@ class LeaderLoop:
                 self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
         except StepMissedError as error:
             self._event(Severity.WARNING, str(error))
+            if self._state.spec.step_ms >= LONG_BAR_MS:
+                self._retry_step_s = time.monotonic() + RETRY_STEP_S
             if self._has_late_decisions():
                 await self._reconcile()
         except GatewayAwayError as error:
@@ -326,9 +350,11 @@ class LeaderLoop:
         """Wait for the next live step and return it. Return None early if toggles must change or trading must pause."""
         self.activity = f"{Duty.LEADING}, live"
         self._cycle.forget_last()
-        coming = asyncio.ensure_future(self._prices.next_step())
+        coming = asyncio.ensure_future(self._coming_step())
+        coming.add_done_callback(lambda _: self.wake())
         try:
             while not coming.done():
+                self._woken.clear()
                 if self._is_interrupted():
                     return None
                 if self._state.open_decisions:  # the next decisions should take these fills into account
@@ -336,29 +362,37 @@ class LeaderLoop:
                     self._cycle.learn()
                 else:
                     await self._reports.poll()
+                if not await self._send_exits():
+                    return None
                 while self._is_checkpoint_near() and not (coming.done() or QUIET.left_s()):
-                    await self._commit_filler()
-                await asyncio.wait({coming}, timeout=CHECK_INTERVAL_S)
+                    await self._agreement.commit(filler_payload(self._state))
+                is_busy = bool(self._state.open_decisions) or self._is_checkpoint_near()
+                await self._woken.sleep(min(CHECK_INTERVAL_S if is_busy else REPORTS_INTERVAL_S, self._exits.pause_s))
             return coming.result()
         finally:
             coming.cancel()
 
-    def _is_checkpoint_near(self) -> bool:
-        """Return whether the next cycle could reach a checkpoint's log index, and so wait for the checkpoint."""
-        state = self._state
-        interval = self._settings.checkpoint_interval_entries
-        if not interval or state.rules < RULES_OF_SINGLE_ROUND:
-            return False
-        cycle_entries = BATCHED_ENTRIES
-        if not state.toggles.batching:
-            cycle_entries += len(state.spec.symbols)
-        entries_to_checkpoint = -state.applied_index % interval
-        return 0 < entries_to_checkpoint <= min(cycle_entries, interval // 4)
+    async def _coming_step(self) -> int:
+        if (pause_s := self._retry_step_s - time.monotonic()) > 0:
+            await asyncio.sleep(pause_s)
+        return await self._prices.next_step()
 
-    async def _commit_filler(self) -> None:
-        """Commit an entry that changes nothing: no opinions, on a payload that does not exist."""
-        nothing = LateOpinions(self._state.applied_index, NO_PART, ())
-        await self._agreement.commit(encode_late_opinions(nothing, self._state.toggles.serialization))
+    async def _send_exits(self) -> bool:
+        """Advance the exits that must not wait for the next bar. Return False if orders had to be reconciled."""
+        if not self._state.exits_between_bars or self.venue is not VenueState.CONNECTED:
+            return True
+        try:
+            # A former leader's late commit would block its instruments' exits until the next cycle.
+            if not self._has_late_decisions():
+                await self._exits.advance()
+                return True
+        except (GatewayAwayError, RefusedError) as error:
+            self._event(Severity.WARNING, f"closing positions was interrupted, and will be tried again: {error}")
+        await self._reconcile()
+        return False
+
+    def _is_checkpoint_near(self) -> bool:
+        return is_checkpoint_near(self._state, self._settings.checkpoint_interval_entries)
 
     # Between two cycles
 
@@ -366,6 +400,8 @@ class LeaderLoop:
         """Return when the next cycle may start."""
         while True:
             await self._wait_until_trading()
+            if self._pacer.interval_s > SLOW_PACE_S and not await self._wait_for_slow_pace():
+                continue
             await self._keep_pace()
             if not self._slowdown.must_pause():
                 break
@@ -395,9 +431,31 @@ class LeaderLoop:
                 await self._reports.commit_all()
             else:
                 await self._reports.poll()
+            if self._prices.is_live and not rest.is_outage:
+                await self._send_exits()
             await asyncio.sleep(CHECK_INTERVAL_S)
             if rest.is_outage and self.venue is VenueState.CONNECTED:
                 await self._reconcile()
+
+    async def _wait_for_slow_pace(self) -> bool:
+        """Wait for a part of a long pause between cycles, without delaying operators. Return whether it is nearly over.
+
+        A recording has no prices between its steps, so `flatten` starts the next step at once.
+        """
+        if self._pressed_ns != self._state.trading_pressed_ns:
+            self._pressed_ns = self._state.trading_pressed_ns
+            change = self._state.trading_change
+            if change is not None and change.closing and not self._state.exits_between_bars:
+                self._pacer.due_s = min(self._pacer.due_s, time.monotonic())
+        if self._pacer.due_s - time.monotonic() <= SLOW_PACE_S:
+            return True
+        self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
+        self._cycle.forget_last()
+        self._woken.clear()
+        await self._reports.poll()
+        await self._send_exits()
+        await self._woken.sleep(min(SLOW_PACE_S / 2, self._exits.pause_s))
+        return False
 
     async def _keep_pace(self) -> None:
         """Wait until the setting `pace` allows the next cycle."""
@@ -423,11 +481,11 @@ class LeaderLoop:
         if self._state.trading is TradingState.HALTED:
             return _Rest(f"halted: {self._state.trading_reason}")
         if self.venue is VenueState.UNKNOWN:
-            return _Rest("paused: the gateway is unreachable", is_outage=True)
+            return _Rest(f"{PAUSED}: the gateway is unreachable", is_outage=True)
         if self.venue is not VenueState.CONNECTED:
-            return _Rest(f"paused: venue is {self.venue.value}", is_outage=True)
+            return _Rest(f"{PAUSED}: venue is {self.venue.value}", is_outage=True)
         if self._trouble:
-            return _Rest(f"paused: the gateway is not accepting orders: {self._trouble}", is_outage=True)
+            return _Rest(f"{PAUSED}: the gateway is not accepting orders: {self._trouble}", is_outage=True)
         if self._condition is not None and not self._condition.is_confirmed:
             return _Rest(self._condition.activity)
         return None

@@ -24,19 +24,20 @@ from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
-from core.market.symbol_rules import UNLISTED
-from core.model.instrument_state import Cause, InstrumentState
-from core.model.node_status import InstrumentStatus, MarketStatus
+from core.model.instrument_state import Cause
+from core.model.node_status import MarketStatus
 from core.model.proposals import BAR_DTYPE, absent_bar, bar_rows, is_absent, veto_quorum
 from core.model.records import Fault, Severity
 from core.model.rules import RULES_OF_EXITS, RULES_OF_INSTRUMENT_STATES
 from core.node.agreement import LeadershipLostError, fail_waiters
 from core.node.faults import Wire
+from core.node.instruments_out import RECENT_STEPS, instruments_out
 from core.node.opinions import OpinionKind, Opinions
 from core.node.optimistic.bar_check import BarCheck
 from core.node.prices import Prices
 from core.state.agreed_bars import BARS_KEPT, AgreedBars
 from core.state.entries import SignedOpinions
+from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
 from core.strategy.step.missed_bars import MissedBars
 from core.strategy.trader import Trader
@@ -56,9 +57,10 @@ ASK_AGAIN_S: Final = 10.0
 STEPS_AHEAD_MAX: Final = 2
 """How many steps an opinion request may be ahead of the current step, by this node's estimate of the exchange's
 time."""
-NOTABLE_LATE_MS: Final = 5_000
-"""Total time that an instrument must be late within `RECENT_STEPS` to raise an alert; at least two steps."""
-RECENT_STEPS: Final = 30
+START_S_MAX: Final = 30.0
+"""After this long, a member that is still missing is a fault and no longer part of the start-up."""
+OVERDUE_MS: Final = 30_000
+"""A bar that is undecided for this long after its close raises an alert."""
 OUTAGE_MS: Final = 15_000
 OUTAGE_STEPS_MIN: Final = 3
 """Minimum of `OUTAGE_MS`, in steps. A step without bars is decided only that soon after the last decided step."""
@@ -119,6 +121,7 @@ class LivePrices(Prices):
         self._reported = [Cause.NONE for _ in self._instruments]
         self._last_opposed = -RECENT_STEPS - 1
         self._ask_again_s = 0.0
+        self._up_by_s = time.monotonic() + START_S_MAX
         self._steps_differing = 0
         self._last_differing = -2
         """Last step at which the agreed prices differed from those this node received from its exchange."""
@@ -307,18 +310,23 @@ class LivePrices(Prices):
         is_first: bool,
     ) -> tuple[SignedOpinions, ...]:
         """Gather opinions. A step's first request carries all of the step's bars, and raises StepMissedError unless a
-        quorum responds before the next step ends."""
+        quorum responds before the next step ends or, with long bars, before `deadline_ms`."""
         if not is_first:
             signed = await opinions.ask(step, proposals, bars, deadline_ms)
             if self._first_answered is not None:
                 await self._first_answered
             return signed
         answered = self._first_answered = asyncio.get_running_loop().create_future()
+        timeout_s = self.left_s(step)
+        problem = "skipped: no quorum responded before the next step ended"
+        if deadline_ms and self._market.step_ms >= LONG_BAR_MS:
+            timeout_s = min(timeout_s, (deadline_ms - self.now_ms()) / 1e3)
+            problem = "is postponed: no quorum responded before its orders expired"
         try:
-            async with asyncio.timeout(self.left_s(step)):
+            async with asyncio.timeout(timeout_s):
                 signed = await opinions.ask(step, proposals, self.question_of_step(step), deadline_ms)
         except TimeoutError:
-            missed = StepMissedError(f"step {step} skipped: no quorum responded before the next step ended")
+            missed = StepMissedError(f"step {step} {problem}")
             fail_waiters([answered], missed)
             raise missed from None
         except BaseException as error:
@@ -539,6 +547,10 @@ class LivePrices(Prices):
         if not self._has_states and newest - known > 1 and any(map(self._feed.is_stalled, self._instruments)):
             problem = problem or _OLD_RULES
         refusal_status, refusal_pause_s = self._pause.refusal()
+        undecided_ms = self._market.closing_ms(int(self._state.decided_step.min()) + 1)
+        is_settled = time.monotonic() > self._up_by_s
+        # A gateway sends the order rules as soon as it has reached the venue.
+        is_up = bool(self._state.venue_rules.instruments) or is_settled
         return MarketStatus(
             step_ms=self._market.step_ms,
             age_ms=self._feed.age_s * 1e3,
@@ -552,6 +564,10 @@ class LivePrices(Prices):
             is_clock_skewed=self.source.clock.is_skewed,
             refusal_status=refusal_status,
             refusal_pause_s=refusal_pause_s,
+            next_close_ms=self._market.closing_ms(max(newest + 1, 0)),
+            exits_between_bars=self._state.exits_between_bars,
+            is_overdue=is_settled and self._feed.now_ms() > undecided_ms + OVERDUE_MS,
+            awaits_first_bar=is_up and not self._state.cycles_done and self._market.step_ms >= LONG_BAR_MS,
         )
 
     @property
@@ -563,21 +579,3 @@ class LivePrices(Prices):
     def _feed_has(self, step: int) -> bool:
         row = self._bars.first + step
         return bool(self._bars.known(row, row + 1).any()) if self._has_states else self._bars.is_whole(row)
-
-
-def instruments_out(state: SwarmState) -> tuple[InstrumentStatus, ...]:
-    """Return the instruments that are not trading according to the replicated state of a live market."""
-    agreed, found = state.live_bars, []
-    assert agreed is not None
-    late_steps_min = min(max(2, NOTABLE_LATE_MS // state.spec.step_ms), RECENT_STEPS)
-    for at, (symbol, cause) in enumerate(zip(state.spec.symbols, agreed.causes, strict=True)):
-        status = state.venue_rules.instruments[at].status if state.venue_rules.instruments else ""
-        if status and cause <= Cause.NO_BAR:  # Only the gateway has seen this status so far.
-            kind = InstrumentState.DELISTED if status == UNLISTED else InstrumentState.HALTED
-            found.append(InstrumentStatus(symbol, kind.value, state.venue_rules.why_stopped(at), -1))
-        elif cause:
-            is_notable = cause is not Cause.NO_BAR or agreed.late_steps(at, RECENT_STEPS) >= late_steps_min
-            found.append(InstrumentStatus(symbol, cause.state.value, cause.reason, agreed.since_steps[at], is_notable))
-        elif reason := state.venue_rules.why_stopped(at):
-            found.append(InstrumentStatus(symbol, InstrumentState.HALTED.value, reason, -1, is_notable=False))
-    return tuple(found)

@@ -263,7 +263,7 @@ class Node(FormerNodeMethods):
     def _build_followers(self) -> None:
         """Build the components that follow the log and compare it with the peers' logs."""
         self._accusations = Accusations(self._folder / "evidence.jsonl")
-        self._resignation = ResignationPolicy(self._node)
+        self._resignation = ResignationPolicy(self._node, self._state)
         self._backfill = HistoryBackfill(
             self._checkpoint.history, self._endpoint, voters=lambda: self._state.membership.voters, event=self._event
         )

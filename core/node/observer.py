@@ -54,6 +54,7 @@ class _Trading(LogFollower):
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         self.gossip.applied()
         self.chart.applied()
+        self.leader.wake()
         for at, (_, part) in enumerate(applied.parts):
             if not recovered:
                 self.trader.refused_exits.applied(part)

@@ -153,6 +153,10 @@ class NodeResults(LogFollower):
 
     def _filled(self, fills: tuple[Fill, ...]) -> None:
         for fill in fills:
+            if not self._curve.steps:  # `flatten` before the first bar
+                self._curve.cash -= fill.side * fill.quantity * fill.price + fill.fee
+                self._curve.positions[fill.instrument] += fill.side * fill.quantity
+                continue
             for step in reversed(self._curve.steps):
                 if step.number <= fill.step:
                     break

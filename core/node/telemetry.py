@@ -23,7 +23,7 @@ from core.model.messages import (
     report_message,
     unpack,
 )
-from core.model.node_status import NOT_VOTING, NodeStatus, PeerLink, abstaining
+from core.model.node_status import NOT_VOTING, NodeStatus, PeerLink, StrategyStatus, WaitingExit, abstaining
 from core.model.proposals import Veto
 from core.model.records import CycleRecord, EventRow, PositionRow, Severity
 from core.model.rules import NEWEST_RULES
@@ -271,16 +271,27 @@ class NodeReporter:
             rules_known=NEWEST_RULES,
             denied_cycles="; ".join(filter(None, (self.trader.refused_exits.alert, denied_cycles))),
             history_problem="" if self.backfill is None else self.backfill.problem,
-            strategies=self.trader.strategies,
+            strategies=self._strategies(),
             rule_notices=current_notices(self.state, self.trader.clock_ns() // 1_000_000),
             market=None if self.prices is None else self.prices.status,
+            waiting_exits=self._waiting_exits(),
         )
+
+    def _strategies(self) -> tuple[StrategyStatus, ...]:
+        if not (self.state.spec.is_live and self.state.parameters):
+            return self.trader.strategies
+        return tuple(each.with_values(self.state.parameters) for each in self.trader.strategies)
+
+    def _waiting_exits(self) -> tuple[WaitingExit, ...]:
+        return (*self.leader.waiting_exits, *self.trader.refused_exits.waiting) if self.leader.leads else ()
 
     def _marks(self) -> NDArray[np.int64]:
         """Return the prices at which positions are valued: the closes of the last decided step, once there is one."""
         if self.results is not None and (closes := self.results.closes) is not None:
             return closes
         marks = self.trader.marks
+        if self.state.spec.is_live and not marks.any():  # until its first bar, a holding is valued at cost
+            return np.rint(self.state.portfolio.average_prices()).astype(np.int64)
         return marks if marks.any() else self.state.marks
 
     def _positions(self) -> tuple[PositionRow, ...]:

@@ -205,7 +205,8 @@ class _Replay:
         self._closes: tuple[int, ...] = (0,) * instruments
         self._closed: list[ClosedTrade] = []
         self._step = 0
-        self._order_step = 0
+        self._order_step = -1
+        """The step of the latest order. An exit before the first live bar has step -1."""
         self._transfers = self._transferred = 0
         self._named_equity = [cash]
         """Equity at the steps that appear in the events; this is the equity curve if `steps` is None."""
@@ -269,7 +270,7 @@ class _Replay:
     def result(self) -> Performance:
         self._mark()
         if self._steps is not None:
-            self._step = max(self._order_step, self._steps.last)
+            self._step = max(self._order_step, self._steps.last, 0)
             self._follow(self._steps, self._step)
             closes = self._steps.closes_of(self._step)
             self._add_close(self._step + 1, closes)

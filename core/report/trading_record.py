@@ -35,6 +35,8 @@ REPORTS_PAGE = 10_000
 
 _log = logging.getLogger(__name__)
 
+_CLOCK_ERROR_NS = 1_000_000_000
+
 
 def last_recorded_step(session: Session) -> int:
     """Return the last market step in the session's recording, or -1 if it has no cycle. Raises RecordingError."""
@@ -73,7 +75,7 @@ def performance_of(
 
 
 def _closes(data: MarketData, step: int) -> NDArray[np.int64]:
-    row = data.layout.row_of(step)
+    row = data.layout.row_of(step) if step >= 0 else data.layout.first_trading_row + step
     if data.spec.is_live:  # the venue outlives the recorder
         row = min(row, len(data.ts_ns) - 1)
     closes: NDArray[np.int64] = data.events.closes(row, row + 1)[0]
@@ -97,7 +99,7 @@ def quotes_of(data: MarketData) -> Quote:
 def _events(reports: Iterable[Report], data: MarketData, cash: int, last_step: int) -> Iterator[VenueEvent | Transfer]:
     """Convert execution reports to venue events that `performance` can replay.
     Each fill becomes an order of its own, placed at the step at which the original order was decided."""
-    prices, step = ReplayedPrices(data), -1
+    prices, step = ReplayedPrices(data), -2
     yield AccountOpened(1, 0, TRADER, cash)
     for report in reports:
         if report.name == TRANSFER:
@@ -109,9 +111,12 @@ def _events(reports: Iterable[Report], data: MarketData, cash: int, last_step: i
             continue
         at, side, lots, limit_ticks, decided = report.terms
         number, time_ms = report.sequence, report.ts_ns // 1_000_000
+        if data.spec.is_live and not decided and 0 < report.ts_ns < step_time_ns(data, 0) - _CLOCK_ERROR_NS:
+            decided = -1  # `flatten` before the first bar
         if decided > step:
             step = decided
-            yield StepAdvanced(number, time_ms, step, tuple(prices.advance_to(step)))
+            closes = _closes(data, step).tolist() if data.spec.is_live else prices.advance_to(step)
+            yield StepAdvanced(number, time_ms, step, tuple(closes))
         yield OrderAccepted(number, time_ms, number, report.name, TRADER, at, side, limit_ticks, lots, "", decided)
         is_maker = report.cost is not None and cost_of(report.cost).settlement.is_maker
         fill = (report.trade_id, report.price_ticks, report.lots, report.fee_quanta)

@@ -79,6 +79,7 @@ _BARS: Final = struct.Struct("<BI")  # kind, bytes of records; a DECISIONS paylo
 _FOR_GENERATION: Final = struct.Struct("<BQq")  # kind, generation, deadline; a payload of decisions follows
 _OF_GENERATION: Final = struct.Struct("<BQH")  # kind, generation, gateway; a payload of reports follows
 _LATE_OPINIONS: Final = struct.Struct("<BQH?B")  # kind, log index, part, is recalled, opinions
+_EXITS: Final = struct.Struct("<BHBQQQqH")  # kind, gateway, proposer, step, judged index, generation, deadline, rows
 _CUTS_TAG: Final = b"c"  # optional, after the opinions; a uint16 per proposal follows
 _MISSED_TAG: Final = b"m"  # optional, after the cuts; two uint64 per proposal follow
 
@@ -109,6 +110,7 @@ class PayloadKind(IntEnum):
     LATE_OPINIONS = 19
     VENUE_RULES = 24
     CONDITION = 25
+    EXITS = 26
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +148,17 @@ class DecisionBatch:
     missed: tuple[int, ...] = ()
     """Two prices per row: the highest and the lowest close that passed undecided while its position was held, or
     zeros. Empty if no row has any."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExitBatch(DecisionBatch):
+    """Orders that reduce positions between two bars (`core.state.exits`). A gateway's signature replaces opinions."""
+
+    gateway: int = GATEWAY_ID
+    """Roster id of the signer."""
+    middles: tuple[int, ...] = ()
+    """The middle of the venue's quote for each row, in ticks."""
+    signature: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,6 +251,22 @@ def encode_decisions(batch: DecisionBatch, serialization: Serialization) -> byte
     if batch.missed:
         parts += [_MISSED_TAG, struct.pack(f"<{len(batch.missed)}Q", *batch.missed)]
     return b"".join(parts)
+
+
+def exit_bytes(batch: ExitBatch) -> bytes:
+    """Return the digest that the gateway signs for a batch of exits."""
+    return hashlib.sha256(b"tradetui exits" + _unsigned_exits(batch)).digest()
+
+
+def encode_exits(batch: ExitBatch) -> bytes:
+    return _unsigned_exits(batch) + batch.signature
+
+
+def _unsigned_exits(batch: ExitBatch) -> bytes:
+    count = batch.proposals.size
+    origin = (batch.gateway, batch.proposer, batch.step, batch.judged_index)
+    head = _EXITS.pack(PayloadKind.EXITS, *origin, batch.generation, batch.deadline_ms, count)
+    return head + batch.proposals.tobytes() + struct.pack(f"<{count}q", *batch.middles)
 
 
 def _encode_opinions(opinions: tuple[SignedOpinions, ...], codec: CodecKind) -> list[bytes]:
@@ -335,6 +364,8 @@ def decode(payload: bytes) -> Payload:
         if kind is PayloadKind.LATE_OPINIONS:
             _, index, part, is_recalled, count = _LATE_OPINIONS.unpack_from(payload)
             return LateOpinions(index, part, _decode_opinions(payload, _LATE_OPINIONS.size, count)[0], is_recalled)
+        if kind is PayloadKind.EXITS:
+            return _decode_exits(payload)
         if kind is PayloadKind.APPOINTMENT:
             return decode_candidacy(payload[1:])
         if kind is PayloadKind.VENUE_RULES:
@@ -379,6 +410,24 @@ def _decode_decisions(payload: bytes, generation: int = 0, deadline_ms: int = 0)
         raise PayloadError(f"the log entry's payload has {len(payload) - offset} bytes too many")
     return DecisionBatch(
         step, proposer, proposals, opinions, judged_index, limit_vetoes, bars, cuts, generation, deadline_ms, missed
+    )
+
+
+def _decode_exits(payload: bytes) -> ExitBatch:
+    _, gateway, proposer, step, judged_index, generation, deadline_ms, count = _EXITS.unpack_from(payload)
+    layout = f"<{count * PROPOSAL_DTYPE.itemsize}s{count}q{SIGNATURE_BYTES}s"
+    rows, *middles, signature = struct.unpack(layout, payload[_EXITS.size :])
+    return ExitBatch(
+        step=step,
+        proposer=proposer,
+        proposals=np.frombuffer(rows, PROPOSAL_DTYPE),
+        opinions=(),
+        judged_index=judged_index,
+        generation=generation,
+        deadline_ms=deadline_ms,
+        gateway=gateway,
+        middles=tuple(middles),
+        signature=signature,
     )
 
 

@@ -22,7 +22,12 @@ from core.market.spec import MarketSpec
 from core.model.orders import client_order_id
 from core.model.proposals import Veto, is_absent, tally
 from core.model.records import OrderState
-from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS, RULES_OF_STRATEGY_STATE, check_known
+from core.model.rules import (
+    RULES_OF_OWN_UNITS,
+    RULES_OF_STRATEGY_STATE,
+    RULES_OF_URGENT_EXITS,
+    check_known,
+)
 from core.model.toggles import Toggles
 from core.runtime.session import GATEWAY_ID
 from core.state.agreed_bars import AgreedBars
@@ -31,6 +36,7 @@ from core.state.entries import (
     DECODED_KEPT,
     Applied,
     DecisionBatch,
+    ExitBatch,
     LateOpinions,
     OpenDecision,
     Payload,
@@ -40,14 +46,16 @@ from core.state.entries import (
     report_bytes,
     sum_of,
 )
+from core.state.exits import DueExit, UnfinishedExits
 from core.state.generations import Candidacy, Generations
-from core.state.limits import Limits, assess, limit_values, reduces_only
+from core.state.hashing import hash_state
+from core.state.limits import Limits, assess, reduces_only
 from core.state.limits import marked as marked
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
 from core.state.recent_exposure import RecentExposure, exposure_of
 from core.state.reports import CLOSED_STATES as CLOSED_STATES
-from core.state.reports import apply_reports, value_deposits
+from core.state.reports import apply_reports, value_deposits, value_deposits_at
 from core.state.signed_changes import (
     CONSENSUS_OF,
     MODE_OF,
@@ -57,15 +65,14 @@ from core.state.signed_changes import (
     ToggleChange,
     TradingChange,
     TradingState,
-    toggle_values,
 )
 from core.state.validity import PRICE_MAX as PRICE_MAX
 from core.state.validity import STEP_MAX as STEP_MAX
-from core.state.validity import bars_are_valid, decisions_are_valid, is_supported
+from core.state.validity import bars_are_valid, decisions_are_valid, exits_are_valid, is_supported
 from core.state.venue_rules import RulesUpdate, VenueRules
 from net.consensus.certificate import FIRST_RULES
 from net.consensus.epoch import SwitchError, SwitchOrder, check_switch, decode_change, decode_switch
-from net.consensus.membership import Membership, MembershipError, byzantine_quorum, encode_membership
+from net.consensus.membership import Membership, MembershipError, byzantine_quorum
 from net.consensus.payload_batch import PayloadBatchError, payloads_of
 from net.former_names import first_is_not, former_arguments
 from net.identity import verify_signature
@@ -157,6 +164,7 @@ class SwarmState:
     venue_rules: VenueRules = field(init=False, compare=False)
     """The venue's current tick sizes, lot sizes and minimums, which proposals satisfy."""
     injected: InjectedCondition = field(init=False, default_factory=InjectedCondition)
+    exits: UnfinishedExits = field(init=False, compare=False, default_factory=UnfinishedExits)
 
     def __post_init__(self) -> None:
         self.generations = Generations({GATEWAY_ID: self.gateway_key})
@@ -186,43 +194,23 @@ class SwarmState:
         """Return whether every instrument is decided up to `step`."""
         return int(self.decided_step.min()) >= step
 
+    @property
+    def exits_between_bars(self) -> bool:
+        return self.live_bars is not None and self.rules >= RULES_OF_URGENT_EXITS
+
+    def due_exits(self) -> list[DueExit]:
+        """Return the exits that must not wait for the next bar."""
+        if not self.exits_between_bars or self.trading is TradingState.HALTED:
+            return []
+        return self.exits.due(self.trading_change.closing if self.trading_change else (), self.portfolio)
+
     def state_hash(self) -> bytes:
         """Return a 32-byte hash that two nodes share only if they applied the same entries with the same effect.
 
         The hash covers the operators' keys. They come from each node's own roster, and with different rosters one node
         would apply a change that another refuses.
         """
-        operators = sorted((signer, key) for signer, key in self.trading_keys.items())
-        words = (
-            limit_values(self.limits),
-            self.limits_signed_ns,
-            toggle_values(self.toggles),
-            str(self.trading),
-            self.trading_pressed_ns,
-            self.last_report,
-            operators,
-        )
-        parts = [
-            self.chain,
-            self.portfolio.state_hash(),
-            self.decided_step.tobytes(),
-            self.marks.tobytes(),
-            encode_membership(self.membership),
-            repr(words).encode(),
-        ]
-        if self.rules >= RULES_OF_OWN_UNITS:
-            parts += [self.units, repr((sorted(self.parameters.items()), self.parameters_signed_ns)).encode()]
-        if tracks := self.tracks.to_row():
-            parts.append(repr(tracks).encode())
-        if self.rules >= RULES_OF_GENERATIONS:
-            parts.append(repr(self.generations.to_row()).encode())
-        if venue_rules := self.venue_rules.to_bytes():
-            parts.append(venue_rules)
-        if self.injected.signed_ns:
-            parts.append(repr(self.injected.to_row()).encode())
-        if self.live_bars is not None:
-            parts.append(repr((self.cycles_decided, self.live_bars.to_row())).encode())
-        return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).digest()
+        return hash_state(self)
 
     def apply(self, committed: Committed, denied: bool = False) -> Applied:
         """Apply the next log entry. If the entry is `denied`, its only effect is that its decisions count as denied.
@@ -275,13 +263,17 @@ class SwarmState:
             return Applied(payload)
         needs_witness = committed.certificate.mode is Mode.AUTO and committed.witness is None
         witnessed = not denied and not (needs_witness and self._is_critical(payload))
-        if isinstance(payload, DecisionBatch):
+        if isinstance(payload, DecisionBatch) and not isinstance(payload, ExitBatch):
             digest = hashlib.sha256(content).digest()
             return self._apply_decisions(committed, part, digest, payload, witnessed)
         if not witnessed:
             return Applied(payload, problem="critical entry without its Byzantine certificate")
         if isinstance(payload, ReportBatch):
-            return apply_reports(self, payload)
+            booked = apply_reports(self, payload)
+            self.exits.booked(booked, self.portfolio)
+            return booked
+        if isinstance(payload, ExitBatch):
+            return self._apply_exits(committed, part, hashlib.sha256(content).digest(), payload)
         if isinstance(payload, Candidacy):
             open_orders = ((name, each.instrument) for name, each in self.open_decisions.items())
             return Applied(payload, problem=self.generations.appoint(payload, committed.entry.index, open_orders))
@@ -443,6 +435,8 @@ class SwarmState:
         """Check an already decoded payload as `content_is_valid` does. Only the opinions of `members` count."""
         if not is_supported(value, self.rules):
             return False
+        if isinstance(value, ExitBatch):
+            return exits_are_valid(value, self.spec, self.generations.keys)
         if isinstance(value, DecisionBatch):
             return decisions_are_valid(value, self.spec, self.rules, members, signatures)
         if isinstance(value, Candidacy):
@@ -468,7 +462,7 @@ class SwarmState:
             return False
 
     def _is_critical(self, value: Payload) -> bool:
-        if isinstance(value, DecisionBatch):
+        if isinstance(value, DecisionBatch) and not isinstance(value, ExitBatch):
             instruments = value.proposals["instrument"]
             known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
             known = known and bars_are_valid(value, self.spec, self.rules)
@@ -507,6 +501,8 @@ class SwarmState:
         rows = batch.proposals
         denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
         vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
+        if self.exits_between_bars:
+            self.exits.decided(batch, vetoes, self.portfolio, self.spec.step_ms)
         accepted = self._open(committed, part, digest, batch, vetoes)
         decided = len(vetoes) - vetoes.count(_DUPLICATE)
         instruments, unpriced = rows["instrument"], (self.marks <= 1).nonzero()[0].tolist()
@@ -538,6 +534,19 @@ class SwarmState:
         self.decisions_committed += decided
         self.decisions_denied += denied
         return Applied(batch, accepted, denied, tuple(vetoes))
+
+    def _apply_exits(self, committed: Committed, part: int, digest: bytes, batch: ExitBatch) -> Applied:
+        """Open the orders. No limit applies: the gateway, whose books are newer, checks that they only reduce."""
+        if not exits_are_valid(batch, self.spec, self.generations.keys):
+            return Applied(batch, problem="the exits are not well formed, or not signed by a gateway")
+        is_recent = 0 < committed.entry.index - batch.judged_index <= JUDGED_INDICES_MAX
+        is_current = batch.generation == self.generations.current.number
+        if self.trading is TradingState.HALTED or not (is_recent and is_current):
+            return Applied(batch, problem="the exits were priced before a halt, a change of gateway or many entries")
+        value_deposits_at(self, dict(zip(batch.proposals["instrument"].tolist(), batch.middles, strict=True)))
+        accepted = self._open(committed, part, digest, batch, [0] * batch.proposals.size)
+        self.decisions_committed += len(accepted)
+        return Applied(batch, accepted)
 
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
         """Return the first `Veto` that applies to each row of `batch`, which is in log entry `index`."""

@@ -13,8 +13,10 @@ import msgspec
 
 from core.model.conditions import Condition
 from core.model.messages import OrderKind
+from core.model.node_status import ExitObstacle
 from core.model.records import OrderState, VenueState
 from core.model.trade_changes import VETOED
+from core.state.exits import DueExit
 from core.tracing.order_latency import Acknowledgement
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
@@ -129,7 +131,36 @@ class ConditionReport(OrderBody):
     """Whether the gateway should pass the condition on to the venue, and respond with `ConditionApplied`."""
 
 
+class ExitsDue(OrderBody):
+    """The exits that are due in the sender's state, and have no open order. It replaces the sender's last report."""
+
+    kind = OrderKind.EXITS_DUE
+    exits: list[DueExit]
+
+
+class PriceExits(OrderBody):
+    """Requests signed orders for `exits`, at the venue's current quotes."""
+
+    kind = OrderKind.EXIT_PRICES
+    number: int
+    applied_index: int
+    exits: list[DueExit]
+    is_retry: bool = False
+    """Whether an earlier order closed nothing, perhaps because a part of the holding is locked."""
+
+
 # Gateway to node
+
+
+class ExitsPriced(OrderBody):
+    """The response to the `PriceExits` with the same `number`."""
+
+    kind = OrderKind.EXIT_PRICES
+    number: int
+    payload: bytes
+    """An encoded `ExitBatch`; empty if no order is possible."""
+    obstacles: dict[int, ExitObstacle]
+    """Why each of the other instruments has no order."""
 
 
 class ConditionApplied(OrderBody):

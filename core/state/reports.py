@@ -121,3 +121,13 @@ def value_deposits(books: Books, instruments: list[int]) -> None:
             lots = portfolio.positions.item(at)
             books.results.transferred(portfolio.transfer(at, -lots, 0, 1))
             _transfer(books, at, lots, 0)
+
+
+def value_deposits_at(books: Books, prices: dict[int, int]) -> None:
+    """Call `value_deposits` at `prices`, in ticks by instrument, for holdings that are sold before their first bar."""
+    for at, price in prices.items():
+        mark = books.marks.item(at)
+        if mark <= 1:
+            books.marks[at] = price
+            value_deposits(books, [at])
+            books.marks[at] = mark

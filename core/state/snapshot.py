@@ -32,6 +32,7 @@ from core.runtime.strategy_source import parse_parameters
 from core.state.agreed_bars import AgreedBars
 from core.state.condition import InjectedCondition
 from core.state.entries import OpenDecision
+from core.state.exits import UnfinishedExits
 from core.state.generations import Generations
 from core.state.limits import Limits, limit_values, limits_for_equity
 from core.state.machine import SwarmState
@@ -106,6 +107,8 @@ def take_snapshot(state: SwarmState) -> bytes:
         values["venue_rules"] = venue_rules
     if state.injected.signed_ns:
         values["condition"] = state.injected.to_row()
+    if state.exits:
+        values["exits"] = state.exits.to_rows()
     if state.live_bars is not None:
         values["live"] = (state.cycles_decided, state.live_bars.to_row())
     packed: bytes = msgpack.packb(values)
@@ -145,6 +148,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
         venue_rules = VenueRules.from_bytes(values.get("venue_rules", b""), state.spec)
         condition, condition_signed_ns = values.get("condition", (Condition.NONE, 0))
         injected = InjectedCondition(state.injected.is_allowed, Condition(condition), int(condition_signed_ns))
+        exits = UnfinishedExits(values.get("exits", ()))
         cycles, bars = 0, None
         if state.live_bars is not None:
             cycles, bars = values["live"][0], AgreedBars.from_row(values["live"][1], instruments)
@@ -185,6 +189,7 @@ def restore_snapshot(state: SwarmState, data: bytes) -> None:
     state.cycles_decided, state.live_bars, state.generations = cycles, bars, generations
     state.venue_rules = venue_rules
     state.injected = injected
+    state.exits = exits
     state.follow_roster()
     state.assessed.clear()
     state.open_decisions = OrderedDict((decision.client_order_id, decision) for decision in decisions)

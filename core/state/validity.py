@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final
 
@@ -18,9 +19,10 @@ from core.model.rules import (
     RULES_OF_LOGGED_CUTS,
     RULES_OF_OWN_UNITS,
     RULES_OF_SINGLE_ROUND,
+    RULES_OF_URGENT_EXITS,
     RULES_OF_VENUE_RULES,
 )
-from core.state.entries import DecisionBatch, LateOpinions, Payload, ReportBatch, opinion_bytes
+from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, Payload, ReportBatch, exit_bytes, opinion_bytes
 from core.state.generations import Candidacy
 from core.state.signed_changes import ConditionChange, TradingChange
 from core.state.venue_rules import RulesUpdate
@@ -31,6 +33,7 @@ STEP_MAX: Final = 1 << 62
 """Largest valid market step. Steps are unsigned on the wire, but must fit an int64 here."""
 PRICE_MAX: Final = 1 << 40
 """Exclusive upper bound on a bar's prices, in ticks."""
+_VALUE_MAX: Final = 1 << 62
 _ABSENT_BARS: Final = frozenset(absent_bar(cause) for cause in Cause if cause)
 
 
@@ -42,6 +45,8 @@ def is_supported(value: Payload, rules: int) -> bool:
         return rules >= RULES_OF_VENUE_RULES
     if isinstance(value, ConditionChange):
         return rules >= RULES_OF_CONDITIONS
+    if isinstance(value, ExitBatch):
+        return rules >= RULES_OF_URGENT_EXITS
     if rules >= RULES_OF_EXITS:
         return True
     if (isinstance(value, TradingChange) and value.closing) or (isinstance(value, DecisionBatch) and value.missed):
@@ -82,6 +87,21 @@ def decisions_are_valid(
         ):
             return False
     return True
+
+
+def exits_are_valid(batch: ExitBatch, spec: MarketSpec, gateway_keys: Mapping[int, bytes]) -> bool:
+    """Return whether a gateway signed the batch, and each row is an order in a different instrument."""
+    key = gateway_keys.get(batch.gateway)
+    if key is None or not spec.is_live or not verify_signature(key, exit_bytes(batch), batch.signature):
+        return False
+    unused = set(range(len(spec.instruments)))
+    for (step, lots, price, _, _, at, side, _), middle in zip(batch.proposals.tolist(), batch.middles, strict=True):
+        has_prices = 0 < price < PRICE_MAX and 0 < middle < PRICE_MAX
+        is_order = side in (-1, 1) and 0 < lots * price < _VALUE_MAX
+        if not (has_prices and is_order and at in unused and step == batch.step <= STEP_MAX):
+            return False
+        unused.remove(at)
+    return batch.proposals.size > 0
 
 
 def bars_are_valid(batch: DecisionBatch, spec: MarketSpec, rules: int) -> bool:

@@ -72,7 +72,7 @@ class ExperimentActions(MonitorBase):
             return "no experiment started: read-only monitor"
         if self._profiling:
             return "cannot run an experiment while profiling"
-        if not self._live.started:
+        if not (self._live.started and self._live.snapshot.cycles_total):
             return "nothing to compare: no cycle has run yet"
         if not self._live.snapshot.loop.keys:
             return "nothing to compare: start the program with --try OLD=NEW"

@@ -52,7 +52,7 @@ class ProfileActions(MonitorBase):
                 self._say(f"{name} is the cycle from its next pass on")
 
     def action_export(self) -> None:
-        if not self._live.started:
+        if not (self._live.started and self._live.snapshot.cycles_total):
             self._say("nothing to profile: no cycle has run yet")
             return
         if not self._may_export:

@@ -8,11 +8,13 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from core.analysis.captions import CaptionKind
-from core.client.alerts import STALE_AFTER_S, has_failed, market_of
+from core.client.alerts import STALE_AFTER_S, has_failed, market_of, next_bar_s
 from core.model.market_time import market_time
+from core.model.node_status import Duty
 from core.model.phase import RunState, is_compiling
 from core.model.program import ProgramState, ProgramStatus
 from core.model.records import Severity, VenueState
+from core.runtime.disk_trouble import FullDisk
 from core.state.signed_changes import TradingState
 from net.former_names import former_arguments
 from tui import help_program
@@ -25,6 +27,10 @@ from tui.widgets.program.words import running_for, wrapped
 
 WIDE_CELLS: Final = 150
 """Minimum width for showing the market and session facts in the status line instead of the captions line."""
+COUNTDOWN_STEP_MS: Final = 5_000
+"""The shortest live bar for which the time until its close is shown."""
+RECENT_CYCLE_NS: Final = 30_000_000_000
+"""For at most this long after a live cycle, the headline is about its speed instead of the next bar."""
 PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample headlines": "sample news"}
 
 
@@ -171,6 +177,9 @@ def _live(view: View) -> list[Row]:
     if (market := market_of(view.snapshot)) is None:
         return []
     facts = [_fact("live", age(market.age_ms / 1e3), "warning" if market.problem else "plain")]
+    left_s = next_bar_s(view.snapshot, view.now_ns)
+    if left_s is not None and market.step_ms >= COUNTDOWN_STEP_MS:
+        facts.insert(0, _fact("next bar", age(left_s)))
     if view.snapshot.cycles:
         used = view.snapshot.cycles[-1].wall_ms / market.step_ms
         facts.append(_fact("budget", f"{used:.0%}", "plain" if used < 1.0 else "error"))
@@ -196,9 +205,28 @@ def trading_word(view: View) -> str:
         return view.snapshot.trading
     if view.snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
         return "paused"
-    if not view.cycles_per_s:
+    if any(node.is_paused for node in view.snapshot.nodes):
+        return "paused"
+    if FullDisk.in_phase(view.snapshot.phase):
+        return "disk full"
+    market = market_of(view.snapshot)
+    is_overdue = market is not None and market.is_overdue
+    if is_overdue or not (view.cycles_per_s or is_between_bars(view)):
         return "no cycles"
     return "strategy silent" if view.strategies_silent else "trading"
+
+
+def is_between_bars(view: View) -> bool:
+    """Return whether no cycle runs only because the leader waits for the close of a live bar."""
+    snapshot = view.snapshot
+    market = market_of(snapshot)
+    if market is None or not market.next_close_ms or market.step_ms < COUNTDOWN_STEP_MS:
+        return False
+    if view.cycles_per_s and view.now_ns - snapshot.cycles[-1].started_ns < RECENT_CYCLE_NS:
+        return False
+    if view.silent_s > STALE_AFTER_S or market.is_overdue:
+        return False
+    return any(node.node == snapshot.leader and node.reachable and node.duty is Duty.LEADING for node in snapshot.nodes)
 
 
 class Banner(Panel):

@@ -54,6 +54,8 @@ def swarm_state(snapshot: SwarmSnapshot) -> tuple[TradingStatus, str]:
     market_problem = leader.market.problem if leader.market is not None else ""
     if leader.market is not None and leader.market.is_all_out:
         market_problem = market_problem or "every instrument is late, halted or delisted"
+    if leader.market is not None and leader.market.is_overdue:
+        market_problem = market_problem or "a bar has closed, but no cycle has decided it"
     if problem := leader.denied_cycles or market_problem or why_no_signals(leader):
         return TradingStatus.NOT_TRADING, problem
     if snapshot.trading == TradingState.REDUCING:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +18,7 @@ from core.commands.session_argument import add_session_argument, running_session
 from core.model.books import BooksCheck
 from core.runtime.masking import mask_values
 from core.runtime.output_file import output_file, write_json
-from core.runtime.plain_text import plain
+from core.runtime.plain_text import age, plain
 from core.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -64,6 +65,10 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
             console.print(Text(plain(f"{role}: {', '.join(document[role])}")))
     for each in document["instruments"]:
         console.print(Text(plain(f"{each['symbol']} is {each['state']}: {each['reason']}"), "yellow"))
+    for text in document["waiting_exits"]:
+        console.print(Text(plain(text), "yellow"))
+    if (document["next_bar_s"] or 0) >= 1:
+        console.print(Text(f"the next bar closes in {age(document['next_bar_s'])}"))
     if document["condition"] is not None:
         for caption in document["condition"].captions:
             console.print(Text(caption, "yellow"))
@@ -77,7 +82,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 async def read_status(session: Session) -> dict[str, Any]:
     """Query every member and return the status as a JSON document. Raises SessionError if this host has no key."""
-    from core.client.alerts import instruments_out
+    from core.client.alerts import instruments_out, next_bar_s, waiting_exits
     from core.client.link import SwarmLink, UnreachableError
     from core.client.remote.contacts import Contact, contact_members
     from core.client.remote.status import UNKNOWN, TradingStatus, member_status, swarm_state
@@ -90,6 +95,7 @@ async def read_status(session: Session) -> dict[str, Any]:
     }
     document |= {"trading": UNKNOWN, "leader": None, "cycles": None, "members": [], "operators": [], "observers": []}
     document |= {"instruments": [], "books": asdict(BooksCheck()), "condition": None}
+    document |= {"next_bar_s": None, "waiting_exits": []}
     if session.running() is None and not session.is_remote():
         return document
     link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
@@ -108,6 +114,8 @@ async def read_status(session: Session) -> dict[str, Any]:
     if any(node.reachable for node in snapshot.nodes):
         document |= {"trading": snapshot.trading, "leader": snapshot.leader, "cycles": snapshot.cycles_total}
         document["condition"] = snapshot.condition
+        document["next_bar_s"] = next_bar_s(snapshot, time.time_ns())
+        document["waiting_exits"] = [each.text for each in waiting_exits(snapshot)]
     elif snapshot.gateway_connected:
         document["trading"] = snapshot.trading
     # Operators and observers run no process, but `revoke` needs their names.

@@ -20,13 +20,11 @@ CONNECT_TIMEOUT_S = 10.0
 
 
 def add_flatten_command(commands: Commands) -> None:
-    flatten = commands.add_parser("flatten", help="close all or some positions at the next step, then only reduce")
+    flatten = commands.add_parser("flatten", help="close all or some positions now, then only reduce")
     add_session_argument(flatten)
     flatten.add_argument("--symbols", metavar="A,B", help="the positions to close (default: all)")
     flatten.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    flatten.add_argument(
-        "--wait", type=float, metavar="SECONDS", help="how long to wait for the fills (default: 15 s plus three steps)"
-    )
+    flatten.add_argument("--wait", type=float, metavar="SECONDS", help="how long to wait for the fills (default: 15 s)")
     flatten.add_argument("--reason", default="", help="reason, shown in every monitor and kept in the log")
     flatten.set_defaults(run=_flatten)
 

@@ -19,10 +19,11 @@ from core.node.gateways.rules_relay import RulesRelay
 from core.runtime.endpoints import peer_name
 from core.runtime.process_care import essential
 from core.state.entries import Applied, encode_appointment
+from core.state.exits import DueExit, without_open_orders
 from core.state.generations import Candidacy, decode_candidacy
 from core.state.handover import encode_handover, handover_bytes
 from core.state.machine import SwarmState
-from core.state.order_messages import Appointed, UncommittedChange, VenueStatus, Wire
+from core.state.order_messages import Appointed, ExitsDue, ExitsPriced, UncommittedChange, VenueStatus, Wire
 from core.state.signed_changes import decode_trading
 from net.messages import Application, Committed
 
@@ -30,9 +31,11 @@ CHECK_INTERVAL_S: Final = 0.1
 
 
 class VenueListener(Protocol):
-    """The part of the leader that follows the state of the venue."""
+    """The part of the leader that follows the state and the quotes of the venue."""
 
     def venue_changed(self, state: VenueState) -> None: ...
+
+    def exits_priced(self, response: ExitsPriced) -> None: ...
 
 
 class GatewayLinks(LogFollower):
@@ -67,6 +70,7 @@ class GatewayLinks(LogFollower):
         the appointment came with a snapshot."""
         self._offered = asyncio.Event()
         self._wants_standby = False
+        self._due_exits: list[DueExit] = []
 
     @property
     def active(self) -> int:
@@ -89,6 +93,8 @@ class GatewayLinks(LogFollower):
         `epoch` is the epoch of the entry just applied, or None after a snapshot.
         """
         self._rules.follow_log()
+        if self._state.exits_between_bars:
+            self._follow_exits()
         current = self._state.generations.current
         if current is self._known:
             return
@@ -102,6 +108,13 @@ class GatewayLinks(LogFollower):
         self._leader.venue_changed(self._appointer.venue(current))
         self.announce()
 
+    def _follow_exits(self) -> None:
+        """Report each change of the due exits to the gateway, which believes f + 1 voters."""
+        exits = without_open_orders(self._state.due_exits(), self._state.portfolio)
+        if exits != self._due_exits:
+            self._due_exits = exits
+            self._wire.send(self.active, ExitsDue(exits).message())
+
     def announce(self) -> None:
         """Announce the current appointment to all gateways. The appointed gateway also gets the state to start from."""
         if self._state.rules < RULES_OF_GENERATIONS:
@@ -114,6 +127,8 @@ class GatewayLinks(LogFollower):
             if is_appointed:
                 body.handover, body.signature = self._handover
             self._wire.send(gateway, body.message())
+        if self._state.exits_between_bars:
+            self._wire.send(self.active, ExitsDue(self._due_exits).message())
 
     def connected(self, gateway: int) -> None:
         self._appointer.connected(gateway)
@@ -142,6 +157,8 @@ class GatewayLinks(LogFollower):
                 self._on_trading(offer.change)
         elif message.kind == OrderKind.VENUE_RULES:
             self._rules.offered(sender, message.body)
+        elif sender == self.active and message.kind == OrderKind.EXIT_PRICES:
+            self._leader.exits_priced(ExitsPriced.decode(message.body))
         elif sender == self.active:
             self._orders.deliver(message)
 

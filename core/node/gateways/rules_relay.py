@@ -99,10 +99,13 @@ def current_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | 
     rules, spec = state.venue_rules, state.spec
     if (notices := rule_notices(rules, spec, now_ms)) is None:
         return None
+    if state.exits_between_bars:  # the gateway then judges dust, at the current quote
+        return notices
     for at in state.trading_change.closing if state.trading_change else ():
         if at < len(rules.grids) and (held := state.portfolio.positions.item(at)):
             grid = rules.grids[at]
-            if not grid.reaches_minimums(abs(held) - abs(held) % grid.order_lots, state.marks.item(at)):
+            mark = state.marks.item(at)  # 0 before the first bar, when the value is unknown
+            if mark and not grid.reaches_minimums(abs(held) - abs(held) % grid.order_lots, mark):
                 text = f"{spec.symbols[at]}: {_dust(at, held, rules.instruments[at], spec)}"
                 if all(each.text != text for each in notices):
                     notices += (RuleNotice(spec.symbols[at], "", text, False),)

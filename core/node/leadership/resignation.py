@@ -26,8 +26,9 @@ from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
-from core.state.entries import Applied, DecisionBatch
+from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.machine import SwarmState
+from core.state.signed_changes import TradingChange, TradingState
 from net.messages import Committed
 
 PATIENCE_S: Final = 3.0
@@ -85,8 +86,10 @@ class ResignationPolicy(LogFollower):
     It runs on followers too, so that a new leader knows which earlier leaders had their orders vetoed.
     """
 
-    def __init__(self, node: int) -> None:
+    def __init__(self, node: int, state: SwarmState | None = None) -> None:
+        """Without `state`, trading is assumed to be active."""
         self._node = node
+        self._state = state
         self._denied = _Streak()
         self._vetoed = _Streak()
         """This node's own vetoed cycles since it became leader."""
@@ -117,7 +120,10 @@ class ResignationPolicy(LogFollower):
         """Count the accepted and denied decisions of a committed entry."""
         for _, part in entry.parts:
             batch = part.payload
-            if not isinstance(batch, DecisionBatch):
+            if isinstance(batch, TradingChange) and not part.problem:
+                self._denied = _Streak()
+                self._vetoed = _Streak()
+            if not isinstance(batch, DecisionBatch) or isinstance(batch, ExitBatch):
                 continue
             if part.accepted:
                 self._accepted(batch.step)
@@ -134,6 +140,10 @@ class ResignationPolicy(LogFollower):
     def _count(self, batch: DecisionBatch, vetoes: Sequence[int], now_s: float) -> None:
         sides, own = batch.proposals["side"].tolist(), batch.limit_vetoes
         denied = {row: veto for row, veto in enumerate(vetoes) if sides[row] and veto not in _AS_ORDERED}
+        if self._state is not None and self._state.trading is not TradingState.ACTIVE:
+            # The operator has forbidden entries, whichever other veto came first.
+            held = self._state.portfolio.positions.take(batch.proposals["instrument"]).tolist()
+            denied = {row: veto for row, veto in denied.items() if sides[row] * held[row] < 0}
         if denied:
             self._denied.add(batch.step, list(denied.values()), now_s)
         disputed = [veto for row, veto in denied.items() if veto in _OF_THE_LEADER and not any(own[row : row + 1])]

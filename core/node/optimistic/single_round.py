@@ -16,7 +16,7 @@ from core.model.proposals import Veto, tally
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided
 from core.node.opinions import Opinions
-from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, encode_late_opinions
+from core.state.entries import DecisionBatch, ExitBatch, LateOpinions, OpenDecision, encode_late_opinions
 from core.state.late_opinions import late_vetoes
 from core.state.machine import SwarmState
 from core.tracing.tracer import CycleTracer
@@ -160,6 +160,8 @@ class SingleRound:
             if place in self._gathered and self._gathered[place].members is not members:
                 self._drop_if_invalid(place, decision)  # the new voters may need a larger quorum
             if place not in self._gathered and not (batch := decision.batch()).opinions:
+                if isinstance(batch, ExitBatch):
+                    continue
                 opinions = await self._opinions.recall(batch, Verifier(members.voter_keys), self._state.applied_index)
                 self._keep(LateOpinions(*place, opinions, is_recalled=True), members)
 

@@ -21,6 +21,7 @@ from core.client.alerts import (
     Alert,
     Topic,
     alerts,
+    has_started,
     instrument_kind,
     market_of,
     quorum,
@@ -194,7 +195,8 @@ class AlertWatch:
         if is_halted or not (is_all_out or NO_PRICES in found):
             raised = self._look_at_steps(snapshot, is_halted=is_halted, has_advanced=has_advanced)
         cause = ""
-        if self._idle_looks > IDLE_LOOKS + 2 * step_s:
+        is_overdue = market is not None and market.is_overdue  # on daily bars, two steps are two days
+        if self._idle_looks > IDLE_LOOKS + (min(2 * step_s, IDLE_LOOKS) if is_overdue else 2 * step_s):
             cause = f"no cycle completes; the leader's state is: {plain(activity)}"
             if leader is None:
                 cause = "there is no leader" if snapshot.nodes else "no node has responded since this recorder started"
@@ -264,7 +266,7 @@ def _step_s(snapshot: SwarmSnapshot) -> float:
 def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str, Alert]:
     """Return an alert, keyed by its kind, if the working voters are exactly a quorum, with none to spare."""
     leader, voting = _leader(snapshot), voters(snapshot)
-    if leader is None or not snapshot.cycles_total:
+    if leader is None or not has_started(snapshot):
         return {}
     unheard = {news.node for news in leader.news if news.age_s > UNHEARD_S}
     working = [

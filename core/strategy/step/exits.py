@@ -7,10 +7,12 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from core.model.cuts import Cut
+from core.model.node_status import ExitObstacle, WaitingExit
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import ProposalRow, Veto
 from core.model.records import OrderState
-from core.state.entries import REPORT_STATES, Applied, DecisionBatch
+from core.state.entries import REPORT_STATES, Applied, DecisionBatch, ExitBatch
+from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
 from core.strategy.step.books import Books
 from core.strategy.step.orders import Plan
@@ -68,6 +70,19 @@ class RefusedExits:
         more = f" and {len(stuck) - 3} more" if len(stuck) > 3 else ""
         return f"exits keep being refused: {', '.join(stuck[:3])}{more}" if stuck else ""
 
+    @property
+    def waiting(self) -> list[WaitingExit]:
+        """The refused exits that nothing repeats before the end of a long live bar."""
+        state = self._state
+        if not self.instruments or not state.spec.is_live or state.spec.step_ms < LONG_BAR_MS:
+            return []
+        repeated = {each.instrument for each in state.due_exits()}
+        return [
+            WaitingExit(state.spec.symbols[at], ExitObstacle.REFUSED)
+            for at, each in sorted(self.instruments.items())
+            if each.is_new and at not in repeated and state.portfolio.positions[at]
+        ]
+
     def applied(self, part: Applied) -> None:
         """Follow one applied payload."""
         if isinstance(part.payload, DecisionBatch) and part.vetoes and (part.denied or self.instruments):
@@ -79,12 +94,12 @@ class RefusedExits:
                     self._hold(at)
                 elif not self._is_exit(at, side):
                     self.instruments.pop(at, None)
-                elif veto:
+                elif veto and not self._is_being_closed(at):
                     self._count(at, _veto_text(veto))
         for order, code, veto in part.ended:
             if not self._is_exit(order.instrument, order.side) or REPORT_STATES[code] not in _REFUSERS:
                 self.instruments.pop(order.instrument, None)
-            else:
+            elif not (self._is_being_closed(order.instrument) or isinstance(order.batch(), ExitBatch)):
                 self._count(order.instrument, _veto_text(veto) if veto else _REFUSERS[REPORT_STATES[code]])
 
     def _hold(self, at: int) -> None:
@@ -97,6 +112,13 @@ class RefusedExits:
 
     def _is_exit(self, at: int, side: int) -> bool:
         return bool(side * self._state.portfolio.positions.item(at) < 0)
+
+    def _is_being_closed(self, at: int) -> bool:
+        """Return whether open orders close the whole position, so that a further order would open the opposite one."""
+        portfolio = self._state.portfolio
+        held: int = portfolio.positions.item(at)
+        closing: int = (portfolio.reserved_sell if held > 0 else portfolio.reserved_buy).item(at)
+        return closing >= abs(held)
 
     def _count(self, at: int, reason: str) -> None:
         self.instruments[at] = _Refusals(self.instruments[at].times + 1 if at in self.instruments else 1, reason)

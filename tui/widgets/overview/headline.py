@@ -14,8 +14,9 @@ from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent, plain
 from tui.view import View
-from tui.widgets.chrome import Mode, trading_word
+from tui.widgets.chrome import Mode, is_between_bars, trading_word
 from tui.widgets.order_path import path_bar, path_legend, segment
+from tui.widgets.overview.between_bars import next_bar_line, positions_line
 from tui.widgets.panel import Panel, Part, Row, first_fitting, fit, key_part, row_cells
 from tui.widgets.program.run import outside_line
 from tui.widgets.program.words import label
@@ -44,6 +45,8 @@ class HeadlinePanel(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
         note = _trouble_line(view, width) or self._tail_line(view, width)
+        if is_between_bars(view):
+            note = positions_line(view, width)
         if view.path is not None:
             return [sentence, note, *_path_rows(view, view.path, width)]
         if height <= 2:
@@ -89,6 +92,10 @@ def _tour_line(view: View, width: int) -> Row:
 def headline(view: View, mode: Mode, width: int) -> Row:
     """Return the sentence that says what limits the cycle and what to do about it."""
     table, program = view.table, view.snapshot.program
+    if is_between_bars(view):
+        return next_bar_line(view, width)
+    if program is None and not view.snapshot.cycles_total:
+        return (Part(f"No cycle has run yet ({trading_word(view)}).", "warning"),)
     if program is None and not view.cycles_per_s:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
     if view.overload_share is not None:

@@ -192,7 +192,12 @@ class BinanceMessages:
         steps += [(lot, base) for lot, (base, _) in zip(scale.lots, self._pairs, strict=True)]
         exact = [in_steps(totals.get(asset, nothing), step) for step, asset in steps]
         cash, *lots = map(math.floor, exact)
-        return checked_balances(Balances(cash, tuple(lots), tuple(count - math.floor(count) for count in exact)))
+        rests = tuple(count - math.floor(count) for count in exact)
+        free = {row["asset"]: decimal_of(row["free"]) for row in rows if decimal_of(row["locked"])}
+        free_lots = tuple(
+            (at, math.floor(in_steps(free[asset], lot))) for at, (lot, asset) in enumerate(steps[1:]) if asset in free
+        )
+        return checked_balances(Balances(cash, tuple(lots), rests, free_lots))
 
     def _trade(
         self,

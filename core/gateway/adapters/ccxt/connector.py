@@ -411,7 +411,7 @@ class CcxtConnector:
         return balances
 
     async def _balances(self, exchange: Any) -> Balances:
-        return self._messages.balances((await exchange.fetch_balance())["total"])
+        return self._messages.balances_with_locks(await exchange.fetch_balance())
 
     async def depth(self, instrument: int, levels: int) -> tuple[list[Level], list[Level]]:
         bids, asks = await self._ask(partial(self._depth, instrument=instrument, levels=levels))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from itertools import accumulate
 from typing import Any, Final
@@ -181,6 +181,14 @@ class CcxtMessages:
         exact = [in_steps(decimal_of(amount), step) for amount, step in zip((cash, *held), steps, strict=True)]
         quanta, *whole = map(math.floor, exact)
         return checked_balances(Balances(quanta, tuple(whole), tuple(count - math.floor(count) for count in exact)))
+
+    def balances_with_locks(self, account: Mapping[str, Any]) -> Balances:
+        """Convert ccxt's balance structure. An asset whose free amount is not reported counts as wholly free."""
+        totals = self.balances(account["total"])
+        known = {asset: amount for asset, amount in (account.get("free") or {}).items() if amount is not None}
+        free = self.balances({**account["total"], **known}).base_lots
+        free_lots = tuple((at, lots) for at, lots in enumerate(free) if lots < totals.base_lots[at])
+        return replace(totals, free_lots=free_lots)
 
     def account_trade(self, row: Mapping[str, Any]) -> AccountTrade:
         side = 1 if row["side"] == "buy" else -1

@@ -13,9 +13,10 @@ from core.model.node_status import StrategyStatus
 from core.model.proposals import Side, Veto
 from core.node.leadership.resignation import FIRST_ROUND_S, ResignationPolicy, resign_without_strategy
 from core.state.entries import Applied, DecisionBatch, sum_of
+from core.state.signed_changes import TradingState
 from net.messages import Mode
 from net.simulation.cluster import Cluster
-from tests.support.state.machine import proposals
+from tests.support.state.machine import make_state, proposals
 
 VOTERS = (0, 1, 2, 3)
 
@@ -140,3 +141,14 @@ def test_after_a_resignation_another_node_leads_and_decides(mode: Mode) -> None:
     assert cluster.leader == (old.id + 1) % 4, "without waiting for a timeout"
     cluster.propose(old.id, [b"next"])
     assert cluster.run(cluster.now + 5.0, lambda: cluster.all_decided([b"next"]))
+
+
+@pytest.mark.parametrize(("held", "is_alert"), [(0, False), (-1, True)])
+def test_only_denied_exits_raise_an_alert_while_reducing(held: int, is_alert: bool) -> None:
+    state = make_state()
+    state.trading = TradingState.REDUCING
+    state.portfolio.transfer(0, held, 0, 100)
+    policy = ResignationPolicy(0, state)
+    for now in range(10):
+        policy.applied(cycle(now, 0, Veto.MEMORY), now)
+    assert bool(policy.denied_cycles) == is_alert

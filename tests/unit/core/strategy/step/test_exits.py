@@ -57,12 +57,23 @@ def test_an_exit_that_keeps_being_refused_raises_an_alert_until_one_is_accepted(
     state.portfolio.transfer(0, 10, 0, 100)
     exits, rows = RefusedExits(state), proposals(0, (0, Side.SELL, 10, 100), (1, Side.SELL, 10, 100))
     order = state.apply(committed(1, encoded(judged(state, rows)))).accepted[0]
+    state.portfolio.release(order.client_order_id)
     for _ in range(2):
         exits.applied(Applied(batch(rows), denied=2, vetoes=(Veto.PRICE_BAND, Veto.PRICE_BAND)))
     assert not exits.alert
     exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.DENIED), 0),)))
     assert exits.alert == f"exits keep being refused: {state.spec.symbols[0]} (3 times, last: denied by the gateway)"
     exits.applied(Applied(ended=((order, REPORT_STATES.index(OrderState.FILLED), 0),)))
+    assert not exits.alert
+
+
+def test_an_order_is_no_exit_if_queued_orders_already_close_the_position() -> None:
+    state = make_state()
+    state.portfolio.transfer(0, 10, 0, 100)
+    state.portfolio.reserve("queued", 0, Side.SELL, 10, 100)
+    exits = RefusedExits(state)
+    for step in range(3):
+        exits.applied(Applied(batch(proposals(step, (0, Side.SELL, 10, 100))), denied=1, vetoes=(Veto.EXPOSURE_LIMIT,)))
     assert not exits.alert
 
 

@@ -281,3 +281,10 @@ def test_a_stream_that_ends_for_any_reason_loses_the_link(tmp_path: Path) -> Non
         return handler.reason
 
     assert "AttributeError" in asyncio.run(work())
+
+
+@pytest.mark.parametrize(("free", "is_locked"), [("18", True), ("20", False), (None, False)])
+def test_the_free_part_of_a_locked_holding_is_reported(free: str | None, is_locked: bool) -> None:
+    balances = MESSAGES.balances_with_locks({"total": {"BTC": "20"}, "free": {"BTC": free}})
+    assert balances == MESSAGES.balances({"BTC": "20"})
+    assert dict(balances.free_lots) == ({0: SCALE.lots[0].count("18")} if is_locked else {})

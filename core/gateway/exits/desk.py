@@ -1,0 +1,139 @@
+"""Responds to a leader's request for exits with a signed batch of orders, which the leader then commits."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+
+from core.gateway.connector import ConnectorError
+from core.gateway.exits.pricing import PricedExit, price_exit
+from core.gateway.generations.active import ActiveGateway
+from core.gateway.generations.parts import GatewayParts
+from core.model.node_status import ExitObstacle
+from core.model.orders.rules import OrderGrid, grid_of
+from core.model.proposals import PROPOSAL_DTYPE, veto_quorum
+from core.model.records import Severity
+from core.state.deadlines import Deadlines
+from core.state.entries import ExitBatch, encode_exits, exit_bytes
+from core.state.exits import DueExit
+from core.state.order_messages import ExitsDue, ExitsPriced, PriceExits
+
+BALANCES_TIMEOUT_S: Final = 2.0
+BALANCES_PAUSE_S: Final = 0.5
+"""Pause after reading the balances, so that no node can use up the venue's rate limit."""
+
+
+class ExitDesk:
+    """Prices the exits that f + 1 voters report as due."""
+
+    def __init__(self, parts: GatewayParts, deadlines: Deadlines, active: Callable[[], ActiveGateway | None]) -> None:
+        self._parts = parts
+        self._deadlines = deadlines
+        self._active = active
+        self._due: dict[int, frozenset[DueExit]] = {}
+        """The latest report of each node."""
+        self._requests: dict[int, PriceExits] = {}
+        """The latest unanswered request of each node."""
+        self._task: asyncio.Task[None] | None = None
+
+    def reported(self, node: int, report: ExitsDue) -> None:
+        self._due[node] = frozenset(report.exits)
+
+    def requested(self, node: int, request: PriceExits) -> None:
+        self._requests[node] = request
+        if self._task is None or self._task.done():
+            self._task = asyncio.create_task(self._serve())
+
+    async def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    async def _serve(self) -> None:
+        while self._requests:
+            node = next(iter(self._requests))
+            try:
+                await self._respond(node, self._requests.pop(node))
+            except Exception as error:
+                self._parts.feed.event(Severity.ERROR, f"cannot price the exits of node {node}: {error!r}")
+
+    async def _respond(self, node: int, request: PriceExits) -> None:
+        active = self._active()
+        if active is None or not active.generation or self._parts.quotes is None:
+            return
+        reconciler = active.gateway.reconciler
+        sales = {each.instrument for each in request.exits if self._depends_on_balance(each, active)}
+        # Reading the balances takes time, so a first attempt does without unless a lock is known.
+        may_be_locked = bool(sales) and (request.is_retry or not sales.isdisjoint(reconciler.free_lots))
+        if may_be_locked:
+            with contextlib.suppress(ConnectorError, TimeoutError):  # the last known amounts then apply
+                async with asyncio.timeout(BALANCES_TIMEOUT_S):
+                    await reconciler.read_free_lots()
+        priced: dict[DueExit, PricedExit] = {}
+        obstacles: dict[int, ExitObstacle] = {}
+        for at, due in {each.instrument: each for each in request.exits}.items():
+            result = self._price(due, active)
+            if isinstance(result, ExitObstacle):
+                obstacles[at] = result
+            else:
+                priced[due] = result
+        payload = self._offer(node, request.applied_index, priced) if priced else b""
+        self._parts.swarm.wire.send(node, ExitsPriced(request.number, payload, obstacles).message())
+        if may_be_locked:
+            await asyncio.sleep(BALANCES_PAUSE_S)
+
+    def _depends_on_balance(self, due: DueExit, active: ActiveGateway) -> bool:
+        result = self._price(due, active)
+        return due.side < 0 and (isinstance(result, PricedExit) or result is ExitObstacle.LOCKED)
+
+    def _is_confirmed(self, due: DueExit) -> bool:
+        voters = self._parts.swarm.members.membership.voters
+        return sum(due in self._due.get(voter, ()) for voter in voters) >= veto_quorum(len(voters))
+
+    def _price(self, due: DueExit, active: ActiveGateway) -> PricedExit | ExitObstacle:
+        if not self._is_confirmed(due):
+            return ExitObstacle.UNCONFIRMED
+        parts = self._parts
+        assert parts.quotes is not None
+        at = due.instrument
+        grid = OrderGrid(parts.spec.order_lots[at])
+        rules = active.gateway.rules
+        if rules is not None and rules.current:
+            grid = grid_of(rules.current[at], parts.spec, at)
+        return price_exit(
+            due,
+            parts.quotes.books.book(at),
+            grid,
+            band_bps=parts.guard.limits.price_band_bps,
+            free_lots=active.gateway.reconciler.free_lots.get(at),
+        )
+
+    def _offer(self, node: int, applied_index: int, priced: dict[DueExit, PricedExit]) -> bytes:
+        """Sign the orders, allow them to be sent once, and return them as a payload for the log."""
+        parts = self._parts
+        assert parts.quotes is not None
+        # The orders count towards the bar that closed last, or towards the first if none has.
+        step = max(0, parts.quotes.since_close_ms(0) // parts.spec.step_ms)
+        rows = [
+            (step, order.lots, order.limit_ticks, 0, 1.0, due.instrument, due.side, due.reason)
+            for due, order in priced.items()
+        ]
+        batch = ExitBatch(
+            step=step,
+            proposer=node,
+            proposals=np.array(rows, PROPOSAL_DTYPE),
+            opinions=(),
+            judged_index=applied_index,
+            generation=parts.guard.generation,
+            deadline_ms=self._deadlines.at(parts.settings.now_ms()),
+            gateway=parts.swarm.gateway_id,
+            middles=tuple(order.middle_ticks for order in priced.values()),
+        )
+        payload = encode_exits(replace(batch, signature=parts.swarm.sign(exit_bytes(batch))))
+        parts.guard.exit_offers.add(node, payload)
+        return payload

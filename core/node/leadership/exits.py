@@ -1,0 +1,145 @@
+"""The leader's part in the exits between two bars (`core.state.exits`): when to try, and what to tell monitors."""
+
+from __future__ import annotations
+
+import math
+import time
+from dataclasses import dataclass
+from typing import Final
+
+from core.model.node_status import ExitObstacle, WaitingExit
+from core.model.proposals import Reason
+from core.node.execution import Fence
+from core.node.leadership.trading_parts import TradingParts
+from core.state.exits import DueExit, without_open_orders
+from core.state.order_messages import ExitsPriced, PriceExits
+
+FIRST_PAUSE_S: Final = 0.25
+PAUSE_MAX_S: Final = 30.0
+"""The pause doubles up to this while attempts close nothing, to spare the venue's rate limit."""
+QUOTE_PAUSE_MAX_S: Final = 2.0
+"""The longest pause while only a quote or the nodes' reports are missing. Such an attempt never reaches the venue."""
+AFTER_CYCLE_S: Final = 1.0
+"""Delay before a cycle's exit is repeated. After an outage, a newer bar is decided first."""
+RESPONSE_TIMEOUT_S: Final = 3.0
+NOTABLE_S: Final = 5.0
+"""An exit that has made no progress for this long raises an alert."""
+_PASSING: Final = frozenset(
+    {ExitObstacle.UNCONFIRMED, ExitObstacle.NO_QUOTE, ExitObstacle.WIDE_SPREAD, ExitObstacle.LIMIT_PRICE}
+)
+
+
+@dataclass(slots=True)
+class _Attempts:
+    """The attempts at one exit since it last made progress. Times are monotonic."""
+
+    since_s: float
+    next_s: float
+    pause_s: float = FIRST_PAUSE_S
+    obstacle: ExitObstacle | None = None
+
+    def postpone(self, obstacle: ExitObstacle) -> None:
+        if obstacle is not self.obstacle:
+            self.pause_s = min(self.pause_s, QUOTE_PAUSE_MAX_S / 2)
+        self.obstacle = obstacle
+        self.next_s = time.monotonic() + self.pause_s
+        self.pause_s = min(2 * self.pause_s, QUOTE_PAUSE_MAX_S if obstacle in _PASSING else PAUSE_MAX_S)
+
+
+class ExitSender:
+    """Has the gateway price the due exits, commits them and sends them. A cycle never waits for a price."""
+
+    def __init__(self, parts: TradingParts) -> None:
+        self._state = parts.state
+        self._orders = parts.orders
+        self._agreement = parts.agreement
+        self._in_flight = parts.settings.orders_in_flight
+        self._attempts: dict[DueExit, _Attempts] = {}
+        self._pressed_ns = 0
+        """The change of the trading state under which `_attempts` were made."""
+        self._request: PriceExits | None = None
+        self._response: ExitsPriced | None = None
+        self._response_due_s = 0.0
+        self._number = 0
+
+    def start_over(self) -> None:
+        """Forget all attempts, so that no pause outlasts a takeover, an outage or another `flatten`."""
+        self._attempts = {}
+        self._request = None
+        self._response = None
+
+    def priced(self, response: ExitsPriced) -> None:
+        if self._request is not None and response.number == self._request.number:
+            self._response = response
+
+    @property
+    def pause_s(self) -> float:
+        """The time until `advance` has work, unless the log changes or the gateway responds; infinite for never."""
+        if self._request is not None:
+            return self._response_due_s - time.monotonic()
+        idle = without_open_orders(self._attempts, self._state.portfolio)
+        return min((self._attempts[each].next_s for each in idle), default=math.inf) - time.monotonic()
+
+    @property
+    def waiting(self) -> list[WaitingExit]:
+        """The exits that have met an obstacle and are still due."""
+        if not self._attempts or self._pressed_ns != self._state.trading_pressed_ns:
+            return []
+        found = []
+        for due in self._state.due_exits():
+            attempts = self._attempts.get(due)
+            if attempts is not None and attempts.obstacle is not None:
+                is_old = time.monotonic() - attempts.since_s >= NOTABLE_S
+                is_notable = is_old and attempts.obstacle is not ExitObstacle.DUST
+                found.append(WaitingExit(self._state.spec.symbols[due.instrument], attempts.obstacle, is_notable))
+        return found
+
+    async def advance(self) -> None:
+        """Send the exits that the gateway has priced, or request prices for those whose turn has come.
+
+        Raises LeadershipLostError, RefusedError or GatewayAwayError.
+        """
+        self._follow_state()
+        now_s = time.monotonic()
+        idle = without_open_orders(self._attempts, self._state.portfolio)
+        request = self._request
+        response = self._response
+        if request is None:
+            self._request_prices([each for each in idle if self._attempts[each].next_s <= now_s])
+        elif response is not None or now_s >= self._response_due_s:
+            self._request = None
+            self._response = None
+            if set(idle).issuperset(request.exits):  # otherwise a cycle or a fill came between
+                await self._send(request, response)
+
+    def _follow_state(self) -> None:
+        if self._pressed_ns != self._state.trading_pressed_ns:
+            self._pressed_ns = self._state.trading_pressed_ns
+            self.start_over()
+        now_s = time.monotonic()
+        before = self._attempts
+        self._attempts = {}
+        for due in self._state.due_exits():
+            delay_s = 0.0 if due.reason == Reason.FLATTEN else AFTER_CYCLE_S
+            if before:  # after a partial fill, the order book needs a moment to fill up again
+                delay_s = max(delay_s, FIRST_PAUSE_S)
+            self._attempts[due] = before.get(due) or _Attempts(since_s=now_s, next_s=now_s + delay_s)
+
+    def _request_prices(self, exits: list[DueExit]) -> None:
+        if not exits:
+            return
+        self._number += 1
+        is_retry = any(self._attempts[each].obstacle is ExitObstacle.UNFILLED for each in exits)
+        self._request = PriceExits(self._number, self._state.applied_index, exits, is_retry=is_retry)
+        self._response_due_s = time.monotonic() + RESPONSE_TIMEOUT_S
+        self._orders.request_exits(self._request)
+
+    async def _send(self, request: PriceExits, response: ExitsPriced | None) -> None:
+        for due in request.exits:
+            obstacle = ExitObstacle.NO_RESPONSE
+            if response is not None:
+                obstacle = response.obstacles.get(due.instrument, ExitObstacle.UNFILLED)
+            self._attempts[due].postpone(obstacle)
+        if response is not None and response.payload:
+            applied = await self._agreement.commit(response.payload)
+            await self._orders.execute_exits(applied.accepted, self._in_flight, Fence(*self._agreement.place()))

@@ -1,0 +1,109 @@
+"""The exits that must not wait for the next bar of a live market.
+
+An exit is due while `flatten` names its instrument, or while an exit that a cycle decided is unfinished. Then:
+
+1. Every node reports the due exits to the gateway (`core.node.gateways.links`).
+2. The leader requests orders for them (`core.node.leadership.exits`).
+3. The gateway prices the exits that f + 1 voters report at the venue's quotes, and signs them (`core.gateway.exits`).
+4. The leader commits that `ExitBatch`, and sends it back with its certificate like any other decision.
+
+So no single node chooses what is sold, or at which price. The batch decides no step and sets no mark price.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from core.model.proposals import STOP_REASONS, Reason, Veto
+from core.state.entries import Applied, DecisionBatch
+from core.state.portfolio import Portfolio
+
+LONG_BAR_MS: Final = 60_000
+"""With shorter bars the strategy soon decides again, so only its stops are repeated between bars."""
+_DISPUTED: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
+"""Vetoes which show that the other nodes doubt the prices behind an exit."""
+
+
+class DueExit(NamedTuple):
+    """An order that would reduce a position now."""
+
+    instrument: int
+    side: int
+    lots: int
+    reason: int
+    """A `Reason`."""
+    worst_ticks: int = 0
+    """The worst acceptable price; 0 for the current quote, whatever it is."""
+
+
+class _Unfinished(NamedTuple):
+    order: DueExit
+    kept_lots: int
+    """The size of the position once the exit is complete."""
+
+
+class UnfinishedExits:
+    """The part of `SwarmState` that remembers each instrument's latest exit until it is filled or superseded."""
+
+    def __init__(self, rows: Iterable[Any] = ()) -> None:
+        """`rows` is a result of `to_rows`. Raises TypeError or ValueError for other values."""
+        self._exits = {order[0]: _Unfinished(DueExit(*order), kept_lots) for kept_lots, *order in rows}
+
+    def __bool__(self) -> bool:
+        return bool(self._exits)
+
+    def to_rows(self) -> list[tuple[int, ...]]:
+        """Return plain values for the state hash and for snapshots."""
+        return [(each.kept_lots, *each.order) for each in sorted(self._exits.values())]
+
+    def decided(self, batch: DecisionBatch, vetoes: Sequence[int], portfolio: Portfolio, step_ms: int) -> None:
+        """Replace the exits of the instruments that a cycle has decided on a known, undisputed close."""
+        assert batch.bars is not None
+        for row, close, veto in zip(batch.proposals.tolist(), batch.bars["close"].tolist(), vetoes, strict=True):
+            _, lots, price, target, _, at, side, reason = row
+            if not close or veto == Veto.DUPLICATE or veto in _DISPUTED:
+                continue
+            if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
+                continue
+            self._exits.pop(at, None)
+            held = -side * portfolio.positions.item(at)
+            if held <= 0 or lots <= 0 or abs(side) != 1:
+                continue
+            leaves_position = target * side >= 0
+            crosses_spread = side * (price - close) > 0
+            if reason in STOP_REASONS:
+                self._exits[at] = _Unfinished(DueExit(at, side, held, reason), kept_lots=0)
+            elif leaves_position and crosses_spread and step_ms >= LONG_BAR_MS and reason != Reason.FLATTEN:
+                # The limit price may be the strategy's own, so it still applies.
+                order = DueExit(at, side, min(lots, held), reason, worst_ticks=price)
+                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
+
+    def booked(self, reports: Applied, portfolio: Portfolio) -> None:
+        """Shrink the exits after execution reports were booked. A deposit never enlarges an exit."""
+        for decision, veto in reports.vetoed:
+            if veto in _DISPUTED:
+                self._exits.pop(decision.instrument, None)
+        for at, (order, kept_lots) in list(self._exits.items()):
+            held = -order.side * portfolio.positions.item(at)
+            lots = min(order.lots, held - kept_lots)
+            if lots > 0:
+                self._exits[at] = _Unfinished(order._replace(lots=lots), held - lots)
+            else:
+                del self._exits[at]
+
+    def due(self, closing: Iterable[int], portfolio: Portfolio) -> list[DueExit]:
+        """Return the unfinished exits, and one for each position that `flatten` is `closing`."""
+        found = {at: each.order for at, each in self._exits.items()}
+        for at in closing:
+            held = portfolio.positions.item(at) if at < portfolio.instruments else 0
+            if held:
+                found[at] = DueExit(at, -1 if held > 0 else 1, abs(held), Reason.FLATTEN.value)
+        return sorted(found.values())
+
+
+def without_open_orders(exits: Iterable[DueExit], portfolio: Portfolio) -> list[DueExit]:
+    """Leave out the instruments with an open order, whose outcome decides how much is left to close."""
+    buying = portfolio.reserved_buy.item
+    selling = portfolio.reserved_sell.item
+    return [each for each in exits if not (buying(each.instrument) or selling(each.instrument))]

@@ -1,0 +1,225 @@
+"""Nothing urgent waits for a daily bar. Each bar opens at its close, so the price jumps right after a decision."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import date, timedelta
+from pathlib import Path
+
+import pytest
+
+from core.client.alerts import alerts, has_started
+from core.client.flatten import flatten, what_remains
+from core.model.node_status import own_parameters
+from core.model.orders import TimeInForce
+from core.model.records import Fault, VenueState
+from core.report.profit import equity_curve
+from core.report.verify import verify
+from core.venue.exchange import NewOrder
+from core.venue.process import TRADER, Venue
+from tests.support.processes.swarm import attached_to_new_processes, new_session
+from tests.support.venue.exchange_session import running_exchange
+from tests.support.virtual.stand_ins import RUNNING_MACHINE
+from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.virtual
+
+HISTORY = 1_100
+STRATEGY = """\
+from tradetui import Strategy, Targets, parameter
+
+
+class Hold(Strategy):
+    bars = parameter(1, low=1, high=9)
+
+    def signals(self, market):
+        return Targets([1.0], sizes=0.1, rebalance=False, stop_loss=0.05)
+"""
+
+
+@pytest.fixture(autouse=True)
+def _home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+
+
+@asynccontextmanager
+async def daily_swarm(
+    folder: Path, closes: list[float], *, held: int = 0, is_paper: bool = False, **flags: object
+) -> AsyncIterator[tuple[VirtualSwarm, Venue]]:
+    """Start a swarm that holds `held` AAA. The block begins before the first of `closes`, whose last one repeats."""
+    prices = [100 + day % 3 / 100 for day in range(HISTORY)] + closes + closes[-1:] * 900
+    bars = [f"{price:.2f},{price + 0.01:.2f},{price - 0.01:.2f},{price:.2f},1000000" for price in prices]
+    rows = [f"{date(2015, 1, 1) + timedelta(day)},AAAUSDT,{bar}\n" for day, bar in enumerate(bars)]
+    (folder / "prices.csv").write_text("date,instrument,open,high,low,close,volume\n" + "".join(rows), encoding="utf-8")
+    (folder / "hold.py").write_text(STRATEGY, encoding="utf-8")
+    arguments = ["--bar", "1d", "--data", str(folder / "prices.csv"), "--from", str(HISTORY)]
+    arguments += ["--balance", "USDT=100000", "--balance", f"AAA={held}"]
+    async with running_exchange(folder / "exchange", *arguments) as (venue, address):
+        flags |= {"market": "binance:AAAUSDT", "market_address": f"http://{address}", "step": "1d"}
+        flags |= {"starting_cash": 100_000, "pattern_count": 50}
+        if not is_paper:
+            flags |= {"venue_address": f"ws://{address}", "venue_keys": str(venue.settings.keys_file)}
+        if held:
+            flags["starting_holdings"] = f"AAAUSDT={held}@100"
+        session = await new_session(folder, strategy=str(folder / "hold.py"), **flags)
+        async with attached_to_new_processes(session) as client:
+            swarm = VirtualSwarm(session, client, RUNNING_MACHINE.get())
+            await until(lambda: has_started(swarm.snapshot()), what="the end of the start-up")
+            await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, what="the venue")
+            yield swarm, venue
+    assert verify(session).findings == []
+
+
+def position(swarm: VirtualSwarm) -> float:
+    return swarm.snapshot().positions[0].quantity
+
+
+def alert_texts(swarm: VirtualSwarm) -> str:
+    return "\n".join(each.text for each in alerts(swarm.snapshot(), time.time_ns()))
+
+
+async def next_bar(swarm: VirtualSwarm) -> None:
+    swarm.skip_to_close()
+    await swarm.cycles(1)
+    await until(lambda: not swarm.snapshot().results.orders_open, what="the end of the cycle's orders")
+
+
+async def flatten_in_time(swarm: VirtualSwarm) -> None:
+    assert position(swarm)
+    async with asyncio.timeout(5):
+        await flatten(swarm.client, (0,), "a test")
+        is_flat, lines = await what_remains(swarm.client, (0,), 4)
+    assert is_flat, lines
+
+
+@pytest.mark.parametrize(
+    ("toggles", "is_paper"),
+    [
+        ("b,p,o,c,m=raft", False),
+        ("m=bft", False),
+        ("b,o,m=auto", True),
+        pytest.param("m=raft", True, marks=pytest.mark.prove),
+        pytest.param("b,p,o,c,m=bft", True, marks=pytest.mark.prove),
+        pytest.param("m=auto", False, marks=pytest.mark.prove),
+    ],
+)
+def test_flatten_sells_at_a_quote_far_below_the_close(tmp_path: Path, toggles: str, is_paper: bool) -> None:
+    async def trade() -> VirtualSwarm:
+        async with daily_swarm(tmp_path, [100, 100, 85], is_paper=is_paper, toggles=toggles) as (swarm, _):
+            await next_bar(swarm)
+            await next_bar(swarm)
+            await asyncio.sleep(1)  # until the exchange has streamed the new quote
+            await flatten_in_time(swarm)
+            assert swarm.snapshot().cycles_total == 2
+            await next_bar(swarm)
+            assert swarm.snapshot().orders[0].average_price == pytest.approx(85, rel=0.002)
+            assert swarm.client.cycles[-1].orders_filled == 0
+            return swarm
+
+    swarm = asyncio.run(trade())
+    assert equity_curve(swarm.session).equity[-1] == pytest.approx(swarm.snapshot().equity)
+
+
+@pytest.mark.parametrize("is_paper", [False, True])
+def test_flatten_before_the_first_bar(tmp_path: Path, is_paper: bool) -> None:
+    async def trade() -> VirtualSwarm:
+        async with daily_swarm(tmp_path, [85], held=20, is_paper=is_paper) as (swarm, _):
+            assert swarm.snapshot().equity > swarm.snapshot().cash
+            await swarm.client.change_parameters({"bars": 2})
+            await until(lambda: own_parameters(swarm.snapshot().nodes)[0].value == 2, 5, "the new value")
+            await flatten_in_time(swarm)
+            await next_bar(swarm)
+            return swarm
+
+    swarm = asyncio.run(trade())
+    assert equity_curve(swarm.session).equity[0] == pytest.approx(swarm.snapshot().cash)
+
+
+def test_a_locked_part_is_sold_once_it_is_free_although_leader_and_gateway_die(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100], held=20, toggles="o,m=raft") as (swarm, venue):
+            scale = venue.exchange.scale
+            by_hand = NewOrder("mine", 0, -1, scale.ticks[0].count("110"), scale.lots[0].count("2"), TimeInForce.GTC)
+            venue.exchange.place(TRADER, by_hand, time.time_ns() // 1_000_000)
+            async with asyncio.timeout(5):
+                await flatten(swarm.client, (0,), "a test")
+                _, lines = await what_remains(swarm.client, (0,))
+            assert lines[0].startswith("remains: 2 AAAUSDT: another order on the account locks it")
+            await until(lambda: "the exit from AAAUSDT waits" in alert_texts(swarm), what="an alert")
+            swarm.kill(f"node-{swarm.snapshot().leader}")
+            swarm.kill("gateway")
+            venue.exchange.cancel(TRADER, None, "mine", "cancel", time.time_ns() // 1_000_000)
+            await until(lambda: not position(swarm), 15, "the sale of the rest")
+
+    asyncio.run(trade())
+
+
+def test_flatten_goes_on_after_partial_fills(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100], held=20) as (swarm, venue):
+            lots = venue.exchange.scale.lots[0].count("8")
+            venue.exchange._recorded_book = lambda *_: ([(9_999, lots)], [(10_001, lots)])
+            await asyncio.sleep(1)  # the exchange renews its book every second
+            await flatten_in_time(swarm)
+            await swarm.rest()
+            assert [each.filled_quantity for each in swarm.snapshot().orders if each.filled_quantity] == [4, 8, 8]
+
+    asyncio.run(trade())
+
+
+def test_a_stop_that_meets_an_outage_is_sent_when_the_venue_is_back(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100, 100, 90, 80], toggles="optimised") as (swarm, _):
+            await next_bar(swarm)
+            await next_bar(swarm)
+            assert position(swarm)
+            swarm.skip_to_close()
+            with swarm.cut("gateway", ["test"]):  # the exchange runs in this process
+                await asyncio.sleep(6)
+            await until(lambda: not position(swarm), 40, "the stop's fill")
+            assert swarm.snapshot().cycles_total == 3
+
+    asyncio.run(trade())
+
+
+def test_a_bar_without_a_quorum_blocks_neither_flatten_nor_toggles(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100], held=20) as (swarm, _):
+            for node in {0, 1, 2, 3} - {swarm.snapshot().leader}:
+                await swarm.client.set_fault(node, Fault.NO_PRICES)
+            swarm.skip_to_close()
+            await swarm.told("is postponed")
+            await swarm.client.press("b")
+            await flatten_in_time(swarm)
+            assert swarm.snapshot().toggles.batching
+
+    asyncio.run(trade())
+
+
+def test_older_rules_say_that_flatten_waits(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100], held=20, rules=4) as (swarm, _):
+            assert "the orders go at the next step" in await flatten(swarm.client, (0,), "a test")
+            _, lines = await what_remains(swarm.client, (0,), 1)
+            assert lines[0] == "remains: 20 AAAUSDT: not filled so far"
+            await next_bar(swarm)
+            await until(lambda: not position(swarm), what="the sale")
+
+    asyncio.run(trade())
+
+
+def test_a_slow_pace_delays_neither_toggles_nor_flatten(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with virtual_swarm(tmp_path, toggles="optimised", pace="0.001/s") as swarm, asyncio.timeout(5):
+            await swarm.client.press("p")
+            await until(lambda: any(row.quantity for row in swarm.snapshot().positions), what="a position")
+            instruments = tuple(range(len(swarm.snapshot().positions)))
+            await flatten(swarm.client, instruments, "a test")
+            is_flat, lines = await what_remains(swarm.client, instruments, 3)
+            assert is_flat, lines
+
+    asyncio.run(trade())

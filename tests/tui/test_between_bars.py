@@ -1,0 +1,79 @@
+"""What the monitor shows while a swarm waits for an hourly bar."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.client.alerts import alerts
+from core.model.node_status import MarketStatus
+from core.model.records import SwarmSnapshot, VenueState
+from core.recorder.notify.watch import AlertWatch
+from tests.support.tui.fixtures import FakeClient, FakeSession
+from tests.support.tui.pilot import settle
+from tui.app import MonitorApp
+from tui.screens import KEY_OF_SCREEN
+from tui.view import ViewBuilder
+from tui.widgets.chrome import trading_word
+
+
+def waiting(cycles: int, *, is_overdue: bool = False) -> SwarmSnapshot:
+    """Return a snapshot from 20 minutes into a bar."""
+    taken = FakeSession(cycles=3).snapshot()
+    now_ns = taken.taken_ns + 1_200 * 10**9
+    market = MarketStatus(3_600_000, 500.0, 0, 0, 0, next_close_ms=now_ns // 10**6 + 2_400_500)
+    market = replace(market, awaits_first_bar=not cycles, is_overdue=is_overdue)
+    nodes = tuple(replace(node, market=market) for node in taken.nodes)
+    return replace(taken, taken_ns=now_ns, nodes=nodes, cycles=taken.cycles[:cycles], cycles_total=cycles)
+
+
+def monitor_of(snapshot: SwarmSnapshot) -> MonitorApp:
+    client = FakeClient(FakeSession(cycles=3))
+    client.snapshot = lambda: snapshot
+    return MonitorApp(client, Path("profiles"), clock_ns=lambda: snapshot.taken_ns, tick_s=0.0)
+
+
+def word(snapshot: SwarmSnapshot) -> str:
+    return trading_word(ViewBuilder().update(snapshot, snapshot.taken_ns))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("cycles", "sentence"), [(0, "First bar in 40 min 00 s."), (3, "Next bar in 40 min 00 s. Last cycle 20 min")]
+)
+def test_every_screen_works_and_counts_down(cycles: int, sentence: str) -> None:
+    async def look() -> None:
+        app = monitor_of(waiting(cycles))
+        async with app.run_test(size=(80, 24)) as pilot:
+            first = await settle(app, pilot)
+            assert sentence in first
+            assert "Holding " in first
+            for key in KEY_OF_SCREEN.values():
+                await pilot.press(key)
+                assert "next bar 40 min" in await settle(app, pilot)
+
+    asyncio.run(look())
+
+
+def test_the_header_says_trading_only_while_the_next_bar_would_be_traded() -> None:
+    assert word(waiting(0)) == "trading"
+    assert word(waiting(3, is_overdue=True)) == "no cycles"
+    busy = FakeSession(cycles=3).snapshot()
+    paused = replace(busy.nodes[0], activity="paused: the gateway is not accepting orders: disk is full")
+    assert word(replace(busy, nodes=(paused, *busy.nodes[1:]))) == "paused"
+    assert word(replace(busy, phase="running; the disk that holds /a is full")) == "disk full"
+
+
+def test_alerts_do_not_wait_for_the_first_bar() -> None:
+    snapshot = replace(waiting(0), venue=VenueState.DOWN)
+    assert [each.kind for each in alerts(snapshot, snapshot.taken_ns)] == ["venue"]
+
+
+@pytest.mark.parametrize(("is_overdue", "kinds"), [(False, []), (True, ["not trading"])])
+def test_an_undecided_bar_is_reported_long_before_the_next(is_overdue: bool, kinds: list[str]) -> None:
+    snapshot = waiting(3, is_overdue=is_overdue)
+    watch = AlertWatch()
+    assert [each.kind for _ in range(70) for each in watch.look(snapshot, [], snapshot.taken_ns)] == kinds

@@ -1,0 +1,99 @@
+"""No single node chooses whether, how often or at which price a position is closed between two bars."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from unittest.mock import Mock
+
+from core.gateway.exits.desk import ExitDesk
+from core.gateway.guard import OrderGuard
+from core.model.node_status import ExitObstacle
+from core.model.proposals import Reason
+from core.runtime.session import GATEWAY_ID
+from core.state.deadlines import Deadlines
+from core.state.entries import decode, encode_exits
+from core.state.exits import DueExit
+from core.state.order_messages import ExitsDue, ExitsPriced, PriceExits
+from core.state.signed_changes import TradingState
+from core.state.vote_check import ContentVerdict, judge_content
+from tests.support.gateway.guard import NODES, byzantine, make_guard
+from tests.support.state.generations import signer
+from tests.support.state.machine import SPEC, committed, make_state
+
+LIVE = replace(SPEC, step_ms=3_600_000)
+SALE = DueExit(0, -1, 20, Reason.FLATTEN.value)
+
+
+def respond(reporters: tuple[int, ...], held: int = 100) -> tuple[ExitsPriced, OrderGuard]:
+    parts = Mock(spec=["spec", "guard", "swarm", "quotes", "settings", "feed"], guard=make_guard())
+    parts.spec = LIVE
+    parts.guard.portfolio.transfer(0, held, 0, 10_000)
+    parts.swarm = Mock(gateway_id=GATEWAY_ID, sign=signer(GATEWAY_ID))
+    parts.swarm.members.membership.voters = NODES
+    parts.quotes.books.book.return_value = ([(10_000, 50)], [(10_002, 50)])
+    parts.quotes.since_close_ms.return_value = -1
+    parts.settings.now_ms.return_value = 1
+    active = Mock(gateway=Mock(rules=None, reconciler=Mock(free_lots={})))
+    desk = ExitDesk(parts, Deadlines(8_000, 1_000), lambda: active)
+    for node in reporters:
+        desk.reported(node, ExitsDue([SALE]))
+
+    async def request() -> None:
+        desk.requested(0, PriceExits(1, 0, [SALE]))
+        await asyncio.sleep(0)
+
+    asyncio.run(request())
+    return ExitsPriced.decode(parts.swarm.wire.send.call_args.args[1].body), parts.guard
+
+
+def is_sent(guard: OrderGuard, payload: bytes, index: int = 1) -> bool:
+    entry = byzantine(payload, index=index)
+    guard.verify(entry)
+    return not guard.check(entry, guard.requests_at(entry, [0]))
+
+
+def test_one_voter_cannot_have_an_exit_priced() -> None:
+    response, _ = respond((0, 9))
+    assert response == ExitsPriced(1, b"", {0: ExitObstacle.UNCONFIRMED})
+
+
+def test_voters_log_and_gateway_refuse_a_changed_price() -> None:
+    response, guard = respond((0, 1))
+    batch = decode(response.payload)
+    rows = batch.proposals.copy()
+    rows["limit_price"] -= 1
+    changed = encode_exits(replace(batch, proposals=rows))
+    state = make_state(LIVE)
+    assert judge_content(state, response.payload, leads=False) is ContentVerdict.ACCEPT
+    assert judge_content(state, changed, leads=False) is ContentVerdict.REFUSE
+    assert not state.apply(committed(1, changed)).accepted
+    assert not is_sent(guard, changed)
+
+
+def test_an_exit_that_is_committed_twice_is_sent_once() -> None:
+    response, guard = respond((0, 1))
+    assert is_sent(guard, response.payload, index=2)
+    assert not is_sent(guard, response.payload, index=1)
+
+
+def test_an_exit_never_reverses_a_position() -> None:
+    response, guard = respond((0, 1), held=19)
+    assert not is_sent(guard, response.payload)
+
+
+def test_a_halt_or_older_rules_stop_a_priced_exit() -> None:
+    response, guard = respond((0, 1))
+    halted = make_state(LIVE)
+    halted.trading = guard.trading = TradingState.HALTED
+    assert not is_sent(guard, response.payload)
+    for state, count in ((halted, 0), (make_state(LIVE, rules=4), 0), (make_state(LIVE), 1)):
+        assert len(state.apply(committed(1, response.payload)).accepted) == count
+
+
+def test_a_deposit_that_is_sold_before_any_bar_costs_the_quote() -> None:
+    state = make_state(LIVE)
+    state.portfolio.transfer(0, 20, 0, 1)
+    state.apply(committed(1, respond((0, 1))[0].payload))
+    assert state.portfolio.average_price(0) == 10_001
+    assert not state.marks.any()

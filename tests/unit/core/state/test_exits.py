@@ -1,0 +1,70 @@
+"""Which of a cycle's exits are repeated before the next bar."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from core.model.proposals import Reason, Side, Veto, bar_rows
+from core.state.entries import Applied
+from core.state.exits import DueExit
+from core.state.machine import SwarmState
+from core.state.snapshot import restore_snapshot, take_snapshot
+from tests.support.state.machine import SPEC, batch, committed, encoded, make_state, proposals
+
+HOURLY = replace(SPEC, step_ms=3_600_000)
+
+
+def holding() -> SwarmState:
+    state = make_state(HOURLY)
+    state.portfolio.transfer(0, 10, 0, 1_000)
+    return state
+
+
+def sell(state: SwarmState, lots: int, price: int, reason: Reason, veto: Veto = Veto.NONE) -> None:
+    step = state.applied_index
+    rows = proposals(step, (0, Side.SELL if lots else Side.HOLD, lots, price))
+    rows["reason"] = reason
+    rows["target"] = 10 - lots
+    bars = bar_rows(np.array([step]), np.array([0]), np.full((1, 5), 1_000))
+    assert not state.apply(committed(step + 1, encoded(replace(batch(rows, {0: veto}), bars=bars)))).problem
+
+
+@pytest.mark.parametrize(
+    ("order", "due"),
+    [
+        ((10, 998, Reason.STOP_LOSS), [DueExit(0, -1, 10, Reason.STOP_LOSS)]),
+        ((10, 998, Reason.STOP_LOSS, Veto.BAR_DIFFERS), []),
+        ((20, 998, Reason.OWN, Veto.EXPOSURE_LIMIT), [DueExit(0, -1, 10, Reason.OWN, 998)]),
+        ((10, 1_002, Reason.OWN), []),
+        ((3, 998, Reason.OWN), []),
+    ],
+    ids=["stop", "disputed stop", "denied reversal", "passive limit", "rebalancing"],
+)
+def test_an_exit_is_due_also_after_a_snapshot_until_the_next_decision(order, due) -> None:
+    state = holding()
+    sell(state, *order)
+    restored = make_state(HOURLY)
+    restore_snapshot(restored, take_snapshot(state))
+    assert restored.due_exits() == due
+    assert restored.state_hash() == state.state_hash()
+    sell(restored, 0, 1_000, Reason.OWN)
+    assert restored.due_exits() == []
+
+
+def test_a_stop_stays_due_if_a_bar_closes_while_its_order_is_open() -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.STOP_LOSS)
+    sell(state, 0, 1_000, Reason.STOP_LOSS)
+    assert state.due_exits() == [DueExit(0, -1, 10, Reason.STOP_LOSS)]
+
+
+def test_a_deposit_does_not_enlarge_an_exit() -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.STOP_LOSS)
+    for change, left in ((-4, [6]), (100, [6]), (-6, [])):
+        state.portfolio.transfer(0, change, 0, 1_000)
+        state.exits.booked(Applied(), state.portfolio)
+        assert [each.lots for each in state.due_exits()] == left
