@@ -122,6 +122,9 @@ class Performance:
     """Number of transfers, which are neither profit nor loss."""
     transferred: int = 0
     """Net value of the transfers. `starting_cash` and `equity` include it; `closes` and `drawdown` do not."""
+    rounding: int = 0
+    """Net cost of the fractions of a lot or tick that an exchange traded, and that the books cannot hold. It lowers
+    profit and is part of the fees of `closes` and `paid`, but not of the fees of `instruments`."""
 
     @property
     def hit_rate(self) -> float:

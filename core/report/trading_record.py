@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import logging
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 
 import numpy as np
@@ -71,7 +73,7 @@ def performance_of(
         found = performance(reported, TRADER, count, quote, start, steps)
         for name, text in sources.damage:
             _log.warning("%s is damaged (%s); another copy of its orders was used", name, text)
-    return found, fees.by_asset(spec.quantum) or _in_cash(found, spec.quantum)
+    return fees.without_rounding(found), fees.by_asset(spec.quantum) or _in_cash(found, spec.quantum)
 
 
 def _closes(data: MarketData, step: int) -> NDArray[np.int64]:
@@ -134,6 +136,8 @@ class _Commissions:
 
     def __init__(self) -> None:
         self._totals: dict[tuple[str, bool], Commission] = {}
+        self._rounding_quanta: Counter[int] = Counter()
+        """By instrument, what the reports' fees hold beyond the commissions (`core.gateway.holdings`)."""
         self._unknown_quanta = self._unknown_turnover = 0
         """Totals for fills whose journal is lost: the nodes know a fee's value, but not its asset or the role."""
 
@@ -142,6 +146,8 @@ class _Commissions:
         value = report.lots * report.price_ticks
         if report.cost is not None:
             cost = cost_of(report.cost)
+            if report.terms is not None:
+                self._rounding_quanta[cost.instrument] += report.fee_quanta - cost.quanta
             key = (cost.settlement.fee_asset, cost.settlement.is_maker)
             before = self._totals.get(key, Commission(*key, 0.0, 0, 0))
             amount = before.amount + float(cost.settlement.fee)
@@ -150,6 +156,11 @@ class _Commissions:
             self._unknown_quanta += report.fee_quanta
             self._unknown_turnover += value
         return report
+
+    def without_rounding(self, found: Performance) -> Performance:
+        """Return the result with only the commissions as each instrument's fees, and the rest as `rounding`."""
+        rows = (replace(row, fees=row.fees - self._rounding_quanta[at]) for at, row in enumerate(found.instruments))
+        return replace(found, instruments=tuple(rows), rounding=self._rounding_quanta.total())
 
     def by_asset(self, quantum: float) -> tuple[Commission, ...]:
         """Return the totals by asset and role; empty if the venue named no assets."""

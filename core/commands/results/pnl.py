@@ -89,6 +89,9 @@ def show_performance(session: Session, console: Console, last_step: int | None =
         amount = f"{paid.amount:,.8g} {paid.asset}" if paid.asset else f"{paid.amount:,.2f}"
         text = f"fees as {'maker' if paid.is_maker else 'taker'}: {amount}, {rate}"
         console.print(text, highlight=False, markup=False)
+    if rounding := round(found.rounding * quantum, 2):
+        text = f"rounding to whole lots and ticks changed profit by {-rounding:+,.2f}"
+        console.print(f"{text}; a leftover fraction of a lot stays in the account, but is not valued", highlight=False)
     remarks(console).print(
         "Columns: 'FIFO' is realised profit after fees; 'average' is realised profit at average cost, before fees; "
         "'open' is unrealised profit; 'slip' is the cost relative to the mid price at the order's market step",

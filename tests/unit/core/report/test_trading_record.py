@@ -89,7 +89,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
     assert told == [(0, 0), (10, 75 + 40 + 75), (10, 75)], "the next trade tells of the 0.4 lots, and of their fee"
     settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
     found, commissions = performance_of(Session(tmp_path), settings, load_market(settings.data))
-    assert (found.instruments[0].position_lots, found.instruments[0].fees) == (0, 3 * 75 + 40)
+    assert (found.instruments[0].position_lots, found.instruments[0].fees, found.rounding) == (0, 3 * 75, 40)
     assert commissions == (Commission("BNB", False, 0.00375, 3 * 75, 2_000),)
 
 
