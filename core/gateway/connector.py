@@ -85,7 +85,7 @@ class VenueUpdate:
     venue_order_id: int
     instrument: int
     state: OrderState
-    """ACCEPTED, PARTIALLY_FILLED, FILLED, CANCELLED, EXPIRED or REJECTED."""
+    """ACCEPTED, PARTIALLY_FILLED, FILLED, CANCELLED, EXPIRED or REJECTED; UNKNOWN if the report does not show which."""
     cumulative_quantity: int
     trades: tuple[VenueTrade, ...]
     """The trades in this message. The order's other trades, up to `cumulative_quantity`, may need a query."""

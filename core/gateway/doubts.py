@@ -3,6 +3,9 @@
 An order is in doubt if it may have been sent, but the venue has not acknowledged it. The doubt ends when the venue
 reports the order. If the venue enforces deadlines, it also ends when the venue's clock is `SETTLE_MS` past the order's
 deadline and a later lookup finds nothing. Otherwise an operator has to decide (`core.gateway.resolution`).
+
+An order is also in doubt while the venue reports it with a status that the connector does not know. No deadline ends
+that doubt.
 """
 
 from __future__ import annotations
@@ -63,6 +66,8 @@ class DoubtWatch:
         self._on_end = on_end
         self._on_error = on_error
         self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._unknown_status: set[str] = set()
+        """The watched orders that the venue has reported with an unknown status."""
         self._wake = asyncio.Event()
         self._pause_max_s = PAUSE_S_MAX
         self._turns = asyncio.Semaphore(LOOKUPS_AT_ONCE)
@@ -86,6 +91,8 @@ class DoubtWatch:
 
     def gives_up_at_ms(self, request: OrderRequest) -> int | None:
         """Return the venue time after which an order that is not found counts as expired; None if it never does."""
+        if self.has_unknown_status(request.client_order_id):
+            return None
         return self.settles_at_ms(request) if request.deadline_ms and self.venue_enforces_deadlines else None
 
     def counts(self) -> tuple[int, int]:
@@ -107,9 +114,26 @@ class DoubtWatch:
             return False
         if order.state is OrderState.SUBMITTED:
             self._ledger.mark(order, OrderState.UNKNOWN, "the venue has not acknowledged the order")
+        self._start_watching(name)
+        return True
+
+    def adopt_unknown_status(self, order: Order, reason: str) -> None:
+        """Keep querying an order that the venue reports with an unknown status, and report that once."""
+        name = order.request.client_order_id
+        if order.state is not OrderState.UNKNOWN or self.has_unknown_status(name):
+            return
+        self._unknown_status.add(name)
+        self._start_watching(name)
+        self._on_error(
+            f"order {name} is in doubt: {reason}; cancel it at the exchange if it is open, then run `tradetui resolve`"
+        )
+
+    def has_unknown_status(self, name: str) -> bool:
+        return name in self._unknown_status
+
+    def _start_watching(self, name: str) -> None:
         if name not in self._tasks:
             self._tasks[name] = asyncio.create_task(self._watch(name))
-        return True
 
     def _outlasts_wait(self, request: OrderRequest) -> bool:
         if request.deadline_ms and not self._sender.awaits_response(request.client_order_id):
@@ -156,6 +180,7 @@ class DoubtWatch:
                         await wake.wait()
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
         del self._tasks[name]
+        self._unknown_status.discard(name)
         if not self._tasks:
             self._on_end()
 

@@ -167,7 +167,7 @@ class OrderLedger:
         return after
 
     def absorb(self, update: VenueUpdate, asked: bool = False) -> Order | None:
-        """Apply a venue update. Return the order if some of its fills still have to be requested, otherwise None.
+        """Apply a venue update. Return the order if its state or some fills still have to be requested, else None.
 
         Late, repeated and superseded updates change nothing. `asked` means that the update responds to a query made
         after all our requests, so it also shows whether a cancel failed. Raises KeyError for an unknown order, and
@@ -194,9 +194,15 @@ class OrderLedger:
             is_counted = trade_id in counted or trade_id <= self.counted_until.get(update.client_order_id, -1)
             order = self._book(order, trade, update.venue_order_id, is_counted)
         if update.cumulative_quantity - skipped > order.cumulative_quantity:
+            if update.venue_order_id and not order.venue_order_id:
+                # Otherwise a reconciliation that finds the missing trades first would take them for somebody else's.
+                order = replace(order, venue_order_id=update.venue_order_id)
+                self.stage(order)
             return order
         if order.state is S.FILLED:
             return None
+        if update.state is S.UNKNOWN and not asked and order.state not in FINAL:
+            return order
         state, reason = self._next_state(order, update, asked), update.reason
         if update.state is S.FILLED and order.state not in FINAL:
             # No further fill can be booked, so the order would otherwise stay open forever.
@@ -270,8 +276,10 @@ class OrderLedger:
             if old not in waiting or update.cumulative_quantity < order.cumulative_quantity:
                 return None
             return S.PARTIALLY_FILLED if order.cumulative_quantity else S.ACCEPTED
-        if state in (S.CANCELLED, S.EXPIRED, S.REJECTED):
-            return None if old in FINAL else state
+        if state is S.REJECTED and old in (S.ACCEPTED, S.PARTIALLY_FILLED):
+            return S.EXPIRED  # some exchanges acknowledge an order before they check it
+        if state in (S.CANCELLED, S.EXPIRED, S.REJECTED, S.UNKNOWN):
+            return None if old in FINAL or old is state else state
         return None
 
     def commit(

@@ -251,6 +251,8 @@ class Reconciler:
                     f"filled but its trades add up to {missing.cumulative_quantity}"
                 )
             await asyncio.sleep(lag_s)
+        if self._doubts is not None and update is not None and update.state is S.UNKNOWN:
+            self._doubts.adopt_unknown_status(self._current(order), update.reason)
         return True
 
     def expire(self, order: Order) -> None:

@@ -97,6 +97,10 @@ class Resolutions(MonitorAnswers):
                     "and give the result with --filled (0 if nothing was filled)"
                 ) from error
         order = gateway.order(name) or order
+        if is_known and order.state is OrderState.UNKNOWN and gateway.doubts.has_unknown_status(name):
+            gateway.reconciler.close_by_hand(order, f"closed by operator {resolution.signer}")
+            filled = self._scale.lots[order.request.instrument].text(order.cumulative_quantity)
+            return f"closed with the {filled} filled that the venue reports; no typed figures were used"
         if order.state is not OrderState.UNKNOWN:
             filled = self._scale.lots[order.request.instrument].text(order.cumulative_quantity)
             ignored = "; --filled was ignored" if resolution.filled else ""

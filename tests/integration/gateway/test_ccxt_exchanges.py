@@ -18,8 +18,9 @@ from core.gateway.adapters.ccxt.exchange import read_markets
 from core.gateway.adapters.ccxt.order_ids import WAYS, id_there
 from core.gateway.connector import Answer, NoAnswer, Refusal, VenueUpdate
 from core.model.records import OrderState as S
+from tests.support.gateway.ccxt_forms.form import MS
 from tests.support.gateway.ccxt_loopback import Response, StandIn, stand_in
-from tests.support.gateway.ccxt_offline import EXCHANGES, MS, ORDER_ID, SCALE, Offline, _fields, _market, request
+from tests.support.gateway.ccxt_offline import EXCHANGES, ORDER_ID, SCALE, Offline, _fields, _market, request
 
 pytestmark = pytest.mark.slow
 
@@ -215,8 +216,9 @@ def test_a_stream_update_that_overtakes_the_response_follows_it(
 
         async def stream_first(path: str, body: str) -> Response | None:
             if path.endswith("create"):
-                row = EXCHANGES["bybit"].row(exchange.usual.there, True) | streamed | {"category": "spot"}
-                connector._watched(connector._exchange.parse_order(row))
+                exchange.usual.add(exchange.usual.there)
+                exchange.usual.unsent[0]["data"][0] |= streamed
+                exchange.usual.push()
                 return 200, {"retCode": 0, "result": {"orderId": ORDER_ID, "orderLinkId": exchange.usual.there}}
             assert not exchange.updates
             return None if is_found else (200, {"retCode": 0, "result": {"list": []}})
@@ -293,7 +295,7 @@ def test_the_cause_of_an_expiry_at_binance_is_reported() -> None:
     async def work(exchange: StandIn) -> Answer:
         async def script(path: str, body: str) -> Response:
             expired = {"status": "EXPIRED", "expiryReason": "EXECUTION_RULE_PRICE_RANGE_EXCEEDED"}
-            return 200, EXCHANGES["binance"].row(exchange.usual.there, True) | expired
+            return 200, await exchange.usual.fetch(path, "POST", None, body) | expired
 
         exchange.script = script
         return await exchange.place(ORDER)

@@ -5,17 +5,19 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+from importlib import metadata
 from pathlib import Path
 
 import pytest
 
-from tests.support.installing import build_wheel, run, uv
+from tests.support.installing import build_wheel, environment_on_our_dependencies, run, uv
 from tests.support.paths import REPOSITORY
 from tests.support.tui.installed import use_every_monitor
 
 pytestmark = [pytest.mark.pythons, pytest.mark.swarm, pytest.mark.timeout(900)]
 
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+CCXT_TESTS = "tests/integration/gateway/test_ccxt_conformance.py"
 QUICKFIX_TESTS = (
     "tests/integration/venue/test_fix_quickfix.py",
     "tests/integration/gateway/test_fix.py::test_against_a_quickfix_acceptor",
@@ -51,4 +53,14 @@ def test_the_quickfix_tests_pass_on_the_oldest_python(wheel, tmp_path):
     python = install(VERSIONS[0], wheel, tmp_path / "environment")
     uv("pip", "install", "--python", python, "--no-deps", "--requirements", REPOSITORY / "requirements-tests.lock")
     tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--fail-on-skip", *QUICKFIX_TESTS]
+    run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})
+
+
+def test_every_exchange_conforms_with_the_newest_ccxt(tmp_path):
+    """The main suite runs the same tests with the locked ccxt, which is the lowest that we allow."""
+    lowest = metadata.version("ccxt")
+    assert f'"ccxt>={lowest}"' in (REPOSITORY / "pyproject.toml").read_text(encoding="utf-8")
+    python = environment_on_our_dependencies(tmp_path / "environment")
+    uv("pip", "install", "--python", python, f"ccxt>{lowest}")
+    tests = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--fail-on-skip", CCXT_TESTS]
     run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})

@@ -1,7 +1,7 @@
 """Connector for the exchanges listed in `order_ids.py`, through ccxt's REST and WebSocket clients.
 
 It needs the optional extra `ccxt`. Orders, cancels and queries go over REST; the account's orders arrive on the
-stream. A stream update does not contain fills, so they are queried.
+stream. Most stream updates do not contain complete fills, so these are queried.
 """
 
 from __future__ import annotations
@@ -10,12 +10,14 @@ import asyncio
 import contextlib
 from asyncio import Future
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from inspect import getattr_static
 from typing import Any, Final
 
 from core.gateway.adapters.ccxt.deadlines import expiring_at, sign_within_deadlines
+from core.gateway.adapters.ccxt.dialects import Row, dialect_of
 from core.gateway.adapters.ccxt.exchange import (
     CcxtRequests,
     CcxtVenue,
@@ -30,6 +32,7 @@ from core.gateway.adapters.ccxt.markets import CcxtMarkets
 from core.gateway.adapters.ccxt.messages import CcxtMessages
 from core.gateway.adapters.ccxt.nonces import NonceOrder
 from core.gateway.adapters.ccxt.order_ids import WAYS, Ways, id_there
+from core.gateway.adapters.ccxt.stream import SeenOrders, deliver_orders, is_delivering, wait_until_subscribed
 from core.gateway.connector import (
     HISTORY_LAG_MS_MAX,
     PROCESSING_MS_MAX,
@@ -46,11 +49,12 @@ from core.gateway.connector import (
     receive_window_over,
 )
 from core.gateway.settings import GatewaySettings
-from core.gateway.trade_numbers import first_number_after, number_of
+from core.gateway.trade_numbers import first_number_after
 from core.market.live.responses import decimal_of
 from core.market.symbol_rules import SymbolRules
 from core.model.book_ladder import Level
-from core.model.orders import FINAL, OrderRequest
+from core.model.orders import FINAL, OrderRequest, TimeInForce
+from core.model.records import OrderState
 from core.model.scale import MarketScale
 from core.protocols.credentials import Credentials
 
@@ -84,6 +88,9 @@ class CcxtConnector:
         """`credentials` is called at each connect; a RuntimeError from it means that they are not available yet."""
         self._venue = venue
         self._ways = WAYS.get(venue.exchange, Ways())
+        self._dialect = dialect_of(venue.exchange)
+        self._seen = SeenOrders()
+        self._is_draining = False
         self._read_credentials = credentials
         self._scale = scale
         self._settings = settings
@@ -117,6 +124,8 @@ class CcxtConnector:
             page = exchange.feature_value(self._markets.listed[0], "fetchMyTrades", "limit")
             self._trades_page = min(page or TRADES_PAGE_UNKNOWN, TRADES_PAGE)
             watch_wire(exchange)
+            self._seen = SeenOrders()
+            deliver_orders(exchange, partial(self._on_streamed, exchange))
             if self._ways.needs_rising_nonce:
                 self._nonces.apply_to(exchange)
             sign_within_deadlines(exchange, self._settings.recv_window_ms if self.enforces_deadlines else None)
@@ -125,7 +134,7 @@ class CcxtConnector:
                 await self._read_fee_price(exchange)
                 symbols = self._markets.listed if self._ways.each_symbol else (None,)
                 watchers += [asyncio.create_task(self._watch(exchange, symbol)) for symbol in symbols]
-                await _is_watching(exchange, watchers, self._ways.stream)
+                await wait_until_subscribed(exchange, watchers, self._ways.stream)
         except BaseException as error:
             self._stop_watching()
             await exchange.close()
@@ -172,7 +181,8 @@ class CcxtConnector:
         """Load only the session's markets into `exchange`, reading them again if they are too old."""
         if self._markets.age_s > MARKETS_AGE_S_MAX:
             await self._read_markets()
-        exchange.options = self._markets.options
+        # Copied, because ccxt stores its stream's token there, which a later connection must not reuse.
+        exchange.options = dict(self._markets.options)
         exchange.set_markets(self._markets.markets)
 
     async def _read_markets(self) -> None:
@@ -231,6 +241,11 @@ class CcxtConnector:
         there = order.get("clientOrderId") or (order.get("info") or {}).get("clientOrderId") or ""
         return self._ours.get(there, there.removeprefix(self._ways.id_prefix))
 
+    def _update(self, order: Row, name: str, trades: Sequence[Row] = ()) -> VenueUpdate:
+        """Parse a ccxt order, and its trades if they were fetched separately."""
+        self._seen.note(order, name)
+        return self._messages.update(self._dialect.order(order), name, self._messages.trades_of_order(trades))
+
     def encode(self, request: OrderRequest) -> EncodedOrder:
         """Return the order with an empty body, because ccxt builds and signs the request as it sends it."""
         return EncodedOrder(request, self._settings.now_ms(), b"")
@@ -254,6 +269,7 @@ class CcxtConnector:
         self._placing[request.client_order_id] = None
         symbol, kind, side, amount, price, params = self._messages.place_arguments(request)
         params[self._ways.place] = self._there(str(params.pop("clientOrderId")))
+        params |= self._dialect.order_params
         if price is not None and request.time_in_force in self._ways.in_force:
             words = self._ways.in_force[request.time_in_force]
             if words is None:
@@ -263,7 +279,11 @@ class CcxtConnector:
         with expiring_at(request.deadline_ms):
             placed = await exchange.create_order(symbol, kind, side, amount, price, params)
         if placed.get("status") is not None:
-            return self._messages.update(placed, request.client_order_id)
+            response = self._update(placed, request.client_order_id)
+            # WhiteBIT calls an immediate order partially filled although it has ended.
+            may_rest = request.time_in_force not in (TimeInForce.IOC, TimeInForce.FOK)
+            if response.state in FINAL or (may_rest and response.state is not OrderState.UNKNOWN):
+                return response
         try:
             update = await self._query(exchange, request)
         except ccxt_pro().BaseError as error:
@@ -321,6 +341,10 @@ class CcxtConnector:
 
     async def query(self, request: OrderRequest) -> VenueUpdate | None:
         update: VenueUpdate | None = await self._ask(lambda exchange: self._query(exchange, request))
+        streamed_lots = self._seen.streamed_lots(request.client_order_id)
+        if update is not None and update.state not in FINAL and streamed_lots > update.cumulative_quantity:
+            # The response lags behind the stream. The caller repeats a query whose trades do not add up.
+            return replace(update, cumulative_quantity=streamed_lots)
         return update
 
     async def _query(self, exchange: Any, request: OrderRequest) -> VenueUpdate | None:
@@ -334,8 +358,10 @@ class CcxtConnector:
                 rows = await exchange.fetch_order_trades(order["id"], symbol)
             else:
                 rows = await exchange.fetch_my_trades(symbol, order.get("timestamp"), self._trades_page)
-        of_it = [row for row in rows if number_of(row["order"]) == number_of(order["id"])]
-        return self._messages.update(order, name, self._messages.trades_of_order(of_it))
+        # Some exchanges omit the side from an order's trades, or even from the order.
+        side = {"side": "buy" if request.side > 0 else "sell"}
+        trades = [{**self._dialect.trade(row), **side} for row in self._dialect.trades_of(order, rows)]
+        return self._update({**order, **side}, name, trades)
 
     async def _find(self, exchange: Any, symbol: str, there: str) -> Mapping[str, Any] | None:
         """Return the exchange's order with the client order id `there`, or None."""
@@ -350,7 +376,7 @@ class CcxtConnector:
             return order
         narrowed = {ways.narrows: there} if ways.narrows else {}
         # open first: an order may end meanwhile
-        for listed in (exchange.fetch_open_orders, getattr(exchange, ways.ended)):
+        for listed in (partial(_fetch_open_orders, exchange), getattr(exchange, ways.ended)):
             for row in await listed(symbol, None, None if ways.narrows else LISTED_MAX, narrowed):
                 found: Mapping[str, Any] = row
                 if found.get("clientOrderId") == there:
@@ -363,8 +389,8 @@ class CcxtConnector:
 
     async def _open_orders(self, exchange: Any) -> list[VenueUpdate]:
         ours, asked = self._messages.symbols, self._markets.listed if self._ways.lists_each_symbol else (None,)
-        rows = [row for symbol in asked for row in await exchange.fetch_open_orders(symbol) if row["symbol"] in ours]
-        return [self._messages.update(row, self._name_of(row) or str(row["id"])) for row in rows]
+        rows = [row for symbol in asked for row in await _fetch_open_orders(exchange, symbol) if row["symbol"] in ours]
+        return [self._update(row, self._name_of(row) or str(row["id"])) for row in rows]
 
     async def trades_after(self, instrument: int, trade_id: int) -> Sequence[AccountTrade]:
         """Return the trades after `trade_id`. On exchanges other than Binance, only the latest page is searched."""
@@ -404,7 +430,8 @@ class CcxtConnector:
         if symbol in self._markets.unlisted:
             return []
         rows = await exchange.fetch_my_trades(symbol, None, self._trades_page, params)
-        return [self._messages.account_trade(row) for row in rows if row["symbol"] in self._messages.symbols]
+        ours = [self._dialect.trade(row) for row in rows if row["symbol"] in self._messages.symbols]
+        return [self._messages.account_trade(row) for row in ours]
 
     async def balances(self) -> Balances:
         balances: Balances = await self._ask(self._balances)
@@ -477,22 +504,40 @@ class CcxtConnector:
             raise ConnectorError(f"the venue's response is invalid: {said(repr(error))}") from error
 
     async def _watch(self, exchange: Any, symbol: str | None = None) -> None:
-        """Pass on order updates until the stream fails. Missed updates are found after reconnecting."""
+        """Keep the order stream open until it fails. Missed updates are found after reconnecting."""
         try:
             while True:
-                for order in await exchange.watch_orders(symbol):
-                    self._watched(order)
-                if self._handler is not None and exchange is self._exchange:
-                    self._handler.drained()
+                orders = await exchange.watch_orders(symbol)
+                if not is_delivering(exchange):
+                    for order in orders:
+                        self._on_streamed(exchange, order)
         except Exception as error:  # whatever the error, the stream is no longer read
             if exchange is self._exchange:
                 self._lose(f"order stream: {said(repr(error))}")
 
-    def _watched(self, order: dict[str, Any]) -> None:
-        name = self._name_of(order)
-        if self._handler is None or not name or order["symbol"] not in self._messages.symbols:
+    def _on_streamed(self, exchange: Any, order: Row) -> None:
+        if exchange is not self._exchange:
             return
-        update = self._messages.update(order, name)
+        try:
+            self._pass_on(self._dialect.streamed(order))
+        except Exception as error:  # reconnecting finds what the update would have shown
+            self._lose(f"order stream: {said(repr(error))}")
+        if not self._is_draining:
+            self._is_draining = True
+            asyncio.get_running_loop().call_soon(self._stream_drained)
+
+    def _stream_drained(self) -> None:
+        self._is_draining = False
+        self._drained()
+
+    def _pass_on(self, order: Row) -> None:
+        name, symbol = self._seen.identify(order, self._name_of(order))
+        if self._handler is None or not name or symbol not in self._messages.symbols:
+            return
+        update = self._update({**order, "symbol": symbol}, name)
+        if update.state in FINAL and order.get("filled") is None:
+            update = replace(update, state=OrderState.UNKNOWN)  # the order may have traded before it ended
+        self._seen.note_streamed(update)
         if name in self._placing:
             # Wait for the response: it usually includes the fills, which saves a query.
             self._placing[name] = update
@@ -512,17 +557,10 @@ def _adds_to(answer: Answer, streamed: VenueUpdate) -> bool:
     """Return whether a stream update shows more of an order than the response to that order."""
     if not isinstance(answer, VenueUpdate) or streamed.cumulative_quantity > answer.cumulative_quantity:
         return True
-    return streamed.state in FINAL and answer.state not in FINAL
+    may_have_ended = streamed.state in FINAL or streamed.state is OrderState.UNKNOWN
+    return may_have_ended and answer.state not in FINAL
 
 
-async def _is_watching(exchange: Any, watchers: Sequence[asyncio.Task[None]], stream: str) -> None:
-    """Wait until the order streams are subscribed, so that no later update is missed."""
-
-    def waits() -> int:
-        names = [str(name).lower() for client in exchange.clients.values() for name in client.futures]
-        return sum(stream in name for name in names)
-
-    while waits() < len(watchers):
-        if any(watcher.done() for watcher in watchers):
-            raise ConnectorError("the order stream failed to start; check that the API keys may read orders")
-        await asyncio.sleep(0.005)
+async def _fetch_open_orders(exchange: Any, *arguments: object) -> list[Row]:
+    """Return ccxt's list of open orders, in which an order without any status counts as open."""
+    return [{**row, "status": row.get("status") or "open"} for row in await exchange.fetch_open_orders(*arguments)]

@@ -15,6 +15,7 @@ from typing import Any, Final
 import aiohttp
 
 from core.gateway.adapters.ccxt.deadlines import DeadlinePassed
+from core.gateway.adapters.ccxt.dialects import dialect_of
 from core.gateway.adapters.ccxt.order_ids import ways_of
 from core.gateway.adapters.ccxt.refusals import code_of as code_of
 from core.gateway.adapters.ccxt.refusals import is_definite
@@ -78,6 +79,7 @@ def new_exchange(venue: CcxtVenue, credentials: Callable[[], Credentials], setti
     # A loopback venue needs no --live, so bypass any proxy: the proxy's loopback may be on another machine.
     exchange = bounded_exchange(kind, config, None if local is not None else _budget(venue), is_loopback)
     exchange.number = str
+    dialect_of(venue.exchange).prepare(exchange)
     # ccxt 4.5.98 then returns the cost of a request to binance as text too, on which its throttle stalls.
     cost_of = exchange.calculate_rate_limiter_cost
     exchange.calculate_rate_limiter_cost = lambda *arguments: float(cost_of(*arguments))

@@ -99,20 +99,27 @@ class CcxtMessages:
         # Skip trades without a numeric id. Their number comes from the trade history's timestamp, which other endpoints
         # may round.
         rows = [row for row in order.get("trades") or () if is_number(row.get("id"))]
+        rows = [{**row, "side": row.get("side") or order.get("side")} for row in rows]
+        if self._rules and not all(map(_is_complete, rows)):
+            rows = []  # a booked trade is never corrected, so these are left to a query
         # `rows` may hold all the fills, or only the newest.
         before = decimal_of(order.get("filled") or 0) - sum(decimal_of(row["amount"]) for row in rows)
-        told = self.trades_of_order([{**row, "side": row.get("side") or order.get("side")} for row in rows], before)
+        told = self.trades_of_order(rows, before)
         info = order.get("info")
         expiry = str(info.get("expiryReason") or info.get("eR")) if isinstance(info, Mapping) else ""
+        state = self._state(status, filled, self._lots(instrument, order.get("amount")))
+        reason = EXPIRY_REASONS.get(expiry) or _REASONS.get(status, "")
+        if state is OrderState.UNKNOWN:
+            reason = f"the exchange reports the unknown status {status!r:.60}"
         return checked_update(
             VenueUpdate(
                 name,
                 number_of(order["id"]),
                 instrument,
-                self._state(status, filled, self._lots(instrument, order.get("amount"))),
+                state,
                 filled,
                 tuple(trades or told),
-                EXPIRY_REASONS.get(expiry) or _REASONS.get(status, ""),
+                reason,
                 _ts_ns(order),
             )
         )
@@ -123,6 +130,8 @@ class CcxtMessages:
             return _ENDED[status]
         if status == "closed":
             return OrderState.FILLED if filled == amount else OrderState.CANCELLED
+        if status != "open":
+            return OrderState.UNKNOWN
         return OrderState.PARTIALLY_FILLED if filled else OrderState.ACCEPTED
 
     def trades_of_order(self, rows: Sequence[Mapping[str, Any]], before: Decimal = _NOTHING) -> tuple[VenueTrade, ...]:
@@ -209,6 +218,12 @@ class CcxtMessages:
         lot = self._scale.lots[instrument]
         amount = decimal_of(text or "0")
         return int(amount / lot.step) if self._rules else lot.count_decimal(amount)
+
+
+def _is_complete(row: Mapping[str, Any]) -> bool:
+    """Return whether a trade states its side and its commission, which may be 0."""
+    fees = [row.get("fee") or {}, *(row.get("fees") or ())]
+    return row["side"] in ("buy", "sell") and any(fee.get("cost") is not None for fee in fees)
 
 
 def _fees(row: Mapping[str, Any], quote: str) -> dict[str, Decimal]:

@@ -72,7 +72,7 @@ WAYS: Final[dict[str, Ways]] = {
             TimeInForce.FOK: {"fok_order": True},
             TimeInForce.POST_ONLY: {"moc_order": True},
         },
-        trades_together=True,
+        trades_together=False,  # ccxt 4.5.98 fails to find a trade's market unless the request names the market
     ),
     "bitvavo": Ways("uuid", each_symbol=True, options={"operatorId": 1}),
     "bybit": Ways(
@@ -85,7 +85,13 @@ WAYS: Final[dict[str, Ways]] = {
         fee_asset="MNT",
     ),
     "coinbase": Ways(
-        place="client_order_id", cancel="", query="", ended="fetch_orders", stream="user", trades_together=True
+        place="client_order_id",
+        cancel="",
+        query="",
+        ended="fetch_orders",
+        stream="user",
+        trades_together=True,
+        options={"fetchBalance": "v3PrivateGetBrokerageAccounts"},  # ccxt's default does not show what orders hold
     ),
     "cryptocom": Ways(
         place="client_oid",

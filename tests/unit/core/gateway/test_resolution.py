@@ -117,3 +117,14 @@ def test_an_order_that_its_gateway_may_still_send_cannot_be_closed(tmp_path: Pat
             await resolve("tt-b")
 
     in_doubt(tmp_path, work)
+
+
+def test_an_order_with_an_unknown_status_is_closed_with_the_venue_s_fills(tmp_path: Path) -> None:
+    async def work(trader: FakeTrader, resolve: Resolve) -> None:
+        trade = VenueTrade(7, 4, 99, 1, 5)
+        trader.connector.at_venue["tt-a"] = VenueUpdate("tt-a", 9, 0, S.UNKNOWN, 4, (trade,), "unknown status", 5)
+        assert "closed with the 4 filled that the venue reports" in await resolve(filled="4", price="0.99")
+        assert (trader.reports[-1].state, trader.gateway.doubts.counts()) == (S.EXPIRED, (0, 0))
+        assert trader.gateway.ledger.expected(5).base_lots[0] == 4
+
+    in_doubt(tmp_path, work)

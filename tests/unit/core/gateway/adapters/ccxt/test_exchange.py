@@ -73,7 +73,7 @@ def test_an_order_is_placed_found_met_again_after_a_restart_and_cancelled(name: 
 
 def test_trades_of_all_instruments_are_asked_for_once_where_one_question_tells_them() -> None:
     async def work() -> None:
-        with offline("bitstamp", ORDER) as (exchange, make):
+        with offline("okx", ORDER) as (exchange, make):
             connector = make()
             await connector.connect(Heard())
             exchange.sent.clear()
