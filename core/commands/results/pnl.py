@@ -77,6 +77,8 @@ def show_performance(session: Session, console: Console, last_step: int | None =
     valued += f" ({market_time(step_time_ns(data, found.step))})"
     if last_step < 0:
         valued += f", the last with an order; equity and drawdown leave out any later steps, because {unknown}"
+    if spec.is_live and len(data.ts_ns) <= data.layout.first_trading_row:
+        valued = "no bar of this session is recorded, so open positions are valued at the last close before it began"
     console.print(valued, highlight=False, markup=False)
     if isinstance(data.events, LiveBars):
         known = data.events.known(0, data.layout.row_of(found.step) + 1)

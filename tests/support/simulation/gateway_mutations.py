@@ -110,7 +110,7 @@ MUTATIONS = {
         kind="gateways, judged again",
     ),
     "the gateway sends an entry that comes without opinions": Mutation(
-        ((OrderDesk._send_new, "if not batch.opinions:", "if asked.opinions:"),),
+        ((OrderDesk._send_new, "if not batch.opinions and", "if asked.opinions and"),),
         VETO_IGNORED,
         20,
         kind=SINGLE_ROUND,
