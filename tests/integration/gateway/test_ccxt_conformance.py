@@ -83,6 +83,8 @@ def test_the_stream_reports_each_fill_of_a_resting_order_with_a_commission_in_ea
             await desk.until(lambda: desk.order.cumulative_quantity == 500)
             assert desk.order.state is S.PARTIALLY_FILLED
             await desk.check_books()  # while the order locks a part of the balance
+            account = await desk.connector.balances()
+            assert dict(account.free_lots) == ({0: account.base_lots[0] - 500} if side < 0 else {})
             exchange.fill(order, "0.005", asset)
             exchange.push()
             assert await desk.ended() == FILLED
