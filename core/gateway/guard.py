@@ -20,7 +20,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.gateway.exits.offers import ExitOffers
+from core.gateway.sending.exit_offers import ExitOffers
 from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInForce, client_order_id
 from core.model.proposals import ProposalRow, Side, Veto, tally
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known

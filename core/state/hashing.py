@@ -3,18 +3,54 @@
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING
+from typing import Protocol
+
+import numpy as np
+from numpy.typing import NDArray
 
 from core.model.rules import RULES_OF_GENERATIONS, RULES_OF_OWN_UNITS
-from core.state.limits import limit_values
-from core.state.signed_changes import toggle_values
-from net.consensus.membership import encode_membership
+from core.model.toggles import Toggles
+from core.state.agreed_bars import AgreedBars
+from core.state.condition import InjectedCondition
+from core.state.exits import UnfinishedExits
+from core.state.generations import Generations
+from core.state.limits import Limits, limit_values
+from core.state.portfolio import Portfolio
+from core.state.position_tracks import PositionTracks
+from core.state.signed_changes import TradingState, toggle_values
+from core.state.venue_rules import VenueRules
+from net.consensus.membership import Membership, encode_membership
 
-if TYPE_CHECKING:
-    from core.state.machine import SwarmState
+
+class HashedState(Protocol):
+    """The fields of `core.state.machine.SwarmState` that the hash covers."""
+
+    chain: bytes
+    rules: int
+    units: bytes
+    membership: Membership
+    generations: Generations
+    portfolio: Portfolio
+    last_report: int
+    decided_step: NDArray[np.int64]
+    marks: NDArray[np.int64]
+    cycles_decided: int
+    live_bars: AgreedBars | None
+    tracks: PositionTracks
+    exits: UnfinishedExits
+    venue_rules: VenueRules
+    toggles: Toggles
+    injected: InjectedCondition
+    limits: Limits
+    limits_signed_ns: int
+    parameters: dict[str, float]
+    parameters_signed_ns: int
+    trading: TradingState
+    trading_keys: dict[int, bytes]
+    trading_pressed_ns: int
 
 
-def hash_state(state: SwarmState) -> bytes:
+def hash_state(state: HashedState) -> bytes:
     """Compute `SwarmState.state_hash`. An unused part of a later log version is left out, so old hashes still match."""
     operators = sorted((signer, key) for signer, key in state.trading_keys.items())
     words = (
