@@ -72,7 +72,8 @@ def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
     with contextlib.suppress(OSError):
         directories.update(file.parent.resolve() for file in sessions_root().glob("*/session.toml"))
     if with_stopped:  # Earlier releases kept no index.
-        directories.update(each for each in trusted_directories() if Session(each).was_created_here())
+        started = (each for each in trusted_directories() if os.path.isdir(each / "gateway"))
+        directories.update(each for each in started if Session(each).was_created_here())
     for directory in sorted(directories, reverse=True):
         session = Session(directory)
         if os.path.exists(session.program_file):

@@ -7,6 +7,7 @@ import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
@@ -43,8 +44,9 @@ def shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shown:
     shown = Shown()
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
 
-    def start(settings: object, *, session: Session, **_: object) -> None:
+    def start(settings: object, *, session: Session, **_: object) -> core.launch.start.StartedSwarm:
         shown.started.append(session.directory)
+        return core.launch.start.StartedSwarm(session, Mock())
 
     async def show(session: Session, opening: Any) -> tuple[bool, None]:
         shown.monitor = asdict(opening) | {"directory": session.directory}
