@@ -89,10 +89,21 @@ class LiveQuotes:
         bids, asks = self.books.book(request.instrument)
         if not bids or not asks:
             return f"the venue has no fresh quote ({symbol})"
-        # The planner measures the band from the close, which may lie anywhere from the bid to the ask.
-        nearest_ticks = min(max(request.limit_ticks, bids[0][0]), asks[0][0])
-        band_ticks = int(price_band(np.array([nearest_ticks]), self._limits())[0])
-        if abs(request.limit_ticks - nearest_ticks) > band_ticks:
+        nearest_ticks = self._reference_ticks(request.limit_ticks, bids[0][0], asks[0][0])
+        if abs(request.limit_ticks - nearest_ticks) > self._band_ticks(nearest_ticks):
             away_bps = abs(request.limit_ticks / max(nearest_ticks, 1) - 1) * 10_000
             return f"its price is too far from the venue's quote ({away_bps:.0f} basis points, {symbol})"
         return ""
+
+    def _reference_ticks(self, limit_ticks: int, bid: int, ask: int) -> int:
+        """Return the price from which the band is measured.
+
+        The planner measures it from the close, which may lie anywhere from the bid to the ask. But a side that is
+        itself outside the band around the middle has been emptied, and is no guide to the price.
+        """
+        if ask - bid > 2 * self._band_ticks(ask):
+            return (bid + ask) // 2
+        return min(max(limit_ticks, bid), ask)
+
+    def _band_ticks(self, price_ticks: int) -> int:
+        return int(price_band(np.array([price_ticks]), self._limits())[0])

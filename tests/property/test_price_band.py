@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
 from core.gateway.live_quotes import LiveQuotes
@@ -49,6 +49,7 @@ def denial(price, side, *, quote, limits):
 def test_planned_orders_pass(bid, closes_at_ask, side, kind, band_bps, venue_ticks):
     quote = (bid * venue_ticks, (bid + 1) * venue_ticks)
     close = quote[closes_at_ask]
+    assume(venue_ticks <= 2 * max(close * band_bps // 10_000, 2))  # A tick raised beyond this halts the instrument.
     limits = limits_for_equity(CASH, price_band_bps=band_bps)
     portfolio = Portfolio(1, CASH)
     lots = CASH // 5 // close
@@ -73,6 +74,11 @@ def test_orders_beyond_the_band_are_denied(bid, side, band_bps, excess_ticks):
     distance_ticks = max(ask * band_bps // 10_000, 2) + excess_ticks
     for price in (bid - distance_ticks, ask + distance_ticks):
         assert "too far from the venue's quote" in denial(price, side, quote=(bid, ask), limits=limits)
+
+
+@pytest.mark.parametrize(("price", "side"), [(4_990, -1), (10_020, 1)])
+def test_an_order_into_an_emptied_book_is_denied(price, side):
+    assert "too far" in denial(price, side, quote=(5_000, 10_000), limits=limits_for_equity(CASH))
 
 
 @pytest.mark.parametrize("close", [10, 25, 49, 50, 244])
