@@ -42,7 +42,7 @@ _PREPARE_MS: Final = 300
 _SUSPENDED_MS: Final = 600_000
 """A longer pause between two beats means that the machine was suspended."""
 _BACKLOG_MS: Final = 10_000
-"""After a suspend, klines that closed longer ago than this are not published: those of a day would block the exchange
+"""After a suspend, older trades and klines than this are not published: those of a day would block the exchange
 for many seconds. Clients request them, as they must after any interruption of a real exchange's stream."""
 EAST: Final = "+08:00"
 
@@ -297,8 +297,14 @@ class MarketStreams:
                     Stream(order.instrument, "trade"), told | {name: row[name] for name in ("p", "q", "T", "m", "M")}
                 )
 
+    def _was_suspended(self, now_ms: int) -> bool:
+        return bool(self._beaten_ms) and now_ms - self._beaten_ms > _SUSPENDED_MS
+
     def _tell_trades(self, stream: Stream, market: PublicMarket, now_ms: int) -> None:
-        at, first = stream.instrument, self._last[stream]
+        at = stream.instrument
+        first = self._last[stream]
+        if self._was_suspended(now_ms):
+            first = max(first, market.tape.count(at, now_ms - _BACKLOG_MS))
         self._last[stream] = stop = market.tape.count(at, now_ms)
         for row, _, _ in market.stream_trades(at, first, stop):
             shown = row if stream.kind == "trade" else aggregate(row)
@@ -308,7 +314,7 @@ class MarketStreams:
         """Publish each kline that has closed, then the open kline if the stream's update interval is due."""
         at, interval, offset_ms = stream.instrument, stream.detail, _offset_ms(stream)
         opening, known_ms = self._last[stream], now_ms - market.late_ms.get(at, 0)
-        if self._beaten_ms and now_ms - self._beaten_ms > _SUSPENDED_MS:
+        if self._was_suspended(now_ms):
             opening = max(opening, opening_ms(interval, known_ms - _BACKLOG_MS, offset_ms))
         end, revision, kline = self._prepared.get(stream, (0, -1, None))
         is_prepared = revision == market.tape.revisions[at] and opening < end

@@ -179,6 +179,17 @@ def test_after_a_suspend_only_the_latest_klines_are_published_and_the_history_ha
     assert [row[0] for row in history] == [NOW, NOW + 1_000, NOW + 2_000]
 
 
+def test_after_a_suspend_only_the_latest_trades_are_published() -> None:
+    market = Market()
+    listener = Listener()
+    market.streams.opened(listener, "/ws/btcusdt@trade", "")
+    market.wait(900)
+    listener.heard.clear()
+    market.now_ms += 3_600_000
+    market.wait(100)
+    assert min(event["T"] for event in listener.heard) >= market.now_ms - 10_000
+
+
 def test_klines_by_time_and_by_number() -> None:
     market = Market()
     newest = market.ask("GET", "klines", "symbol=BTCUSDT&interval=1s&limit=3")
