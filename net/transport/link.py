@@ -176,6 +176,7 @@ class Link:
         "first_message_at",
         "first_word_at",
         "http",
+        "is_relaxed",
         "last_heard_at",
         "last_ping_at",
         "last_sent_at",
@@ -227,6 +228,8 @@ class Link:
         self.first_message_at = 0.0
         self.unanswered_ticket: tls.SessionTicket | None = None
         """Dialling side: the session ticket that this attempt presents."""
+        self.is_relaxed = False
+        """Whether this side sends no regular heartbeats at present (`net.transport.resting`)."""
         self.last_heard_at = now
         self.last_sent_at = now
         self.last_ping_at = 0.0

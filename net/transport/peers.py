@@ -377,9 +377,14 @@ class PeerLinks:
 
     def _arm_sweep(self) -> None:
         assert self._loop is not None
-        period_s = self.settings.heartbeat_s / 2
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
+        period_s = self._sweep_period_s()
         self._sweep_due_at = self.clock() + period_s
         self._sweep_timer = self._loop.call_later(period_s, self._sweep)
+
+    def _sweep_period_s(self) -> float:
+        return self.settings.heartbeat_s / 2
 
     def _sweep(self) -> None:
         """Send heartbeats, and close the links of dead peers and the handshakes that have timed out."""
@@ -392,11 +397,7 @@ class PeerLinks:
                 link.last_heard_at += late_s
                 link.started_at += late_s
             if link.state is UP:
-                heartbeat_s, dead_after_s = self._patience(link)
-                if now - link.last_heard_at > dead_after_s:
-                    link.close(f"no heartbeat for {dead_after_s:g} s", refused=False)
-                else:
-                    link.ping_if_idle(now, heartbeat_s)
+                self._check_heartbeat(link, now)
             elif link.dials:
                 answered = link.datagrams_received > 0
                 if now - link.started_at > (settings.handshake_s if answered else settings.unanswered_dial_s):
@@ -405,6 +406,13 @@ class PeerLinks:
                 link.close(HandshakeRefusal.NO_PROOF if link.http is None else "served", refused=link.http is None)
         self.flush()
         self._arm_sweep()
+
+    def _check_heartbeat(self, link: Link, now: float) -> None:
+        heartbeat_s, dead_after_s = self._patience(link)
+        if now - link.last_heard_at > dead_after_s:
+            link.close(f"no heartbeat for {dead_after_s:g} s", refused=False)
+        else:
+            link.ping_if_idle(now, heartbeat_s)
 
     def _patience(self, link: Link) -> tuple[float, float]:
         """Return the heartbeat interval for `link` and the silence after which its peer counts as dead, in seconds."""

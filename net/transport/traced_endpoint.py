@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from typing import Final, Protocol
 
 from net.messages import Message
-from net.transport.endpoint import Endpoint
 from net.transport.framing import LENGTH_BYTES
 from net.transport.link import StreamKind, stream_kind
 from net.transport.peers import Peer
+from net.transport.resting import RestingEndpoint
 from net.transport.udp import Address
 
 _LAST_TRACED: Final = StreamKind.ORDER
@@ -27,7 +27,7 @@ class MessageLog(Protocol):
         """Record a peer's first message in a read from the socket, which began at `start_ns`."""
 
 
-class TracedEndpoint(Endpoint):
+class TracedEndpoint(RestingEndpoint):
     """Reports to the `MessageLog` that is given to `trace`, which must be called before `start`."""
 
     def trace(self, log: MessageLog) -> None:

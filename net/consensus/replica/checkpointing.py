@@ -12,6 +12,8 @@ from net.consensus.replica.snapshot_transfer import CertifiedCheckpoint, Laggard
 from net.messages import CheckpointVote
 
 _OWN_CHECKPOINTS_KEPT = 4
+COVERED_KEPT_S = 120.0
+ENTRIES_KEPT_MIN = 512
 
 
 class Checkpointing:
@@ -28,6 +30,8 @@ class Checkpointing:
         self._out = out
         self._taken: dict[int, Checkpoint] = {}
         self._votes = CheckpointVotes()
+        self._stable_since: float | None = None
+        """When the log was last cut; None until `drop_covered_entries` has noted that."""
 
     def on_taken(self, index: int, state: bytes) -> None:
         """Store the application's serialised `state` in the checkpoint at `index`, and broadcast a vote for it."""
@@ -73,7 +77,25 @@ class Checkpointing:
         self._laggards.forget_all()
         log.stable = stable
         self.forget(stable.index)
-        log.history.trim(kept_from)
-        if log.raft is not None and kept_from > log.running_epoch.base_index:
-            log.raft.compact(kept_from)
+        self._drop_entries(kept_from)
+        self._stable_since = None
         self._out.append(RewriteLog(log.live_records(), may_wait=True))
+
+    def drop_covered_entries(self, now: float) -> None:
+        """Free the entries before the stable checkpoint once it is old, so that a slow log's memory levels off early.
+
+        A peer that still lacks them gets the checkpoint instead.
+        """
+        log = self._log
+        if log.history.first_index > log.stable_index:
+            return
+        if self._stable_since is None:
+            self._stable_since = now
+        if now - self._stable_since >= COVERED_KEPT_S and log.commit_index - log.stable_index >= ENTRIES_KEPT_MIN:
+            self._drop_entries(log.stable_index)
+
+    def _drop_entries(self, last_index: int) -> None:
+        log = self._log
+        log.history.trim(last_index)
+        if log.raft is not None and last_index > log.running_epoch.base_index:
+            log.raft.compact(last_index)

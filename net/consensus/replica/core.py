@@ -71,6 +71,7 @@ from net.messages import (
     Vote,
 )
 from net.storage.records import decode_record
+from net.timers import REST_BEAT_S, REST_TICK_S, next_multiple
 
 _RAFT_MESSAGES = (
     RequestVote,
@@ -85,6 +86,7 @@ _BYZANTINE_MESSAGES = (Propose, Vote, CertificateNotice, FetchBlock, EvidenceNot
 
 
 _TRANSFERS = 8
+_REST_BEATS_PER_TIMEOUT = 3
 _SILENT_RESENDS = 4
 _EVIDENCE_KEPT = 32
 
@@ -450,13 +452,30 @@ class Replica:
         return self._finish(now)
 
     def next_deadline(self) -> float | None:
+        return self._earliest_deadline(self._catch_up.next_deadline())
+
+    def next_deadline_at_rest(self) -> float | None:
+        """Return a later `next_deadline` for an idle log. Heartbeats are rarer, but no follower's timeout is longer."""
+        has_margin = round(self._settings.election_timeout_min_s / REST_BEAT_S, 3) >= _REST_BEATS_PER_TIMEOUT
+        if self.leader is None or not has_margin:
+            return self.next_deadline()
+        if self.leader == self.log.node:
+            due = self.next_deadline()
+            return None if due is None else next_multiple(due, REST_BEAT_S)
+        beat_at = self._catch_up.next_deadline()
+        if beat_at is not None:
+            leads_view = self.log.bft is not None and self.log.bft.leader == self.log.node
+            beat_at = next_multiple(beat_at, REST_BEAT_S if leads_view else REST_TICK_S)
+        return self._earliest_deadline(beat_at)
+
+    def _earliest_deadline(self, beat_at: float | None) -> float | None:
         raft, bft = self.log.raft, self.log.bft
         earliest = self._submissions.hand_over_at
         for due in (
             None if raft is None else raft.next_deadline(),
             None if bft is None else bft.next_deadline(),
             self._cores.witness_at,
-            self._catch_up.next_deadline(),
+            beat_at,
         ):
             if due is not None and (earliest is None or due < earliest):
                 earliest = due
@@ -502,6 +521,7 @@ class Replica:
 
     def _finish(self, now: float) -> list[Effect]:
         """End a call: handle messages buffered for a new epoch, send pending submissions, and return the effects."""
+        self._checkpointing.drop_covered_entries(now)
         while due := self._early.take_due():
             for sender, message in due:
                 self._dispatch(sender, message, now)

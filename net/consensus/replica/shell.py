@@ -335,8 +335,11 @@ class ReplicaShell:
         self._wire.broadcast(peers, first.message, round_id=round_of(first.message))
         return position
 
+    def _next_deadline(self) -> float | None:
+        return self._core.next_deadline()
+
     def _arm(self) -> None:
-        deadline = self._core.next_deadline()
+        deadline = self._next_deadline()
         if deadline is None or self._stopped:
             return
         now = self._clock()

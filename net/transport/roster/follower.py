@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from net.identity import Identity, Roster
+from net.timers import until_next_tick_s
 from net.transport.endpoint import Endpoint
 from net.transport.loopback import family_of
 from net.transport.roster.chain import RosterChain, RosterChange
@@ -51,7 +52,7 @@ class RosterFollower:
                 for address in dict.fromkeys([*linked, *listed]):
                     self._exchange.tell(address)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TELL_INTERVAL_S):
+                async with asyncio.timeout(until_next_tick_s(endpoint.clock(), TELL_INTERVAL_S)):
                     await self._has_news.wait()
             is_urgent = self._has_news.is_set()
             self._has_news.clear()

@@ -162,3 +162,23 @@ def test_a_chunk_that_was_lost_is_asked_for_again_and_no_more_often() -> None:
         asked += [each for each in effects if isinstance(each, Send) and isinstance(each.message, FetchSnapshot)]
     assert len(asked) == 2, "at once, and after the resend interval"
     assert {each.message for each in asked} == {FetchSnapshot(1, first.certificate.index, 64)}
+
+
+@pytest.mark.parametrize("mode", [Mode.RAFT, Mode.AUTO, Mode.BFT])
+def test_entries_before_an_old_checkpoint_are_freed_and_a_laggard_still_catches_up(
+    mode: Mode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("net.consensus.replica.checkpointing.COVERED_KEPT_S", 2.0)
+    monkeypatch.setattr("net.consensus.replica.checkpointing.ENTRIES_KEPT_MIN", 2)
+    cluster = Cluster(4, 1, mode, settings=ConsensusSettings(checkpoint_interval_entries=8))
+    cluster.run(0.5)
+    cluster.crash(LAGGARD)
+    for number in range(11):
+        cluster.propose(0, [b"payload %d" % number])
+        cluster.run(cluster.now + 0.05)
+    histories = [cluster.nodes[node].replica.log.history for node in (0, 1, 3)]
+    assert [each.first_index for each in histories] == [1, 1, 1]
+    cluster.run(cluster.now + 4.0)
+    assert [each.first_index for each in histories] == [9, 9, 9]
+    cluster.boot(LAGGARD)
+    assert cluster.run(cluster.now + 5.0, lambda: has_caught_up(cluster))
