@@ -27,6 +27,7 @@ from textual.worker import Worker
 
 from core.client.link import SwarmLink
 from core.client.source import CycleSource
+from core.market.live.quiet_period import QUIET
 from core.runtime.libraries import fast_path
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import without_controls
@@ -198,6 +199,7 @@ class MonitorApp(
         if isinstance(event, events.Key) and not event.is_forwarded:
             if event.character == INVALID:
                 return
+            QUIET.rouse()
             is_stale = self._pacer is not None and self._held_key.is_stale(event, self._was_starved)
             if self.screen_stack and isinstance(self.screen, PanelScreen):
                 if is_stale:

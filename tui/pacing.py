@@ -12,6 +12,7 @@ from typing import Final
 from textual import events
 
 from core.market.live.quiet_period import QUIET
+from net.timers import REST_TICK_S
 
 REST_FACTOR: Final = 15
 """The longest pause after a frame, as a multiple of the time that the frame waited for a CPU."""
@@ -62,12 +63,19 @@ class FramePacer:
         """Request a frame soon. All requests before that frame are merged."""
         self._requested.set()
 
+    def _pause_s(self) -> float:
+        """Return the time until the next periodic frame. Between long bars, only the clocks on the screen change."""
+        if not QUIET.is_resting:
+            return QUIET.extend(self.rest_s)
+        QUIET.call_when_roused(self.request)
+        return max(self.rest_s, REST_TICK_S)
+
     async def run(self) -> None:
         """Draw until cancelled."""
         clock = asyncio.get_running_loop().time
         free_s = 0.0
         while True:
-            due_s = clock() + QUIET.extend(self.rest_s)
+            due_s = clock() + self._pause_s()
             try:
                 async with asyncio.timeout_at(due_s):
                     await self._requested.wait()

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Required, TypedDict
 
 from core.client.place import Address, LocalPlace, RemotePlace, SwarmPlace
@@ -42,8 +42,8 @@ from core.runtime.waiting import wait_until
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
 from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
-from net.transport.endpoint import Endpoint
 from net.transport.loopback import any_address_for, host_port
+from net.transport.resting import RestingEndpoint
 from net.transport.roster.chain import RosterChain, RosterChange
 from net.transport.roster.follower import RosterFollower
 from net.transport.settings import LEAVING, PeerEvent, PeerEventKind, is_refusal
@@ -82,6 +82,21 @@ class LinkOptions(TypedDict, total=False):
     read_only: bool
     order_changes: OrderChanges | None
     past_cycles: bool
+
+
+class _MembersRest:
+    """Makes a monitor's endpoint expect rare pushes whenever the members may rest, whatever this process does."""
+
+    def __init__(self, news: SwarmNews) -> None:
+        self._news = news
+
+    @property
+    def is_resting(self) -> bool:
+        # A gateway rests too, but only nodes report the length of the bars.
+        return self._news.has_long_bars or min(self._news.connected, default=0) >= GATEWAY_ID
+
+    def call_when_roused(self, callback: Callable[[], None]) -> None:
+        """Do nothing: the members do not announce the end of their rest."""
 
 
 class SwarmLink:
@@ -132,7 +147,7 @@ class SwarmLink:
         self._refusals: dict[int, str] = {}
         self._connecting_s = 0.0
         self._identity: Identity | None = None
-        self._endpoint: Endpoint | None = None
+        self._endpoint: RestingEndpoint | None = None
         self.chain: RosterChain | None = None
         """The roster and its changes, once `connect` has been called."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -143,7 +158,7 @@ class SwarmLink:
         self._identity = Identity(member_id(seat.id), seat.signing_key)
         peers = self._place.first_peers()
         self._news.gateways.known = tuple(entry.id for entry in roster.of_role("gateway")) or (GATEWAY_ID,)
-        self._endpoint = Endpoint(
+        self._endpoint = RestingEndpoint(
             seat,
             roster,
             (self._listen_host(roster, peers), 0),
@@ -151,6 +166,7 @@ class SwarmLink:
             self._on_message,
             self._on_peer,
         )
+        self._endpoint.follow_rest(_MembersRest(self._news))
         self._questions.endpoint = self._endpoint
         await self._endpoint.start()
         self._first_peers = frozenset(peers)
@@ -424,6 +440,7 @@ class SwarmLink:
     def _subscribe(self, peer: int) -> None:
         interval_s = max(self._push_interval_s, self._interval_min_s if peer < GATEWAY_ID else 0.0)
         wanted = {**self._news.wanted_of(peer), **self._wanted, "interval_s": interval_s, "cycle_format": CYCLE_FORMAT}
+        wanted["allows_rest"] = True
         self._send(peer, application(Channel.TELEMETRY, Telemetry.SUBSCRIBE, wanted))
 
     def _greet(self, peer: int) -> None:

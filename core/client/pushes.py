@@ -13,6 +13,7 @@ from typing import Any
 
 from core.client.dates import SwarmDates
 from core.client.gateways import GatewayNews
+from core.market.live.quiet_period import LONG_STEP_MS, QUIET
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
 from core.model.messages import (
@@ -58,6 +59,8 @@ LAG_ENTRIES_MAX = 256
 
 STALE_AFTER_S = 1.5
 """Age after which pushed data is stale; pushes arrive two to ten times per second."""
+RESTING_STALE_AFTER_S = 2.5
+"""The same age on long bars, between which pushes arrive once per second."""
 
 
 class OrderChanges:
@@ -116,6 +119,8 @@ class SwarmNews:
         """The buffered cycle records, oldest first."""
         self._heard_cycle: dict[int, int] = {}
         self._heard_event_ns: dict[int, int] = {}
+        self.has_long_bars = False
+        """Whether a node has reported live bars between which the members rest."""
         self.session = ""
         self.settings: Settings | None = None
         """The session's settings; None until they are known."""
@@ -129,6 +134,7 @@ class SwarmNews:
     def add_events(self, events: Iterable[EventRow]) -> None:
         """Add events and sort all of them by time now, so that the far more frequent snapshots need not sort."""
         if fresh := tuple(replace(event, text=mask_text(event.text)) for event in events):
+            QUIET.rouse()
             self._events.extend(fresh)
             self._events_by_time = tuple(sorted(self._events, key=attrgetter("time_ns")))
 
@@ -141,6 +147,7 @@ class SwarmNews:
                 self._add_cycle(sender, swarm_cycle_from_dict(row))
         elif kind == Telemetry.STATUS:
             report = node_report(body)
+            self._follow_rest(self._nodes.get(sender), report)
             self._nodes[sender] = report
             self._log_ends.hear(report)
             self.dates.hear(sender, report)
@@ -151,6 +158,15 @@ class SwarmNews:
             self._add_events(sender, gateway.events)
             self._hear_gateway(sender, gateway)
         return None
+
+    def _follow_rest(self, previous: NodeReport | None, report: NodeReport) -> None:
+        """Note whether the swarm rests between bars, and end this process's rest if the node's log has grown."""
+        market = report.status.market
+        if market is not None and market.step_ms >= LONG_STEP_MS:
+            self.has_long_bars = True
+            self._stale_after_s = max(self._stale_after_s, RESTING_STALE_AFTER_S)
+            if previous is None or _progress(previous) != _progress(report):
+                QUIET.rouse()
 
     def _add_cycle(self, sender: int, record: CycleRecord) -> None:
         """Insert a cycle record in order, because a former leader's records may arrive after its successor's."""

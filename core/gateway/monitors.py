@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import TypeVar
 
 from core.gateway.connector import BookSource, ConnectorError
+from core.market.live.quiet_period import QUIET
 from core.market.spec import MarketSpec
 from core.model.book_ladder import LEVELS_MAX, ladder
 from core.model.books import BooksCheck
@@ -85,12 +86,16 @@ class MonitorFeed:
         self._had[operator] = 0
         self._heard_event[operator] = last_heard(self._events, events_after_ns)
 
+    def allow_rest(self, operator: int) -> None:
+        self._schedule.allow_rest(operator)
+
     def unsubscribe(self, operator: int) -> None:
         self._schedule.remove(operator)
         self._had.pop(operator, None)
 
     def event(self, severity: Severity, text: str) -> None:
         journal(severity, mask_text(text))
+        QUIET.rouse()
         self._number += 1
         self._events.append((self._number, EventRow(time.time_ns(), severity, self._name, mask_text(text))))
 
@@ -116,6 +121,7 @@ class MonitorFeed:
 
     def reported(self, order: Order) -> None:
         """Record an order's new state, and count it if it has ended."""
+        QUIET.rouse()
         name = order.request.client_order_id
         if order.state in CLOSED_STATES and name in self._sent:
             self._sent.discard(name)

@@ -178,6 +178,7 @@ class GatewayProcess:
             await self._timekeeping.enter_async_context(keeping_time(self._source))
             QUIET.follow(self._step_ms, self._source.clock.now_ms)
             self._timekeeping.callback(QUIET.clear)
+            self._endpoint.follow_rest(QUIET, lambda peer: peer < GATEWAY_ID and self._swarm.signers.has_standby)
         await self._endpoint.start()
         self._feed.start()
         if self._quotes is not None:
@@ -257,6 +258,8 @@ class GatewayProcess:
         if message.channel is Channel.TELEMETRY and message.kind == Telemetry.SUBSCRIBE and sender >= OPERATOR_ID:
             wanted = unpack(message.body)
             self._feed.subscribe(sender, int(wanted["events_after_ns"]), float(wanted["interval_s"]))
+            if wanted.get("allows_rest"):
+                self._feed.allow_rest(sender)
         elif message.channel is Channel.CONTROL and sender >= OPERATOR_ID:
             self._on_control(sender, message)
         elif message.channel is Channel.ORDER and self._listens_to(sender, message.kind):

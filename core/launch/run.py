@@ -206,7 +206,7 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
 async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s: float, console: Console) -> RunOutcome:
     """Wait for the cycles and show progress. `began_s` is the Unix time at which the supervisor got the session."""
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=remarks(console), transient=True) as progress:
+    with Progress(*columns, console=remarks(console), transient=True, auto_refresh=False) as progress:
         tracer = client.trace_slow_cycles()
         task = progress.add_task("starting", total=cycles)
         goal, asked_s, was_skewed = CycleGoal(cycles), 0.0, False
@@ -231,7 +231,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
             if goal.look(snapshot) > cycles and time.monotonic() - asked_s > ASK_AGAIN_S:
                 await client.trade_on(goal.cycles)
                 asked_s = time.monotonic()
-            progress.update(task, completed=len(snapshot.cycles), description=_doing(client, snapshot))
+            progress.update(task, completed=len(snapshot.cycles), description=_doing(client, snapshot), refresh=True)
             await QUIET.sleep(POLL_S)
         progress.update(task, completed=cycles)
     await asyncio.gather(_settle(client), tracer.finish())

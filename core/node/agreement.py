@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from core.market.live.quiet_period import QUIET
 from core.model.records import Fault
 from core.node.faults import FaultyWire
 from core.runtime.endpoints import timer_scale
@@ -18,6 +19,7 @@ from core.state.machine import SwarmState
 from core.state.signed_changes import MODE_OF
 from core.state.vote_check import ContentVerdict, judge_entry, still_matters
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
+from net.consensus.effects import Effect
 from net.consensus.membership import Membership
 from net.consensus.replica.core import Replica
 from net.consensus.replica.shell import Observer, ReplicaShell, Wire
@@ -107,6 +109,27 @@ class Traffic:
     bytes_on_wire: int
 
 
+class RestingShell(ReplicaShell):
+    """Runs a replica with fewer heartbeats while its node rests between long bars."""
+
+    _core: Replica
+
+    def _next_deadline(self) -> float | None:
+        if not QUIET.was_resting:
+            return self._core.next_deadline()
+        deadline = self._core.next_deadline_at_rest()
+        if self._timer is not None and deadline is not None and deadline > self._timer_at:
+            # A heartbeat has postponed the timeout. A new timer costs less than waking for the old one.
+            self._timer.cancel()
+            self._timer = None
+        return deadline
+
+    def _tell(self, effect: Effect) -> None:
+        """End the rest, because these effects report a write to the log, a new leader, or a fault."""
+        QUIET.rouse()
+        super()._tell(effect)
+
+
 class Agreement:
     def __init__(self, node: int, replica: Replica, endpoint: Endpoint) -> None:
         self._node = node
@@ -118,7 +141,7 @@ class Agreement:
 
     def start(self, log: DurableLog, wire: Wire, observer: Observer) -> None:
         """Start the replica. `observer` immediately receives the entries recovered from the log."""
-        self._shell = ReplicaShell(self._replica, log, wire, observer)
+        self._shell = RestingShell(self._replica, log, wire, observer)
         self._shell.start()
 
     def stop(self) -> None:

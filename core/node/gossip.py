@@ -6,6 +6,7 @@ same entries but reached a different state. That must never happen, and is repor
 
 from __future__ import annotations
 
+import itertools
 import struct
 import time
 from collections import OrderedDict
@@ -31,6 +32,8 @@ HASHES_TOLD: Final = 16
 HASHES_KEPT: Final = 1_024
 LIVE_S: Final = 2.0
 """A peer that has gossiped nothing new for this long (four gossip rounds) may be dead."""
+RESTING_ROUNDS: Final = 2
+"""A resting follower starts an exchange once in this many rounds of a second."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
@@ -129,11 +132,19 @@ class NodeGossip:
             self._wire.send(send.to, send.message)
 
     async def run(self) -> None:
-        while True:
+        await self.run_with_rests(lambda: None)
+
+    async def run_with_rests(self, current_leader: Callable[[], int | None]) -> None:
+        """Gossip with random peers. At rest, gossip only with the leader, which passes on the news of the others."""
+        for round_number in itertools.count():
             self._publish()
             self._compare()
+            leader = current_leader() if QUIET.is_resting else None
             for send in self._gossip.tick(time.monotonic()):
-                self._wire.send(send.to, send.message)
+                if leader is None:
+                    self._wire.send(send.to, send.message)
+                elif leader != self._node and round_number % RESTING_ROUNDS == 0:
+                    self._wire.send(leader, send.message)
             await QUIET.sleep(max(0.01, self._gossip.next_deadline() - time.monotonic()))
 
     def _publish(self) -> None:

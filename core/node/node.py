@@ -412,6 +412,7 @@ class Node(FormerNodeMethods):
             await self._timekeeping.enter_async_context(keeping_time(self._prices.source))
             QUIET.follow(self._state.spec.step_ms, self._prices.now_ms)
             self._timekeeping.callback(QUIET.clear)
+            self._endpoint.follow_rest(QUIET, self._gateways.must_watch)
         await self._endpoint.start()
         if self._settings.http_port:
             await self._pages.server.start(self._settings.http_port + self._node)
@@ -461,7 +462,7 @@ class Node(FormerNodeMethods):
             spawn(switch_kernels(self._kernels, self._event))
             if self._compiles:
                 spawn(compile_kernels(self._event))
-        spawn(self._gossip.run())
+        spawn(self._gossip.run_with_rests(lambda: self._replica.leader))
         spawn(self._backfill.serve_forever())
         spawn(self._backfill.fetch_forever())
         fitness_watch = resign_when_unfit(

@@ -13,6 +13,7 @@ from operator import mul
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.live.quiet_period import QUIET
 from core.model.messages import (
     CYCLE_FORMAT,
     NodeReport,
@@ -45,6 +46,7 @@ from core.runtime.session import OPERATOR_ID, is_gateway
 from core.runtime.settings import Settings
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
+from core.tracing.old_records import drop_old_records
 from net.consensus.membership import byzantine_quorum
 from net.consensus.replica.core import Replica
 from net.messages import Application, Channel, Mode
@@ -100,6 +102,8 @@ class NodeTelemetry:
             self.subscribe(operator, *since, float(wanted["interval_s"]))
             if int(wanted.get("cycle_format", 1)) < CYCLE_FORMAT:
                 self._older_readers.add(operator)
+            if wanted.get("allows_rest"):
+                self._schedule.allow_rest(operator)
 
     def subscribe(
         self, operator: int, from_cycle: int, events_after_ns: int, interval_s: float = PUSH_INTERVAL_S
@@ -120,11 +124,13 @@ class NodeTelemetry:
 
     def add_cycle(self, record: CycleRecord) -> None:
         self._records.append(record)
+        drop_old_records(self._records)
 
     def event(self, severity: Severity, text: str, source: str | None = None) -> None:
         """Add a line to the event log that monitors show."""
         text = mask_text(text)
         journal(severity, text)
+        QUIET.rouse()
         self._event_number += 1
         self._events.append((self._event_number, EventRow(time.time_ns(), severity, source or self._source, text)))
 

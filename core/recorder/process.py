@@ -26,6 +26,7 @@ from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import CycleRecord, EventRow, OrderRow, Severity, SwarmSnapshot
 from core.recorder.coordination_samples import CoordinationSampler
+from core.recorder.idle_states import IdleStates
 from core.recorder.market_keeper import keep_market
 from core.recorder.notify.files import ForgivingSession, try_lock
 from core.recorder.notify.peers import RecorderPeers
@@ -38,6 +39,7 @@ from core.runtime.hosts.systemd import journal
 from core.runtime.process_care import essential, give_way
 from core.runtime.session import Session, SessionError
 from core.runtime.waiting import is_set_within, wait_until
+from core.tracing.old_records import drop_old_records
 
 PUSH_INTERVAL_S = 1.0
 """Interval at which the recorder receives updates and records the swarm's state."""
@@ -83,6 +85,20 @@ class Recorder:
         self._events: frozenset[EventRow] = frozenset()
         self._orders: dict[str, OrderRow] = {}
         self._moments: list[Moment] = []
+        self._idle = IdleStates()
+        self._left_out: SwarmSnapshot | None = None
+        """The latest snapshot, if it only repeated the one before it."""
+
+    @property
+    def is_write_due(self) -> bool:
+        """Whether the buffer is full, or holds something and has stopped filling."""
+        return self.waiting >= MOMENTS_A_WRITE or (self.waiting > 0 and self._left_out is not None)
+
+    def take_last(self) -> None:
+        """Buffer the latest snapshot if it was left out, so that the recording lasts until the session's end."""
+        if self._left_out is not None:
+            self._moments.append(Moment(self._left_out))
+            self._left_out = None
 
     @property
     def waiting(self) -> int:
@@ -105,8 +121,14 @@ class Recorder:
             for order in (reversed(snapshot.orders) if changed is None else changed)
             if self._orders.get(order.client_order_id) != order
         ]
-        if not cycles and not events and not orders and not snapshot.nodes and snapshot.program is None:
+        has_rows = bool(cycles or events or orders)
+        if not has_rows and not snapshot.nodes and snapshot.program is None:
             return
+        if not has_rows and self._idle.is_repeat(snapshot):
+            self._left_out = snapshot
+            return
+        self._left_out = None
+        self._idle.note_recorded(snapshot)
         self._moments.append(Moment(snapshot, tuple(cycles), tuple(events), tuple(orders)))
         self._cycles.update(record.cycle for record in cycles)
         if len(self._cycles) > 2 * CYCLES_KEPT:
@@ -237,7 +259,9 @@ class RecordingKeeper:
         _, recorder = self._open
         if snapshot is not None:
             recorder.take(snapshot, changed)
-        if is_last or recorder.waiting >= MOMENTS_A_WRITE:
+        if is_last:
+            recorder.take_last()
+        if is_last or recorder.is_write_due:
             if dropped := recorder.write():
                 self._complain(f"the recording reached {self._mb_max} MB: its oldest {dropped:,} cycles were deleted")
             self._unwritten, self.problem = [], ""
@@ -336,6 +360,8 @@ async def run_recorder_process(
             if lost:
                 complain(_LOST_ORDERS.format(lost))
             keeper.offer(sampler.annotate(snapshot) if settings.recording_mb_max else snapshot, changed)
+            if not keeper.problem:
+                drop_old_records(client.cycles)
             problems = (keeper.problem, prices.result() if prices is not None and prices.done() else "")
             await watching.look(snapshot, changed, filter(None, problems))
 

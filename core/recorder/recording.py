@@ -1,8 +1,8 @@
 """The recording of a session: cycles, states, events and orders in one DuckDB file of bounded size.
 
 Cycles are plain columns, one for each span and kind of time, so any SQL or Parquet reader can use them
-(`core.recorder.cycle_table`). The state of the swarm or program is stored once per second as MessagePack, for replay.
-Slow cycles are also stored with their traces (`core.recorder.traced_table`).
+(`core.recorder.cycle_table`). The state of the swarm or program is stored up to once per second as MessagePack, for
+replay. Slow cycles are also stored with their traces (`core.recorder.traced_table`).
 """
 
 from __future__ import annotations
@@ -55,6 +55,7 @@ TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "or
 """The timestamp column (Unix ns) of each table."""
 
 WRITER_MEMORY_MB = 128
+STATES_IN_MEMORY_MAX = 240
 COPIES_MAX = 3
 
 WAL, HALF = ".wal", ".half"
@@ -114,6 +115,7 @@ class SessionRecording:
             raise RecordingError(f"{path} does not exist")
         self.path = path
         self._read_only = read_only
+        self._states_in_memory = 0
         self._shown: _Shown | None = None
         self.traced = TracedReader(self._query_traced)
         try:
@@ -139,8 +141,8 @@ class SessionRecording:
         """Open the file with a connection that can access no other files except `writes`."""
         if self._read_only:
             return connect_to_read(self.path, self._beside(WAL), writes)
-        # Without a limit, DuckDB keeps everything that it wrote in memory.
-        config = {"memory_limit": f"{WRITER_MEMORY_MB} MB"} | STORED_FOR_ALL
+        # Without a limit, DuckDB keeps everything that it wrote in memory. Each further thread keeps some too.
+        config = {"memory_limit": f"{WRITER_MEMORY_MB} MB", "threads": "1"} | STORED_FOR_ALL
         return sql.connect(self.path, writes=[*map(self._beside, _HALF_FILES), *writes], config=config)
 
     def _refuse_views(self) -> None:
@@ -258,9 +260,11 @@ class SessionRecording:
         if traced := [moment.state.traced for moment in moments if moment.state.traced is not None]:
             self.add_traced([each for kept in traced for each in kept])
         self._db.commit()
-        if self._wal_bytes() < wal_bytes:
-            # DuckDB has merged its log into the file. It would cache those blocks until it reaches its memory limit,
-            # although a recorder hardly reads them. Only closing the file releases them.
+        self._states_in_memory += len(moments)
+        if self._states_in_memory >= STATES_IN_MEMORY_MAX or self._wal_bytes() < wal_bytes:
+            # DuckDB keeps new rows in memory until it merges its log into the file, and then caches those blocks,
+            # although a recorder hardly reads them. Closing the file merges the log and releases them.
+            self._states_in_memory = 0
             self._db.close()
             self._db = self._connect()
 
@@ -274,7 +278,7 @@ class SessionRecording:
         self._db.unregister("fresh")
 
     def bytes_on_disk(self) -> int:
-        """Return the size of the file plus its write-ahead log, which is merged into the file at 16 MB."""
+        """Return the size of the file plus its write-ahead log."""
         return sum(path.stat().st_size for path in (self.path, self._beside(WAL)) if path.exists())
 
     def _beside(self, ending: str) -> Path:

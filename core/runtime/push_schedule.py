@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from core.market.live.quiet_period import QUIET
 from core.model.records import EventRow
 from core.runtime.process_care import essential
+from net.timers import REST_TICK_S
 
 PUSH_INTERVAL_S = 0.1
 """Push interval of the leader, which reports the cycles."""
@@ -42,6 +43,8 @@ class PushSchedule:
         self._push_bytes = push_bytes
         self._ticks_a_push: dict[int, int] = {}
         self._new: set[int] = set()
+        self._patient: set[int] = set()
+        """The subscribers that accept one push per second while this process rests."""
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -62,23 +65,35 @@ class PushSchedule:
         """
         self._ticks_a_push[operator] = _ticks(interval_s)
         self._new.add(operator)
+        self._patient.discard(operator)
+        QUIET.rouse()
+
+    def allow_rest(self, operator: int) -> None:
+        """Push to `operator` only once per second at rest. A monitor of an earlier release would drop its link."""
+        self._patient.add(operator)
 
     def remove(self, operator: int) -> None:
         self._ticks_a_push.pop(operator, None)
         self._new.discard(operator)
+        self._patient.discard(operator)
 
     async def _push_forever(self) -> None:
         last = _tick_now()
         while True:
-            until_next_s = (last + 1) * PUSH_INTERVAL_S - time.time()
-            # capped in case the clock was set back
-            await QUIET.sleep(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S))
+            rests = QUIET.is_resting and self._patient.issuperset(self._ticks_a_push)
+            if rests:
+                await QUIET.doze(PUSH_INTERVAL_S)
+            else:
+                until_next_s = (last + 1) * PUSH_INTERVAL_S - time.time()
+                # capped in case the clock was set back
+                await asyncio.sleep(QUIET.extend(min(max(0.0, until_next_s), 2 * PUSH_INTERVAL_S)))
             tick = _tick_now()
             by_size = min(1 + self._push_bytes() // BYTES_A_TICK, _ticks(LARGEST_INTERVAL_S))
             at_least = by_size if self._leads() else max(by_size, _ticks(BESIDE_INTERVAL_S))
             for operator, ticks in list(self._ticks_a_push.items()):
                 every = max(ticks, at_least)
-                if tick // every != last // every or operator in self._new:  # also true if ticks were missed
+                is_due = tick // every != last // every  # also true if ticks were missed
+                if is_due or operator in self._new or (rests and every <= _ticks(REST_TICK_S)):
                     self._new.discard(operator)
                     self._push(operator)
             last = tick

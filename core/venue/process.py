@@ -17,6 +17,7 @@ from core.market.live.listing_watch import watch_listings
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import source_for
 from core.market.live.pause import Pause
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource
 from core.market.live.timekeeping import keeping_time
 from core.model.orders import TimeInForce
@@ -360,7 +361,11 @@ async def run_venue_process(session: Session, stopping: asyncio.Event, ready: Ca
         prices, clock_ms = _live_prices(session, data, source), source.clock.now_ms
         chosen = _paper(venue_settings(session, settings, scale), settings, prices.market)
         venue = Venue(chosen, scale, prices, max(0, prices.market.step_at(clock_ms())), clock_ms)
-        await _run(venue, session, stopping, ready)
+        QUIET.follow(data.spec.step_ms, clock_ms)
+        try:
+            await _run(venue, session, stopping, ready)
+        finally:
+            QUIET.clear()
 
 
 async def _run(venue: Venue, session: Session, stopping: asyncio.Event, ready: Callable[[], None]) -> None:

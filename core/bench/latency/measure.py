@@ -126,7 +126,7 @@ async def _sleep_until_middle_of(bar: int) -> None:
     await asyncio.sleep(bar + 0.5 - time.time())
 
 
-def _client_environment() -> dict[str, str]:
+def client_environment() -> dict[str, str]:
     """Return the environment without proxies and API keys, which have no use at an exchange on loopback."""
     return {k: v for k, v in os.environ.items() if k not in KEY_VARIABLES and not k.lower().endswith("_proxy")}
 
@@ -146,7 +146,7 @@ async def measure_block(client: Client, bars: int, open_venue: OpenVenue) -> Non
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,
-                    env=_client_environment(),
+                    env=client_environment(),
                 )
             try:
                 screen = Screen(Session(folder / "session"), installation=client.monitor) if client.monitor else None

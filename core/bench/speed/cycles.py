@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
 import os
 import subprocess
 import sys
@@ -34,7 +33,6 @@ from core.cores import usable_cores
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
 from core.runtime.endpoints import transport_settings
-from core.runtime.module_command import module_command
 from core.runtime.session import Session, SessionError
 from core.runtime.settings import ConfigError, load_settings
 from core.strategy.patterns.library import PATTERNS
@@ -158,10 +156,7 @@ async def stepped_swarm(
     """Run a swarm of `installation`, and wait for its first cycles. Raises SessionError."""
     async with contextlib.AsyncExitStack() as stack:
         session = Session(stack.enter_context(scratch()) / "session")
-        arguments = (str(session.directory), json.dumps({**settings, "cycles": WARM_UP_CYCLES}))
-        command = module_command("core.bench.speed.swarm_process", *arguments)
-        if installation.python is not None:
-            command = [installation.python, "-P", str(Path(__file__).with_name("swarm_process.py")), *arguments]
+        command = installation.swarm_command(session.directory, {**settings, "cycles": WARM_UP_CYCLES})
         worker = await stack.enter_async_context(running_worker(installation.name, command, environment, SILENCE_MAX_S))
         try:
             await worker.ready()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -28,6 +29,13 @@ class Installation:
         if self.python is None:
             return module_command(module, *arguments)
         return [self.python, "-P", "-m", module, *arguments]
+
+    def swarm_command(self, directory: Path, settings: Mapping[str, object]) -> list[str]:
+        """Return the command that runs a new session in `directory` until its standard input closes."""
+        arguments = (str(directory), json.dumps(settings))
+        if self.python is None:
+            return module_command("core.bench.speed.swarm_process", *arguments)
+        return [self.python, "-P", str(Path(__file__).with_name("swarm_process.py")), *arguments]
 
     def run(self, module: str, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
         """Run `module` and return its output. Raises SessionError if it fails."""

@@ -21,7 +21,9 @@ from core.commands.bench.swarms import (
     add_bench_cycles,
     add_bench_timers,
     add_calls_bench,
+    add_idle_bench,
     add_latency_bench,
+    add_memory_bench,
     add_monitor_bench,
 )
 
@@ -33,6 +35,8 @@ def add_bench_command(commands: Commands) -> None:
     add_bench_timers(subjects)
     add_bench_cycles(subjects)
     add_calls_bench(subjects)
+    add_idle_bench(subjects)
+    add_memory_bench(subjects)
     add_against_bench(subjects)
     add_latency_bench(subjects)
     add_probe_bench(subjects)

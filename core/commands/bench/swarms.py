@@ -170,15 +170,35 @@ def add_calls_bench(subjects: Commands) -> None:
     measured_by(calls, "speed.calls:bench_calls")
 
 
-def open_latency_exchange(folder: Path, ed25519: bool, symbols: int = BUNDLED_SYMBOLS) -> Venue:
-    """Create the exchange of `tradetui exchange --bar 1s`, at which `bench latency` times its clients."""
+def add_idle_bench(subjects: Commands) -> None:
+    idle = subjects.add_parser("idle", help="measure the CPU time of a swarm that waits for an hourly bar")
+    idle.add_argument("--against", metavar="PATH", help=f"run another installation at the same time: {INSTALLATION}")
+    idle.add_argument("--name", default="other installation", help=_NAME_HELP)
+    add_number(idle, "--rounds N", 6, "number of measured periods", low=ROUNDS_MIN)
+    add_number(idle, "--seconds S", 10.0, "length of each period, in seconds", low=1)
+    idle.add_argument("--monitor", action="store_true", help="attach each installation's monitor to its swarm")
+    _add_toggles_flag(idle)
+    measured_by(idle, "unattended:bench_idle", open_venue=lambda given: partial(open_latency_exchange, bar="1h"))
+
+
+def add_memory_bench(subjects: Commands) -> None:
+    memory = subjects.add_parser(
+        "memory", help="trade one-second bars with a monitor attached, and measure the growth of each process's memory"
+    )
+    add_number(memory, "--minutes M", 60.0, "length of the run; memory is compared at its middle and its end", above=0)
+    _add_toggles_flag(memory)
+    measured_by(memory, "unattended:bench_memory", open_venue=lambda given: open_latency_exchange)
+
+
+def open_latency_exchange(folder: Path, ed25519: bool, symbols: int = BUNDLED_SYMBOLS, bar: str = "1s") -> Venue:
+    """Create the exchange of `tradetui exchange --bar BAR`, at which the benchmarks of live markets trade."""
     from core.bench.resampled import with_resampled
     from core.commands.exchange import add_exchange_command, open_exchange
     from core.market.load import load_market
 
     parser = argparse.ArgumentParser()
     add_exchange_command(parser.add_subparsers())
-    arguments = parser.parse_args(["exchange", "--bar", "1s", "--fees-in", "quote", *["--ed25519"] * ed25519])
+    arguments = parser.parse_args(["exchange", "--bar", bar, "--fees-in", "quote", *["--ed25519"] * ed25519])
     if symbols != BUNDLED_SYMBOLS:
         folder.mkdir(parents=True, exist_ok=True)
         arguments.data = with_resampled({}, folder, symbols, 0)["data"]

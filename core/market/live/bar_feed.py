@@ -18,6 +18,7 @@ from core.market.live.link import cancel_all, keep_linked
 from core.market.live.listing_watch import ListingWatch
 from core.market.live.live_bars import ROWS_KEPT, Bar, LiveBars
 from core.market.live.live_market import LiveMarket
+from core.market.live.quiet_period import QUIET
 from core.market.live.source import MarketSource, OpenedBar, SourceError, UnknownSymbolError
 
 LOOK_S: Final = 0.1
@@ -244,6 +245,7 @@ class BarFeed:
             gap.first = gap.complete = step + 1
             gap.restart(gap.due_ms if gap.stalled_ms is None else 0)
         self.punctuality.all_arrived(step, passed, now_ms)
+        QUIET.rouse()
         self._changed.set()
 
     def _compare_with_previous(self, step: int, instrument: int, bar: Bar) -> None:
@@ -284,6 +286,7 @@ class BarFeed:
 
     def _take(self, step: int, instrument: int, bar: Bar) -> None:
         if self._bars.put(self._bars.first + step, instrument, bar):
+            QUIET.rouse()
             self._advance(instrument)
             self._changed.set()
 
@@ -418,7 +421,7 @@ class BarFeed:
 
     async def _ask_forever(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_S)
+            await QUIET.doze(LOOK_S)
             self._follow_clock()
             await self._ask_for_missing()
 

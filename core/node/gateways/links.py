@@ -81,6 +81,11 @@ class GatewayLinks(LogFollower):
         """Return whether this node could trade as leader: it reaches the appointed gateway or a possible successor."""
         return self._appointer.reaches_gateway(self._known, time.monotonic())
 
+    def must_watch(self, peer: int) -> bool:
+        """Return whether a failover would wait for this node to notice the loss of `peer`."""
+        has_standby = len(self._state.generations.keys) > 1
+        return peer == self.active and (has_standby or self._agreement.leads())
+
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         self._follow_log(entry.epoch)
 

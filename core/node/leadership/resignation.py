@@ -219,6 +219,8 @@ async def resign_when_unfit(
     while True:
         await QUIET.sleep(CHECK_INTERVAL_S)
         reaches_gateway = gateways.reaches_gateway()
+        if not reaches_gateway:
+            QUIET.rouse()
         gossip.publish_gateway_link(reaches_gateway)
         due = policy.check(
             time.monotonic(),

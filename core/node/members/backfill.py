@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import Severity
 from core.node.history import EntryOrders, OrderHistoryWriter, history_files, history_path
@@ -145,7 +146,7 @@ class HistoryBackfill:
         gaps, retry_s, due_s = self._history.gaps, RETRY_S, 0.0
         before: list[tuple[int, int]] = []
         while True:
-            await asyncio.sleep(RETRY_S)
+            await QUIET.doze(RETRY_S)
             if not gaps or (gaps == before and time.monotonic() < due_s):
                 continue
             before, self._obstacle = list(gaps), ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from core.market.live.quiet_period import QUIET
 from core.model.messages import Control, OrderKind
 from core.model.records import Severity
 from core.node.agreement import Agreement
@@ -27,6 +28,9 @@ from core.tracing.causes.chosen_cycles import ChosenCycles
 from net.messages import Application, Channel, GossipDelta, GossipDigest, Message
 from net.transport.endpoint import Endpoint
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
+
+_POLLED = frozenset({Control.TRACE, Control.CHART, Control.ORDER, Control.DENIED, Control.PROCESS})
+"""Requests that an open screen repeats. They change nothing, so they do not end a node's rest."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -90,6 +94,8 @@ class MessageRouter:
                 self.endpoint.send(sender, response)
 
     def _from_gateway(self, sender: int, message: Application) -> None:
+        if message.kind != OrderKind.REPORTS:
+            QUIET.rouse()
         if message.kind == OrderKind.CONDITION:
             self.condition.receive(sender, ConditionApplied.decode(message.body))
         else:
@@ -103,6 +109,8 @@ class MessageRouter:
         elif message.kind == Control.EVIDENCE:
             self.endpoint.send(sender, self.chosen.response(message))
         elif not self.service.take(sender, message):
+            if message.kind not in _POLLED:
+                QUIET.rouse()
             self.background.spawn(self.operators.answer(sender, message))
 
     def on_peer(self, event: PeerEvent) -> None:

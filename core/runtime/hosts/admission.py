@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from core.market.live.quiet_period import QUIET
 from core.runtime.hosts.own_keys import joining_key_file, own_identities
 from core.runtime.session import Session, SessionError
 from core.runtime.waiting import is_set_within
@@ -70,7 +71,7 @@ async def stop_when_displaced(session: Session, name: str, listen: str | None, s
         return
     follows_address = before.address is not None and listen in (None, host_port(*before.address))
     while True:
-        await asyncio.sleep(CHECK_INTERVAL_S)
+        await QUIET.doze(CHECK_INTERVAL_S)
         chain.load()
         now = chain.roster.get(before.id)
         if now is None or now.public_key != before.public_key:

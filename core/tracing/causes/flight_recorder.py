@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from core.market.live.quiet_period import QUIET
 from core.probe.agent.stacks import Frame, stack_of
 from core.probe.agent.waits import Places, Wait, callers, module_of
 from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch, available_evidence
@@ -33,6 +34,8 @@ WINDOWS_MAX: Final = 16
 """Maximum number of excerpts in one request."""
 STEP_CPU_MAX_NS: Final = 5_000_000
 """An event loop that computes this long between two readings is worth sampling, although it makes progress."""
+RESTING_TICK_S: Final = 0.9
+"""The watchdog's period between long bars, when there is no cycle to explain."""
 
 STRATEGY_PREFIX: Final = "tradetui_strategy_"
 _OUR_PACKAGES: Final = ("core.", "net.", "kernels.")
@@ -94,8 +97,13 @@ class FlightRecorder:
     def _watch_forever(self) -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Signals must wake the event loop.
         while True:
-            # A paced swarm is mostly idle, and then the ticks only serve to notice a freeze.
-            self._watch.tick(2 * TICK_S if self._is_idle else TICK_S, self._sample, self._alarm.wait)
+            self._watch.tick(self._tick_s(), self._sample, self._alarm.wait)
+
+    def _tick_s(self) -> float:
+        if QUIET.was_resting:
+            return RESTING_TICK_S
+        # A paced swarm is mostly idle, and then the ticks only serve to notice a freeze.
+        return 2 * TICK_S if self._is_idle else TICK_S
 
     def _sample(self, is_late: bool) -> None:
         self._is_idle = False
@@ -111,7 +119,7 @@ class FlightRecorder:
     # Recording
 
     def _add(self, kind: int, start_ns: int, peer: int, key: int) -> None:
-        if (loop := self._loop) is None:
+        if (loop := self._loop) is None or QUIET.was_resting:
             return
         end_ns = perf_counter_ns()
         self._events += EVENT.pack(end_ns, start_ns, key, peer, kind)

@@ -1,0 +1,186 @@
+"""`tradetui bench idle` and `bench memory`: what a swarm costs that is left to trade at a local exchange.
+
+The exchange runs in the benchmark's own process, and is not counted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import fmean
+from typing import Final
+
+from core.bench.harness import Rows, Run, scratch
+from core.bench.latency.measure import OpenVenue, client_environment
+from core.bench.overhead.monitor import Screen
+from core.bench.rows import Figure, Row
+from core.bench.speed.against import check_same_python
+from core.bench.speed.installation import Installation, python_of
+from core.bench.swarm import START_TIMEOUT_S, process_ids
+from core.client.link import SwarmLink
+from core.model.records import SwarmSnapshot, VenueState
+from core.runtime.process_care import processor_s, resident_bytes
+from core.runtime.session import Session, SessionError
+from core.runtime.waiting import wait_until
+from net.transport.loopback import host_port
+
+SETTLE_S: Final = 12.0
+"""Time for the work that follows a start, such as building the monitor's screens."""
+MEMORY_SAMPLES: Final = 12
+_HERE: Final = Path(__file__).parent
+_CPU_UNIT: Final = "% of a core"
+
+
+@dataclass(frozen=True, slots=True)
+class _Swarm:
+    session: Session
+    pids: dict[str, int]
+    """The id of each measured process, by name. Reading a process that has ended raises OSError."""
+
+    def cpu_s(self) -> dict[str, float]:
+        return {name: processor_s(pid) for name, pid in self.pids.items()}
+
+    def memory_mb(self) -> dict[str, float]:
+        return {name: resident_bytes(pid) / 1e6 for name, pid in self.pids.items()}
+
+
+async def _ready_snapshot(session: Session) -> SwarmSnapshot:
+    """Attach until the swarm is able to trade, and return its state. Raises SessionError."""
+    link = SwarmLink(session, owns_swarm=False, read_only=True, past_cycles=False)
+
+    def is_ready() -> bool:
+        snapshot = link.snapshot()
+        return link.ready and snapshot.leader is not None and snapshot.venue is VenueState.CONNECTED
+
+    try:
+        await link.connect()
+        if not await wait_until(is_ready, START_TIMEOUT_S, 0.2):
+            raise SessionError(f"the measured swarm is not able to trade: {link.phase}")
+        return link.snapshot()
+    finally:
+        await link.close()
+
+
+@asynccontextmanager
+async def _live_swarm(
+    installation: Installation, open_venue: OpenVenue, *, step: str, toggles: str, has_monitor: bool
+) -> AsyncIterator[_Swarm]:
+    """Run a swarm at an exchange of its own during the block. Raises SessionError."""
+    async with AsyncExitStack() as stack:
+        folder = stack.enter_context(scratch())
+        venue = open_venue(folder / "exchange", False)
+        address = host_port(venue.settings.host, await venue.start())
+        stack.push_async_callback(venue.stop)
+        settings = {
+            "toggles": toggles,
+            "step": step,
+            "strategy": str(_HERE / "latency" / "rotation.py"),
+            "market": f"binance:{','.join(venue.exchange.scale.instruments)}",
+            "market_address": f"http://{address}",
+            "venue_address": f"ws://{address}",
+            "venue_keys": str(venue.settings.keys_file),
+        }
+        session = Session(folder / "session")
+        command = installation.swarm_command(session.directory, settings)
+        pipe = asyncio.subprocess.PIPE
+        owner = await asyncio.create_subprocess_exec(
+            *command, stdin=pipe, stdout=pipe, env=client_environment(), start_new_session=True
+        )
+        assert owner.stdin is not None
+        assert owner.stdout is not None
+        stack.push_async_callback(owner.wait)
+        stack.callback(owner.stdin.close)
+        if not await owner.stdout.readline():
+            raise SessionError(f"the swarm of {installation.name} did not start; its error is printed above")
+        await _ready_snapshot(session)
+        pids = process_ids(session)
+        if (state := session.running()) is not None:
+            pids["supervisor"] = state.supervisor_pid
+        if has_monitor:
+            screen = Screen(session, installation=installation)
+            screen.start()
+            stack.push_async_callback(screen.stop)
+            pids["monitor"] = screen.pid
+        yield _Swarm(session, pids)
+        if has_monitor and not resident_bytes(pids["monitor"]):
+            raise SessionError(f"the monitor of {installation.name} has ended; check `tradetui attach`")
+
+
+async def _cpu_shares(swarm: _Swarm, rounds: int, seconds: float) -> list[dict[str, float]]:
+    """Return each round's percentage of a core by process. `swarm` is the sum of all except the monitor."""
+    samples = []
+    for _ in range(rounds):
+        began_s = time.monotonic()
+        before = swarm.cpu_s()
+        await asyncio.sleep(seconds)
+        elapsed_s = time.monotonic() - began_s
+        shares = {name: 100 * (cpu_s - before[name]) / elapsed_s for name, cpu_s in swarm.cpu_s().items()}
+        shares["swarm"] = sum(shares.values()) - shares.get("monitor", 0.0)
+        samples.append(shares)
+    return samples
+
+
+async def bench_idle(
+    run: Run,
+    open_venue: OpenVenue,
+    against: str | None,
+    name: str,
+    toggles: str,
+    rounds: int,
+    seconds: float,
+    monitor: bool,
+) -> Rows:
+    run.title = "CPU time between hourly bars (ratio above 1: this installation uses less)"
+    run.settings = {"toggles": toggles, "rounds": rounds, "seconds": seconds, "monitor": monitor}
+    installations = [Installation()]
+    if against is not None:
+        installations.append(Installation(name, python_of(against)))
+        check_same_python(installations[-1])
+    for each in installations:
+        each.compile_kernels()
+    async with AsyncExitStack() as stack:
+        swarms = []
+        for each in installations:
+            run.say(f"starting the swarm of {each.name}")
+            starting = _live_swarm(each, open_venue, step="1h", toggles=toggles, has_monitor=monitor)
+            swarms.append(await stack.enter_async_context(starting))
+        await asyncio.sleep(SETTLE_S)
+        ours, *others = await asyncio.gather(*(_cpu_shares(swarm, rounds, seconds) for swarm in swarms))
+    theirs = others[0] if others else []
+    rows = [Figure("swarm", _CPU_UNIT).row("idle.swarm", ours, name, theirs)]
+    # One process can use less than the clock's 10 ms in a round, so these rows have means and no ratio.
+    for process in swarms[0].pids:
+        our_share = fmean(sample[process] for sample in ours)
+        their_share = fmean(sample[process] for sample in theirs) if theirs else None
+        rows.append(Row(f"idle.{process}", _CPU_UNIT, our_share, name if theirs else None, their_share))
+    yield rows
+
+
+async def bench_memory(run: Run, open_venue: OpenVenue, toggles: str, minutes: float) -> Rows:
+    run.title = f"Resident memory after {minutes / 2:g} and {minutes:g} minutes of one-second bars"
+    run.settings = {"toggles": toggles, "minutes": minutes}
+    Installation().compile_kernels()
+    samples = []
+    async with _live_swarm(Installation(), open_venue, step="1s", toggles=toggles, has_monitor=True) as swarm:
+        for number in range(1, MEMORY_SAMPLES + 1):
+            await asyncio.sleep(60 * minutes / MEMORY_SAMPLES)
+            samples.append(swarm.memory_mb())
+            sizes = ", ".join(f"{process} {mb:.1f}" for process, mb in samples[-1].items())
+            run.say(f"MB after {number * minutes / MEMORY_SAMPLES:.3g} minutes: {sizes}")
+        snapshot = await _ready_snapshot(swarm.session)
+    if snapshot.trading != "active":
+        run.details.append(f"Trading was {snapshot.trading} at the end: {snapshot.trading_reason}")
+    rows = [
+        Row("memory.cycles", "count", snapshot.cycles_total),
+        Row("memory.filled_orders", "count", snapshot.orders_filled_total),
+    ]
+    for process, end_mb in samples[-1].items():
+        middle_mb = samples[MEMORY_SAMPLES // 2 - 1][process]
+        rows.append(Row(f"memory.{process}.middle", "MB", middle_mb))
+        rows.append(Row(f"memory.{process}.end", "MB", end_mb))
+        rows.append(Row(f"memory.{process}.growth", "%", 100 * (end_mb / middle_mb - 1)))
+    yield rows
