@@ -83,6 +83,8 @@ def tune_garbage_collection(thresholds: tuple[int, int, int] = SELDOM, *, collec
 COLLECT_INTERVAL_S: Final = 0.1
 GROWTH_CHECK_STEPS: Final = 100
 GROWTH_BLOCKS_MAX: Final = 500_000
+LIVE_GROWTH_BLOCKS_MAX: Final = 20_000
+"""The limit on a live market, where garbage would gather for hours, and a collection fits between two closes."""
 
 
 async def collect_in_small_steps() -> None:
@@ -96,7 +98,8 @@ async def collect_in_small_steps() -> None:
         for _ in range(GROWTH_CHECK_STEPS):
             await QUIET.sleep(COLLECT_INTERVAL_S)
             gc.collect(1)
-        if sys.getallocatedblocks() > blocks + GROWTH_BLOCKS_MAX:
+        growth_max = LIVE_GROWTH_BLOCKS_MAX if QUIET.is_following else GROWTH_BLOCKS_MAX
+        if sys.getallocatedblocks() > blocks + growth_max:
             gc.collect()
             blocks = sys.getallocatedblocks()
 

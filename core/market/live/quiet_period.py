@@ -55,6 +55,10 @@ class QuietPeriod:
         self.rouse()
 
     @property
+    def is_following(self) -> bool:
+        return self._now_ms is not None
+
+    @property
     def is_resting(self) -> bool:
         if not self._rest_period_ms or self._now_ms is None or time.monotonic() < self._awake_until_s:
             return False
