@@ -197,6 +197,8 @@ class Reconciler:
         """Return whether an order needs no lookup: it has ended, or rests at the venue exactly as the ledger has it."""
         if order.state in FINAL:
             return True
+        if order.state is S.UNKNOWN:  # only a lookup hands the order to `DoubtWatch`
+            return False
         update = at_venue.get(order.request.client_order_id)
         ours = (order.state, order.cumulative_quantity)
         return update is not None and ours == (update.state, update.cumulative_quantity)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,7 +18,7 @@ from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import FORGOTTEN, NEVER_REACHED, Difference, Reconciler
 from core.model.orders import TRANSFER, Order, OrderRequest, TimeInForce, fill, initialise, move
 from core.model.records import OrderState as S
-from tests.support.gateway.fake_connector import FakeTrader, authority, request
+from tests.support.gateway.fake_connector import FakeConnector, FakeTrader, authority, request, run_gateway
 from tests.support.gateway.scripted_exchange import ScriptedExchange
 
 REQUEST = OrderRequest("tt-a", 0, 1, 10, 100, TimeInForce.GTC, step=1, epoch=1, index=1, position=0)
@@ -146,3 +147,20 @@ def test_a_lot_that_a_lost_journal_s_fraction_completes_is_booked(
             return positions(trader)
 
     assert asyncio.run(work())[0] == position
+
+
+def test_an_order_listed_with_an_unknown_status_is_in_doubt_after_a_restart(tmp_path: Path) -> None:
+    journal = OrderJournal(tmp_path)
+    ledger = OrderLedger(journal)
+    ledger.stage(order_in(S.UNKNOWN))
+    ledger.commit()
+    journal.close()
+    listed = VenueUpdate("tt-a", 77, 0, S.UNKNOWN, 0, (), "unknown status", 5)
+    connector = FakeConnector()
+    connector.at_venue["tt-a"] = listed
+    connector.open_orders = AsyncMock(return_value=[listed])
+
+    async def work(trader: FakeTrader) -> None:
+        assert trader.gateway.doubts.counts() == (1, 1)
+
+    run_gateway(lambda: FakeTrader(tmp_path, connector=connector), work)
