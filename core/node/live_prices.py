@@ -542,7 +542,8 @@ class LivePrices(Prices):
     @property
     def status(self) -> MarketStatus:
         newest = self._feed.newest_closed()
-        known = next((step for step in range(newest, max(-1, newest - 100), -1) if self._feed_has(step)), newest - 100)
+        oldest = max(-1, newest - 100)
+        known = next((step for step in range(newest, oldest, -1) if self._feed_has(step)), min(oldest, newest))
         problem = self._feed.problem or ("prices differ from the other nodes" if self._differs else "")
         if not self._has_states and newest - known > 1 and any(map(self._feed.is_stalled, self._instruments)):
             problem = problem or _OLD_RULES

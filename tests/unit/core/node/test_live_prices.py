@@ -346,3 +346,13 @@ def test_a_halt_that_only_the_gateway_sees_deserves_an_alert(status: str, expect
         assert [(each.symbol, each.state, each.is_notable) for each in instruments_out(state)] == [
             ("BBB", expected, True)
         ]
+
+
+@pytest.mark.parametrize(("newest", "behind"), [(-2, 0), (-1, 0), (0, 1), (500, 100)])
+def test_a_node_without_bars_is_late_only_by_those_that_have_closed(newest: int, behind: int) -> None:
+    async def main() -> None:
+        node = Swarm("1s", NEWEST_RULES).leader
+        node.feed.newest_closed = lambda: newest
+        assert node.prices.status.steps_behind == behind
+
+    run_virtually(main())
