@@ -11,7 +11,6 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import NamedTuple
 
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
@@ -29,6 +28,7 @@ from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
 from core.node.leadership.pacer import Pacer
 from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
+from core.node.leadership.rest import Rest
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
 from core.node.leadership.toggle_changes import NotLeadingError as NotLeadingError
@@ -63,15 +63,6 @@ LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
 RETRY_STEP_S = 3.0
 """Pause before a long bar is tried again for which no quorum responded. Exits and toggles go first."""
-
-
-class _Rest(NamedTuple):
-    """The reason why the leader runs no cycles."""
-
-    activity: str
-    """The reason as monitors show it."""
-    is_outage: bool = False
-    """Whether the gateway or the venue cannot take orders. Orders are reconciled after an outage."""
 
 
 class LeaderLoop:
@@ -417,6 +408,7 @@ class LeaderLoop:
     async def _wait_until_trading(self) -> None:
         """Apply toggle changes, and wait while trading is paused, with the reason in `activity`."""
         while True:
+            self._woken.clear()
             if await self._toggle_changes.apply():
                 self._cycle.forget_last()
             rest = self._reason_to_rest()
@@ -433,9 +425,18 @@ class LeaderLoop:
                 await self._reports.poll()
             if self._prices.is_live and not rest.is_outage:
                 await self._send_exits()
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await self._woken.sleep(self._longest_sleep_s(rest))
             if rest.is_outage and self.venue is VenueState.CONNECTED:
                 await self._reconcile()
+
+    def _longest_sleep_s(self, rest: Rest) -> float:
+        if self.venue is not VenueState.CONNECTED:
+            return REPORTS_INTERVAL_S
+        awaits_condition = self._condition is not None and not self._condition.is_confirmed
+        awaits_orders = any(name not in self._state.generations.in_doubt for name in self._state.open_decisions)
+        if rest.is_outage or awaits_condition or awaits_orders:
+            return CHECK_INTERVAL_S
+        return min(REPORTS_INTERVAL_S, self._exits.pause_s)
 
     async def _wait_for_slow_pace(self) -> bool:
         """Wait for a part of a long pause between cycles, without delaying operators. Return whether it is nearly over.
@@ -475,19 +476,19 @@ class LeaderLoop:
     def _is_done(self) -> bool:
         return 0 < self.cycles_max <= self._state.cycles_done
 
-    def _reason_to_rest(self) -> _Rest | None:
+    def _reason_to_rest(self) -> Rest | None:
         if self._is_done():
-            return _Rest(done(self.cycles_max))
+            return Rest(done(self.cycles_max))
         if self._state.trading is TradingState.HALTED:
-            return _Rest(f"halted: {self._state.trading_reason}")
+            return Rest(f"halted: {self._state.trading_reason}")
         if self.venue is VenueState.UNKNOWN:
-            return _Rest(f"{PAUSED}: the gateway is unreachable", is_outage=True)
+            return Rest(f"{PAUSED}: the gateway is unreachable", is_outage=True)
         if self.venue is not VenueState.CONNECTED:
-            return _Rest(f"{PAUSED}: venue is {self.venue.value}", is_outage=True)
+            return Rest(f"{PAUSED}: venue is {self.venue.value}", is_outage=True)
         if self._trouble:
-            return _Rest(f"{PAUSED}: the gateway is not accepting orders: {self._trouble}", is_outage=True)
+            return Rest(f"{PAUSED}: the gateway is not accepting orders: {self._trouble}", is_outage=True)
         if self._condition is not None and not self._condition.is_confirmed:
-            return _Rest(self._condition.activity)
+            return Rest(self._condition.activity)
         return None
 
     # Reconciling with the gateway
@@ -504,8 +505,9 @@ class LeaderLoop:
             self._pacer.pause()
             if self._is_done():
                 return
+            self._woken.clear()
             await self._toggle_changes.apply()
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await self._woken.sleep(REPORTS_INTERVAL_S)
         self.activity = f"{Duty.RECONCILING} orders"
         self._orders.start_over(lambda: self._state.last_report)
         if self._single_round is not None:

@@ -280,6 +280,7 @@ class OperatorCommands:
     def _trade_on(self, cycles: int) -> str:
         if self.leader.cycles_max:
             self.leader.cycles_max = max(cycles, self.leader.cycles_max)
+            self.leader.wake()
         return f"node {self.node} stops trading after {self.leader.cycles_max} cycles"
 
     def _inject(self, fault: Fault) -> str:

@@ -15,6 +15,7 @@ from core.node.leader import Leader
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
+from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import Log
 
 
@@ -50,3 +51,22 @@ def test_a_near_checkpoint_is_reached_before_the_next_live_step(index, reached) 
     leader.venue = VenueState.CONNECTED
     assert asyncio.run(leader._next_live_step()) == 7
     assert log.state.applied_index == reached
+
+
+@pytest.mark.parametrize("venue", [VenueState.CONNECTED, VenueState.DOWN])
+def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
+    async def main() -> None:
+        state = Log().state
+        state.trading = TradingState.HALTED
+        cycle = Mock()
+        leader = Leader(Settings(), state, cycle, Mock(take_reports=lambda since: None), Mock(), Mock(), Mock(), Mock())
+        leader.venue = venue
+        resting = asyncio.create_task(leader._wait_until_trading())
+        await asyncio.sleep(9.5)
+        assert cycle.forget_last.call_count == 10
+        state.trading = TradingState.ACTIVE
+        leader.venue = VenueState.CONNECTED
+        leader.wake()
+        await asyncio.wait_for(resting, 0.01)
+
+    run_virtually(main())
