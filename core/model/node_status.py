@@ -211,6 +211,7 @@ class ExitObstacle(StrEnum):
     NO_QUOTE = "no quote"
     NOT_TRADED = "not traded"
     WIDE_SPREAD = "wide spread"
+    EMPTIED_BOOK = "emptied book"
     LIMIT_PRICE = "limit price"
     LOCKED = "locked"
     DUST = "dust"
@@ -228,6 +229,7 @@ _OBSTACLE_TEXTS: Final = {
     ExitObstacle.NO_QUOTE: "the venue has no fresh quote",
     ExitObstacle.NOT_TRADED: "the venue takes no orders for it",
     ExitObstacle.WIDE_SPREAD: "the spread is too wide for price_band_bps; `tradetui flatten` closes at the quote",
+    ExitObstacle.EMPTIED_BOOK: "the spread is extreme; to accept it, raise price_band_bps with `tradetui limits`",
     ExitObstacle.LIMIT_PRICE: "the price has passed the order's limit; `tradetui flatten` closes at the quote",
     ExitObstacle.LOCKED: "another order on the account locks it; cancel that order at the exchange",
     ExitObstacle.DUST: "it is dust: the venue accepts no order this small",

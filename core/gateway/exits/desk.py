@@ -12,8 +12,10 @@ import numpy as np
 
 from core.gateway.connector import ConnectorError
 from core.gateway.exits.pricing import PricedExit, price_exit
+from core.gateway.exits.quotes import ExitQuotes
 from core.gateway.generations.active import ActiveGateway
 from core.gateway.generations.parts import GatewayParts
+from core.market.live.source import Book
 from core.model.node_status import ExitObstacle
 from core.model.orders.rules import OrderGrid, grid_of
 from core.model.proposals import PROPOSAL_DTYPE, veto_quorum
@@ -24,8 +26,8 @@ from core.state.exits import DueExit
 from core.state.order_messages import ExitsDue, ExitsPriced, PriceExits
 
 BALANCES_TIMEOUT_S: Final = 2.0
-BALANCES_PAUSE_S: Final = 0.5
-"""Pause after reading the balances, so that no node can use up the venue's rate limit."""
+READING_PAUSE_S: Final = 0.5
+"""Pause after reading balances or order books, so that no node can use up the venue's rate limit."""
 
 
 class ExitDesk:
@@ -40,6 +42,9 @@ class ExitDesk:
         self._requests: dict[int, PriceExits] = {}
         """The latest unanswered request of each node."""
         self._task: asyncio.Task[None] | None = None
+        self._quotes: ExitQuotes | None = None
+        if parts.quotes is not None:
+            self._quotes = ExitQuotes(parts.quotes.books, lambda text: parts.feed.event(Severity.WARNING, text))
 
     def reported(self, node: int, report: ExitsDue) -> None:
         self._due[node] = frozenset(report.exits)
@@ -70,22 +75,35 @@ class ExitDesk:
         sales = {each.instrument for each in request.exits if self._depends_on_balance(each, active)}
         # Reading the balances takes time, so a first attempt does without unless a lock is known.
         may_be_locked = bool(sales) and (request.is_retry or not sales.isdisjoint(reconciler.free_lots))
-        if may_be_locked:
-            with contextlib.suppress(ConnectorError, TimeoutError):  # the last known amounts then apply
-                async with asyncio.timeout(BALANCES_TIMEOUT_S):
-                    await reconciler.read_free_lots()
+        async with asyncio.TaskGroup() as readings:
+            if may_be_locked:
+                readings.create_task(self._read_free_lots(active))
+            books = await self._read_books(request, active)
         priced: dict[DueExit, PricedExit] = {}
         obstacles: dict[int, ExitObstacle] = {}
         for at, due in {each.instrument: each for each in request.exits}.items():
-            result = self._price(due, active)
+            result = self._price(due, active, books.get(at))
             if isinstance(result, ExitObstacle):
                 obstacles[at] = result
             else:
                 priced[due] = result
         payload = self._offer(node, request.applied_index, priced) if priced else b""
         self._parts.swarm.wire.send(node, ExitsPriced(request.number, payload, obstacles).message())
-        if may_be_locked:
-            await asyncio.sleep(BALANCES_PAUSE_S)
+        if may_be_locked or books:
+            await asyncio.sleep(READING_PAUSE_S)
+
+    async def _read_free_lots(self, active: ActiveGateway) -> None:
+        with contextlib.suppress(ConnectorError, TimeoutError):  # the last known amounts then apply
+            async with asyncio.timeout(BALANCES_TIMEOUT_S):
+                await active.gateway.reconciler.read_free_lots()
+
+    async def _read_books(self, request: PriceExits, active: ActiveGateway) -> dict[int, Book]:
+        """Return the venue's book of each instrument whose stream may have stalled."""
+        if self._quotes is None or active.book_source is None:
+            return {}
+        instruments = self._quotes.note_attempt({each.instrument for each in request.exits if self._is_confirmed(each)})
+        books = await asyncio.gather(*(self._quotes.request(active.book_source, at) for at in instruments))
+        return dict(zip(instruments, books, strict=True))
 
     def _depends_on_balance(self, due: DueExit, active: ActiveGateway) -> bool:
         result = self._price(due, active)
@@ -95,7 +113,7 @@ class ExitDesk:
         voters = self._parts.swarm.members.membership.voters
         return sum(due in self._due.get(voter, ()) for voter in voters) >= veto_quorum(len(voters))
 
-    def _price(self, due: DueExit, active: ActiveGateway) -> PricedExit | ExitObstacle:
+    def _price(self, due: DueExit, active: ActiveGateway, book: Book | None = None) -> PricedExit | ExitObstacle:
         if not self._is_confirmed(due):
             return ExitObstacle.UNCONFIRMED
         parts = self._parts
@@ -107,7 +125,7 @@ class ExitDesk:
             grid = grid_of(rules.current[at], parts.spec, at)
         return price_exit(
             due,
-            parts.quotes.books.book(at),
+            book or parts.quotes.books.book(at),
             grid,
             band_bps=parts.guard.limits.price_band_bps,
             free_lots=active.gateway.reconciler.free_lots.get(at),

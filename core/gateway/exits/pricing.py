@@ -12,6 +12,8 @@ from core.state.exits import DueExit
 
 OFFSET_BPS: Final = 60
 """How far beyond the best price an exit may fill, if the price band allows that much."""
+FLATTEN_BAND_BPS: Final = 1_000
+"""How far from the middle of the quote `flatten` accepts a best price, unless the price band is wider."""
 
 
 class PricedExit(NamedTuple):
@@ -38,8 +40,10 @@ def price_exit(
     best = ask if due.side > 0 else bid
     # The band always reaches across the narrowest possible spread, however coarse the tick.
     band = max(middle * band_bps // 10_000, 2, grid.price_ticks)
+    if abs(best - middle) > max(band, middle * FLATTEN_BAND_BPS // 10_000):
+        return ExitObstacle.EMPTIED_BOOK
     offset = min(max(best * OFFSET_BPS // 10_000, 2), band - abs(best - middle))
-    if offset < 0 and due.reason != Reason.FLATTEN:  # only an operator may sell into an emptied book
+    if offset < 0 and due.reason != Reason.FLATTEN:  # only an operator may trade outside the band
         return ExitObstacle.WIDE_SPREAD
     offset = max(offset, 0)
     if due.worst_ticks:

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 
 from core.gateway.books import SwarmBooks
-from core.gateway.connector import Connector, NumbersMessages
+from core.gateway.connector import BookSource, Connector, NumbersMessages
 from core.gateway.doubts import NO_DEADLINES
 from core.gateway.gateway import Gateway
 from core.gateway.generations.parts import GatewayParts
@@ -82,6 +82,7 @@ class ActiveGateway:
         self.desk: OrderDesk = OrderDesk(
             self.gateway, guard, feed, wire, replays, parts.trace, parts.quotes, self.reports_message, parts.paper_rules
         )
+        self.book_source = connector if isinstance(connector, BookSource) else None
         self.ladders = Ladders(wire, connector, scale, self.gateway.open_orders)
         self.resolutions = Resolutions(wire, self.gateway, scale, parts.swarm.signers.operators, feed.event)
         feed.count_doubts = self.gateway.doubts.counts

@@ -18,14 +18,20 @@ FIRST_PAUSE_S: Final = 0.25
 PAUSE_MAX_S: Final = 30.0
 """The pause doubles up to this while attempts close nothing, to spare the venue's rate limit."""
 QUOTE_PAUSE_MAX_S: Final = 2.0
-"""The longest pause while only a quote or the nodes' reports are missing. Such an attempt never reaches the venue."""
+"""The longest pause while only a quote or the nodes' reports are missing. Such an attempt sends no order."""
 AFTER_CYCLE_S: Final = 1.0
 """Delay before a cycle's exit is repeated. After an outage, a newer bar is decided first."""
 RESPONSE_TIMEOUT_S: Final = 3.0
 NOTABLE_S: Final = 5.0
 """An exit that has made no progress for this long raises an alert."""
 _PASSING: Final = frozenset(
-    {ExitObstacle.UNCONFIRMED, ExitObstacle.NO_QUOTE, ExitObstacle.WIDE_SPREAD, ExitObstacle.LIMIT_PRICE}
+    {
+        ExitObstacle.UNCONFIRMED,
+        ExitObstacle.NO_QUOTE,
+        ExitObstacle.WIDE_SPREAD,
+        ExitObstacle.EMPTIED_BOOK,
+        ExitObstacle.LIMIT_PRICE,
+    }
 )
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from core.gateway.exits.desk import ExitDesk
 from core.gateway.guard import OrderGuard
@@ -18,6 +20,7 @@ from core.state.order_messages import ExitsDue, ExitsPriced, PriceExits
 from core.state.signed_changes import TradingState
 from core.state.vote_check import ContentVerdict, judge_content
 from tests.support.gateway.guard import NODES, byzantine, make_guard
+from tests.support.simulation.virtual_network import run_virtually
 from tests.support.state.generations import signer
 from tests.support.state.machine import SPEC, committed, make_state
 
@@ -25,7 +28,9 @@ LIVE = replace(SPEC, step_ms=3_600_000)
 SALE = DueExit(0, -1, 20, Reason.FLATTEN.value)
 
 
-def respond(reporters: tuple[int, ...], held: int = 100) -> tuple[ExitsPriced, OrderGuard]:
+def respond(
+    reporters: tuple[int, ...], held: int = 100, attempts: int = 1, depth: AsyncMock | None = None
+) -> tuple[ExitsPriced, OrderGuard]:
     parts = Mock(spec=["spec", "guard", "swarm", "quotes", "settings", "feed"], guard=make_guard())
     parts.spec = LIVE
     parts.guard.portfolio.transfer(0, held, 0, 10_000)
@@ -34,16 +39,17 @@ def respond(reporters: tuple[int, ...], held: int = 100) -> tuple[ExitsPriced, O
     parts.quotes.books.book.return_value = ([(10_000, 50)], [(10_002, 50)])
     parts.quotes.since_close_ms.return_value = -1
     parts.settings.now_ms.return_value = 1
-    active = Mock(gateway=Mock(rules=None, reconciler=Mock(free_lots={})))
+    active = Mock(gateway=Mock(rules=None, reconciler=Mock(free_lots={})), book_source=Mock(depth=depth))
     desk = ExitDesk(parts, Deadlines(8_000, 1_000), lambda: active)
     for node in reporters:
         desk.reported(node, ExitsDue([SALE]))
 
     async def request() -> None:
-        desk.requested(0, PriceExits(1, 0, [SALE]))
-        await asyncio.sleep(0)
+        for number in range(1, attempts + 1):
+            desk.requested(0, PriceExits(number, 0, [SALE]))
+            await asyncio.sleep(3)
 
-    asyncio.run(request())
+    run_virtually(request())
     return ExitsPriced.decode(parts.swarm.wire.send.call_args.args[1].body), parts.guard
 
 
@@ -97,3 +103,13 @@ def test_a_deposit_that_is_sold_before_any_bar_costs_the_quote() -> None:
     state.apply(committed(1, respond((0, 1))[0].payload))
     assert state.portfolio.average_price(0) == 10_001
     assert not state.marks.any()
+
+
+@pytest.mark.parametrize(
+    ("attempts", "failure", "limit"), [(1, None, 9_940), (2, None, 8_946), (3, None, 8_946), (2, TimeoutError, 9_940)]
+)
+def test_a_retry_on_an_unchanged_stream_is_priced_from_the_venues_book(attempts, failure, limit) -> None:
+    depth = AsyncMock(return_value=([(9_000, 50)], [(9_002, 50)]), side_effect=failure)
+    response, _ = respond((0, 1), attempts=attempts, depth=depth)
+    assert response.number == attempts
+    assert decode(response.payload).proposals["limit_price"].tolist() == [limit]
