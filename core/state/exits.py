@@ -7,7 +7,7 @@ An exit is due while `flatten` names its instrument, or while an exit that a cyc
 3. The gateway prices the exits that f + 1 voters report at the venue's quotes, and signs them (`core.gateway.exits`).
 4. The leader commits that `ExitBatch`, and sends it back with its certificate like any other decision.
 
-So no single node chooses what is sold, or at which price. The batch decides no step and sets no mark price.
+So no single node can add to the exits in the log, or price them. The batch decides no step and sets no mark price.
 """
 
 from __future__ import annotations
@@ -57,12 +57,19 @@ class UnfinishedExits:
         """Return plain values for the state hash and for snapshots."""
         return [(each.kept_lots, *each.order) for each in sorted(self._exits.values())]
 
-    def decided(self, batch: DecisionBatch, vetoes: Sequence[int], portfolio: Portfolio, step_ms: int) -> None:
-        """Replace the exits of the instruments that a cycle has decided on a known, undisputed close."""
+    def decided(
+        self, batch: DecisionBatch, vetoes: Sequence[int], by_peers: Sequence[int], portfolio: Portfolio, step_ms: int
+    ) -> None:
+        """Replace the exits of the instruments that a cycle has decided on a known, undisputed close.
+
+        `vetoes` holds only the first `Veto` of each row, which can hide the peers' veto in `by_peers`.
+        """
         assert batch.bars is not None
-        for row, close, veto in zip(batch.proposals.tolist(), batch.bars["close"].tolist(), vetoes, strict=True):
+        closes = batch.bars["close"].tolist()
+        for row, close, veto, peer_veto in zip(batch.proposals.tolist(), closes, vetoes, by_peers, strict=True):
             _, lots, price, target, _, at, side, reason = row
-            if not close or veto == Veto.DUPLICATE or veto in _DISPUTED:
+            is_disputed = veto in _DISPUTED or peer_veto in _DISPUTED
+            if not close or veto == Veto.DUPLICATE or is_disputed:
                 continue
             if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
                 continue
@@ -73,7 +80,10 @@ class UnfinishedExits:
             leaves_position = target * side >= 0
             crosses_spread = side * (price - close) > 0
             if reason in STOP_REASONS:
-                self._exits[at] = _Unfinished(DueExit(at, side, held, reason), kept_lots=0)
+                # A stop's order leaves out what open orders are closing, and those may still fail.
+                closing = portfolio.reserved_buy if side > 0 else portfolio.reserved_sell
+                order = DueExit(at, side, min(lots + closing.item(at), held), reason)
+                self._exits[at] = _Unfinished(order, kept_lots=held - order.lots)
             elif leaves_position and crosses_spread and step_ms >= LONG_BAR_MS and reason != Reason.FLATTEN:
                 # The limit price may be the strategy's own, so it still applies.
                 order = DueExit(at, side, min(lots, held), reason, worst_ticks=price)

@@ -303,3 +303,9 @@ def marked(
         instruments, prices = instruments[prices > 0], prices[prices > 0]
     marked.put(instruments, prices)
     return marked
+
+
+def veto_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] | bool = True) -> list[int]:
+    """Return a veto code per row: `veto` if the row is not a HOLD and `applies` is true for it, otherwise 0."""
+    codes: list[int] = (((rows["side"] != 0) & applies) * veto.value).tolist()
+    return codes

@@ -24,6 +24,7 @@ from core.model.proposals import Veto, is_absent, tally
 from core.model.records import OrderState
 from core.model.rules import (
     RULES_OF_OWN_UNITS,
+    RULES_OF_REMAINDERS,
     RULES_OF_STRATEGY_STATE,
     RULES_OF_URGENT_EXITS,
     check_known,
@@ -49,7 +50,7 @@ from core.state.entries import (
 from core.state.exits import DueExit, UnfinishedExits
 from core.state.generations import Candidacy, Generations
 from core.state.hashing import hash_state
-from core.state.limits import Limits, assess, reduces_only
+from core.state.limits import Limits, assess, reduces_only, veto_orders
 from core.state.limits import marked as marked
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
@@ -501,8 +502,8 @@ class SwarmState:
         rows = batch.proposals
         denied_by_peers = tally(rows, {s.peer: s.opinions for s in batch.opinions}, len(self.membership.voters))
         vetoes = self._vetoes(batch, committed.entry.index, denied_by_peers, witnessed)
-        if self.exits_between_bars:
-            self.exits.decided(batch, vetoes, self.portfolio, self.spec.step_ms)
+        if self.exits_between_bars and witnessed:
+            self.exits.decided(batch, vetoes, denied_by_peers.tolist(), self.portfolio, self.spec.step_ms)
         accepted = self._open(committed, part, digest, batch, vetoes)
         decided = len(vetoes) - vetoes.count(_DUPLICATE)
         instruments, unpriced = rows["instrument"], (self.marks <= 1).nonzero()[0].tolist()
@@ -515,7 +516,11 @@ class SwarmState:
             self.marks[instruments[priced]] = batch.bars["close"][priced]
             if self.rules >= RULES_OF_STRATEGY_STATE:
                 closes = batch.bars["close"][priced].tolist()
-                self.tracks.decided(rows[priced].tolist(), closes, self.portfolio.positions.tolist())
+                held = self.portfolio.positions.tolist()
+                if self.rules >= RULES_OF_REMAINDERS:
+                    for at in self.tracks.latest.remainders(held, self.marks.tolist(), self.venue_rules.grids):
+                        held[at] = 0
+                self.tracks.decided(rows[priced].tolist(), closes, held)
                 for row in priced.nonzero()[0].tolist() if batch.missed else ():
                     self.tracks.widen(instruments.item(row), *batch.missed[2 * row : 2 * row + 2])
             if self.live_bars is not None:
@@ -556,16 +561,16 @@ class SwarmState:
             reasons.append([Veto.STALE_STATE.value] * rows.size)
         reasons.append(by_peers.tobytes())
         if self.trading is TradingState.HALTED:
-            reasons.append(_for_orders(rows, Veto.HALTED))
+            reasons.append(veto_orders(rows, Veto.HALTED))
         elif self.trading is TradingState.REDUCING:
-            reasons.append(_for_orders(rows, Veto.REDUCING, ~reduces_only(rows, self.portfolio)))
+            reasons.append(veto_orders(rows, Veto.REDUCING, ~reduces_only(rows, self.portfolio)))
         if not witnessed:
             reasons.append([Veto.EXPOSURE_LIMIT.value] * rows.size)
         if batch.generation != self.generations.current.number:
-            reasons.append(_for_orders(rows, Veto.REPLACED_GATEWAY))
+            reasons.append(veto_orders(rows, Veto.REPLACED_GATEWAY))
         if self.generations.in_doubt:
             is_blocked = np.isin(rows["instrument"], list(self.generations.in_doubt.values()))
-            reasons.append(_for_orders(rows, Veto.IN_DOUBT, is_blocked))
+            reasons.append(veto_orders(rows, Veto.IN_DOUBT, is_blocked))
         step = batch.step
         vetoes = [_DUPLICATE if last >= step else 0 for last in self.decided_step.take(rows["instrument"]).tolist()]
         for reason in filter(any, reasons):
@@ -592,9 +597,3 @@ class SwarmState:
             self.open_decisions[name] = decision
             opened.append(decision)
         return tuple(opened)
-
-
-def _for_orders(rows: NDArray[np.void], veto: Veto, applies: NDArray[np.bool_] | bool = True) -> list[int]:
-    """Return a veto code per row: `veto` if the row is not a HOLD and `applies` is true for it, otherwise 0."""
-    codes: list[int] = (((rows["side"] != 0) & applies) * veto.value).tolist()
-    return codes

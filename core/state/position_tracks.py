@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
+from core.model.orders.rules import OrderGrid
 from core.model.proposals import STOP_REASONS, ProposalRow
 
 
@@ -82,6 +83,20 @@ class Tracks(NamedTuple):
                     stops[at] = reason
         # Twice as fast as `Tracks(...)`.
         return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
+
+    def remainders(self, held: Sequence[int], closes: Sequence[int], grids: Sequence[OrderGrid]) -> list[int]:
+        """Return the instruments that hold only the dust of an earlier position. `grids` is empty if unknown.
+
+        A position of at least half its target is no remainder, even if a falling price has made it too small to sell.
+        """
+        found = []
+        for at, grid in enumerate(grids):
+            lots = abs(held[at])
+            target = self.targets[at]
+            is_wanted = target * held[at] > 0 and 2 * lots >= abs(target)
+            if lots and not is_wanted and not grid.reaches_minimums(lots - lots % grid.order_lots, closes[at]):
+                found.append(at)
+        return found
 
     def repeated(self, at: int, held_lots: int) -> tuple[int, int]:
         """Return the target and reason of a decision that keeps an instrument's target and stop as they are."""

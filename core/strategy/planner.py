@@ -354,7 +354,7 @@ def _stops(books: Books, said: Said, signals: list[float]) -> list[int]:
     courses: list[Course] = []
     for at, (loss, profit, trail) in enumerate(levels):
         # A position against the signal is being closed anyway.
-        if stops[at] or signals[at] * books.expected_lots[at] <= 0:
+        if stops[at] or signals[at] * books.expected_lots[at] <= 0 or at in books.remainders:
             continue
         if math.isnan(loss) and math.isnan(profit) and math.isnan(trail):
             continue

@@ -25,7 +25,7 @@ from core.model.node_status import StrategyStatus
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
-from core.model.rules import RULES_OF_STRATEGY_STATE
+from core.model.rules import RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import DtwKernel
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
@@ -284,6 +284,10 @@ class Trader:
             self._books = books_at(step, self.marks.tolist(), state.portfolio, state.tracks, unsent)
             if self.missed[0] == step and self.missed[1]:
                 self._books = replace(self._books, missed=self.missed[1])
+            if state.rules >= RULES_OF_REMAINDERS:
+                books = self._books
+                if remainders := books.tracks.remainders(books.held_lots, books.closes, state.venue_rules.grids):
+                    self._books = replace(books, remainders=tuple(remainders))
         return self._books
 
     def _open_day(self) -> None:

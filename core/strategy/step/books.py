@@ -58,6 +58,8 @@ class Books:
     tracks: Tracks
     missed: Mapping[int, list[int]] | None = None
     """By instrument, the closes since its last decision and before this step, oldest first; on a live market only."""
+    remainders: tuple[int, ...] = ()
+    """The instruments that hold only the dust of an earlier position, which triggers no stop."""
 
     @property
     def cash(self) -> int:

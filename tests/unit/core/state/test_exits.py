@@ -23,13 +23,16 @@ def holding() -> SwarmState:
     return state
 
 
-def sell(state: SwarmState, lots: int, price: int, reason: Reason, veto: Veto = Veto.NONE) -> None:
+def sell(
+    state: SwarmState, lots: int, price: int, reason: Reason, veto: Veto = Veto.NONE, *, denied: bool = False, **fields
+) -> None:
     step = state.applied_index
     rows = proposals(step, (0, Side.SELL if lots else Side.HOLD, lots, price))
     rows["reason"] = reason
     rows["target"] = 10 - lots
     bars = bar_rows(np.array([step]), np.array([0]), np.full((1, 5), 1_000))
-    assert not state.apply(committed(step + 1, encoded(replace(batch(rows, {0: veto}), bars=bars)))).problem
+    payload = encoded(replace(batch(rows, {0: veto}), bars=bars, **fields))
+    assert not state.apply(committed(step + 1, payload), denied).problem
 
 
 @pytest.mark.parametrize(
@@ -68,3 +71,24 @@ def test_a_deposit_does_not_enlarge_an_exit() -> None:
         state.portfolio.transfer(0, change, 0, 1_000)
         state.exits.booked(Applied(), state.portfolio)
         assert [each.lots for each in state.due_exits()] == left
+
+
+@pytest.mark.parametrize("fields", [{"limit_vetoes": bytes([Veto.NOTIONAL_LIMIT])}, {"judged_index": 9}])
+def test_another_veto_does_not_hide_a_disputed_bar(fields) -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.STOP_LOSS, Veto.BAR_DIFFERS, **fields)
+    assert state.due_exits() == []
+
+
+def test_an_entry_without_its_certificate_creates_no_exit() -> None:
+    state = holding()
+    sell(state, 10, 998, Reason.STOP_LOSS, denied=True)
+    assert state.due_exits() == []
+
+
+def test_a_stop_covers_only_its_own_order_and_the_open_ones() -> None:
+    state = holding()
+    sell(state, 1, 998, Reason.STOP_LOSS)
+    assert [each.lots for each in state.due_exits()] == [1]
+    sell(state, 9, 998, Reason.STOP_LOSS)
+    assert [each.lots for each in state.due_exits()] == [10]

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from core.gateway.in_force import TradingGate
 from core.model.cuts import Cut, cuts_in
-from core.model.proposals import Side, Veto
+from core.model.proposals import Reason, Side, Veto
 from core.model.records import OrderState
 from core.runtime.session import GATEWAY_ID, OPERATOR_ID
 from core.state.entries import REPORT_STATES, Applied, encode_trading_change
@@ -16,6 +18,8 @@ from core.state.signed_changes import TradingChange, TradingState, sign_flatten,
 from core.strategy.step.exits import RefusedExits
 from tests.support.state.desk import Desk
 from tests.support.state.machine import KEYS, batch, committed, encoded, judged, make_state, proposals
+from tests.support.state.venue_rules import publish
+from tests.support.state.venue_rules import rules as order_rules
 
 REVERSES = "Targets(ones if market.step < 1 else -ones, sizes=0.05, rebalance=False)"
 HOLDS = "Targets(ones, sizes=0.05, rebalance=False)"
@@ -125,3 +129,23 @@ def test_older_rules_know_neither_flatten_nor_missed_bars() -> None:
     assert state.trading is TradingState.ACTIVE
     missed = replace(judged(state, proposals(0, (0, Side.BUY, 1, 100))), missed=(2, 1))
     assert not state.content_is_valid(encoded(missed), signatures=False)
+
+
+@pytest.mark.parametrize("entry_step", [3, 4])
+@pytest.mark.parametrize(("rules", "high", "is_held"), [(4, 12_000, False), (5, 8_000, True)])
+def test_dust_does_not_stop_the_next_position(tmp_path: Path, entry_step, rules, high, is_held) -> None:
+    signals = f"ones * (not 2 <= market.step < {entry_step})"
+    answer = f"Targets({signals}, sizes=0.05, rebalance=False, stop_loss=0.1, trailing_stop=0.1)"
+    desk = Desk(tmp_path, answer, [100, 120, 120, 80, 80, 80, 80], rules=rules)
+    publish(desk.state, order_rules(value="500"))
+    for step in range(desk.steps):
+        desk.trade(step, fraction=0.999 if step == 2 else 1.0)
+    assert desk.state.tracks.latest.highs == [high]
+    assert (desk.state.portfolio.positions.item(0) > 1) is is_held
+
+
+def test_a_position_that_falls_below_the_minimum_still_triggers_its_stop(tmp_path: Path) -> None:
+    desk = Desk(tmp_path, "Targets(ones, sizes=0.05, trailing_stop=0.1)", [100, 100, 70])
+    publish(desk.state, order_rules(value="40000"))
+    assert desk.orders() == {0: 500}
+    assert desk.state.tracks.latest.stops == [Reason.TRAILING_STOP]
