@@ -83,6 +83,8 @@ class ExitSender:
         """The time until `advance` has work, unless the log changes or the gateway responds; infinite for never."""
         if self._request is not None:
             return self._response_due_s - time.monotonic()
+        if not self._attempts:
+            return math.inf
         idle = without_open_orders(self._attempts, self._state.portfolio)
         return min((self._attempts[each].next_s for each in idle), default=math.inf) - time.monotonic()
 
