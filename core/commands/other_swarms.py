@@ -77,7 +77,7 @@ def confirm_shared_account(
     overlaps = find_overlaps(account_of(settings, os.environ), symbols, own)
     for overlap in overlaps:
         _warn(f"warning: {overlap.warning}", console)
-    if not overlaps or not _can_ask():
+    if not overlaps or not can_ask():
         return
     remarks(console).print("Start another swarm on this account? [y/N] ", end="", highlight=False, markup=False)
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
@@ -91,7 +91,7 @@ def confirm_shared_restart(session: Session, settings: Settings, console: Consol
     confirm_shared_account(settings, symbols, console, own=session)
 
 
-def _can_ask() -> bool:
+def can_ask() -> bool:
     """Return whether somebody sees a question and can answer it. Reading would suspend a shell's background job."""
     if sys.stdin is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
         return False

@@ -18,7 +18,7 @@ from core.analysis.captions import CaptionKind
 from core.analysis.fills import FillSummary, summarise_fills, summarise_pace
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
-from core.client.alerts import Topic, clock_warning, instruments_out, market_of, worst_skew
+from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
@@ -32,7 +32,7 @@ from core.model.trade_changes import INCOMPLETE, changes_to_dict
 from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.output_file import write_json
-from core.runtime.plain_text import duration, plain
+from core.runtime.plain_text import age, duration, plain
 from core.runtime.session import SessionError, machine
 from core.runtime.settings import Settings
 from core.tracing.tracer import timer_cost_ns
@@ -51,6 +51,8 @@ QUIET_S = 2.0
 """How long to wait for a missing cycle record. Every reachable node reports more often than this."""
 AWAY_S = 10.0
 """How long to wait for an unreachable node, which may have been the leader and may return with its cycle records."""
+COUNTDOWN_S_MIN = 5.0
+"""A shorter wait for the first bar gets no line of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +119,31 @@ class MarketTrouble:
         return [each.text for each in found if Topic.of(each.kind) in topics]
 
 
+class WaitNotices:
+    """Explains why a run makes no progress: a halt, or a long first bar. Each is reported once."""
+
+    def __init__(self) -> None:
+        self._trading = "active"
+        self._has_announced_bar = False
+
+    def lines(self, snapshot: SwarmSnapshot, now_ns: int) -> list[str]:
+        """Return the new lines to print. `now_ns` is Unix time."""
+        lines = []
+        if snapshot.trading != self._trading:
+            self._trading = snapshot.trading
+            reason = f" ({plain(snapshot.trading_reason)})" if snapshot.trading_reason else ""
+            if snapshot.trading == "active":
+                lines.append("trading is active again")
+            else:
+                lines.append(f"trading is {snapshot.trading}{reason}; `tradetui resume` ends that")
+        if not snapshot.cycles and not self._has_announced_bar:
+            left_s = next_bar_s(snapshot, now_ns) or 0.0
+            if left_s >= COUNTDOWN_S_MIN:
+                self._has_announced_bar = True
+                lines.append(f"the first bar closes in {age(left_s)}")
+        return lines
+
+
 async def run_cycles(
     settings: Settings,
     cycles: int,
@@ -151,7 +178,8 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     interrupted = asyncio.Event()
 
     def on_ctrl_c() -> None:
-        session.mark_finished()
+        if client.snapshot().leader is not None:  # Abandoning a start must not lift a halt.
+            session.mark_finished()
         interrupted.set()
 
     loop = asyncio.get_running_loop()
@@ -213,6 +241,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         disk: FullDisk | None = None
         reported: set[str] = set()
         trouble = MarketTrouble()
+        waits = WaitNotices()
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
                 last = [event.text for event in snapshot.events[-3:]]
@@ -222,7 +251,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 progress.console.print(text, style="yellow", markup=False)
             if was_skewed != (was_skewed := bool(warning := clock_warning(snapshot))):
                 progress.console.print(warning or "the clock agrees with the exchange's again", style="yellow")
-            for text in trouble.lines(snapshot, time.monotonic()):
+            for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
                 progress.console.print(text, style="yellow", markup=False)
             for each in instruments_out(snapshot):
                 if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:
@@ -242,6 +271,10 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
 
 
 def _doing(client: SwarmClient, snapshot: SwarmSnapshot) -> str:
+    if snapshot.trading != "active":
+        return f"trading is {snapshot.trading}"
+    if (left_s := next_bar_s(snapshot, time.time_ns()) or 0.0) >= 1:
+        return f"next bar in {age(left_s)}"
     if not snapshot.cycles:
         return client.phase or "starting"
     return ", ".join(["trading", *CaptionKind.NUMPY_KERNELS.among(snapshot.captions)])

@@ -27,6 +27,8 @@ from core.runtime.consoles import PlainConsole, remarks
 from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.masking import mask_url
 from core.runtime.module_command import ONE_THREAD, module_command
+from core.runtime.registry.account import account_of
+from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.stranded import refuse_occupied_folder
 from core.runtime.retention import prune_sessions
 from core.runtime.session import Session, SessionError, SupervisorStatus, create_session, stop_session
@@ -77,7 +79,25 @@ def new_session(
     session = create_session(settings, directory or early_supervisor.planned_directory(), traded)
     for sentence in sentences:
         session.add_event(Severity.INFO, "session", sentence)
+    _warn_of_no_takeover(session, settings, console)
     return session
+
+
+def _warn_of_no_takeover(session: Session, settings: Settings, console: Console | None) -> None:
+    account = account_of(settings, os.environ)
+    if account is None or (instruments := session.instruments()) is None:
+        return
+    reason = "only `tradetui` and `tradetui run` take over"
+    if not reads_account(settings):
+        reason = "the start cannot read a FIX account"
+    for swarm in last_stopped_at(account.venue, instruments.symbols):
+        text = (
+            f"nothing is taken over from session {swarm.name}, because {reason}; any position of it has no stop and "
+            f"may be bought again. To continue it, stop this swarm and run `tradetui start {swarm.name}`"
+        )
+        session.add_event(Severity.WARNING, "takeover", text)
+        output = remarks(console or PlainConsole(stderr=True))
+        output.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
 
 
 def prune_old_sessions(settings: Settings, console: Console | None) -> list[str]:

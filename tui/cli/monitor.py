@@ -216,11 +216,13 @@ def _attend(session: Session, opening: _Opening, console: Console) -> None:
     with attendance.attending():
         try:
             stop, _ = uvloop.run(_show(session, opening))
+            is_finished = opening.watched is None or not opening.watched.has_changed
         except KeyboardInterrupt:  # Only before the screen opens: the app handles Ctrl-C itself.
             stop = opening.owns_swarm
+            is_finished = False
         if stop and not opening.read_only:
             console.print("stopping the swarm", style="dim")
-            if opening.watched is None or not opening.watched.has_changed:  # Saving a file must not lift a halt.
+            if is_finished:  # Neither saving a file nor abandoning a start may lift a halt.
                 session.mark_finished()
             asyncio.run(stop_swarm(session))
             attendance.waive()

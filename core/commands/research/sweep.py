@@ -51,6 +51,7 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
     from core.launch.sweep_run import read_spec
 
     spec = read_spec(arguments.spec)
+    _warn_of_outside_venue(spec, console)
     file = SweepFile(arguments.db or arguments.spec.with_suffix(".duckdb"), spec)
     executor: Executor = _dask(arguments.scheduler) if arguments.scheduler else OneAfterAnother()
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
@@ -68,6 +69,16 @@ def _sweep(arguments: argparse.Namespace, console: Console) -> int:
         executor.close()
         file.close()
     return 0
+
+
+def _warn_of_outside_venue(spec: SweepSpec, console: Console) -> None:
+    """Warn on behalf of the runs, whose own output is not shown."""
+    if spec.settings.get("venue_address") or any(factor.name == "venue_address" for factor in spec.factors):
+        remarks(console).print(
+            "a sweep takes nothing over from the account's earlier sessions, and each run leaves its positions without "
+            "a stop; use an account of its own",
+            style="yellow",
+        )
 
 
 def _dask(address: str) -> Any:

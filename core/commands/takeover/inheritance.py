@@ -20,7 +20,7 @@ from core.state.signed_changes import STRICTNESS, TradingState
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Legacy:
-    """What one earlier session passes on. Its cash, halt and loss go only to its first successor."""
+    """What one earlier session passes on. Its cash and loss go only to its first successor."""
 
     name: str
     positions: dict[str, Position]
@@ -31,6 +31,12 @@ class Legacy:
     restriction: Restriction = field(default_factory=Restriction)
     day_losses: dict[int, Decimal] = field(default_factory=dict)
     """The loss of the session's last day, by UTC day."""
+    grant: str = ""
+    """Identifies the session that was first granted `capital`. Sessions with the same grant share that capital."""
+    needs_confirmation: bool = False
+    """Whether the session was created without a takeover, so that its owner may not expect it to pass anything on."""
+    disowned: frozenset[str] = frozenset()
+    """The symbols whose positions the user has declined to take over."""
 
 
 def figure(number: Decimal) -> str:
@@ -47,21 +53,17 @@ def merged(first: Position | None, second: Position) -> Position:
         return first
     cost = first.amount * first.entry_price + second.amount * second.entry_price
     larger = first if first.amount >= second.amount else second
-    return replace(
-        larger,
-        amount=amount,
-        entry_price=cost / amount,
-        adopted=first.adopted + second.adopted,
-        stop=larger.stop or first.stop,
-        signal=first.signal if first.stop else larger.signal,
-    )
+    return replace(larger, amount=amount, entry_price=cost / amount, adopted=first.adopted + second.adopted)
 
 
 class Inheritance:
     """The settings, positions, trading state and daily loss of a new session, with notices that explain them."""
 
-    def __init__(self, settings: Settings, view: ExchangeView, legacies: Sequence[Legacy]) -> None:
-        """Raises ConfigError if the session cannot start with these settings."""
+    def __init__(self, settings: Settings, view: ExchangeView, legacies: Sequence[Legacy], keeper: str = "") -> None:
+        """Take the legacies, last active first. `keeper` names any other session that keeps the holdings aside.
+
+        Raises ConfigError if the session cannot start with these settings.
+        """
         self._view = view
         self._legacies = legacies
         self._rules = {plain_symbol(each.symbol): each for each in view.symbols}
@@ -72,8 +74,14 @@ class Inheritance:
         self.day_losses: dict[int, Decimal] = {}
         self._cost_without_cash = Decimal(0)
         """The cost of the positions that no inherited capital has paid for."""
-        self._funded = [each for each in legacies if each.capital and each.cash is not None]
-        self.settings = self._keeping_aside(settings)
+        self._released = Decimal(0)
+        """The last value of the positions that inherited capital paid for, and that are gone."""
+        limited = [each for each in legacies if each.capital]
+        self._funded = [each for each in limited if each.cash is not None] or limited[:1]
+        self.settings = self._keeping_aside(settings, keeper)
+        self.grant = self._funded[0].grant if self._funded and self.settings.capital else ""
+        self.unconfirmed: list[tuple[str, str, Decimal]] = []
+        """The session, symbol and amount of each position that the user should confirm."""
         for legacy in legacies:
             for symbol, position in legacy.positions.items():
                 self._take_position(legacy, symbol, position)
@@ -95,18 +103,18 @@ class Inheritance:
         is_worth_enough = not price or amount * price >= rules.notional.least
         return amount > 0 and amount >= max(rules.quantity.least, rules.quantity.step) and is_worth_enough
 
-    def _keeping_aside(self, settings: Settings) -> Settings:
+    def _keeping_aside(self, settings: Settings, keeper: str) -> Settings:
         """Return `settings` with the earlier sessions' `existing_holdings` and `capital`, unless the user set them."""
         changes: dict[str, object] = {}
-        keeper = next((each for each in self._legacies if each.keeps_holdings), None)
-        if keeper is not None and "existing_holdings" not in settings.model_fields_set:
+        keeper = next((each.name for each in self._legacies if each.keeps_holdings), keeper)
+        if keeper and "existing_holdings" not in settings.model_fields_set:
             changes["existing_holdings"] = "keep"
-            self.note(f"your holdings stay aside, as in session {keeper.name}; --existing-holdings trade ends that")
-        limited = self._funded or [each for each in self._legacies if each.capital][:1]
-        if limited and "capital" not in settings.model_fields_set:
-            capital = sum(each.capital for each in limited)
+            self.note(f"your holdings stay aside, as in session {keeper}; --existing-holdings trade ends that")
+        if self._funded and "capital" not in settings.model_fields_set:
+            largest = max(self._funded, key=lambda each: each.capital)
+            capital = largest.capital
             changes["capital"] = float(capital)
-            self.note(f"the capital stays {capital:,.2f}, as in session {limited[0].name}; --capital 0 uses all cash")
+            self.note(f"the capital stays {capital:,.2f}, as in session {largest.name}; --capital 0 uses all cash")
         if changes and settings.rules < RULES_OF_GENERATIONS:
             raise ConfigError(
                 f"an earlier session kept part of this account aside, which needs rules = {RULES_OF_GENERATIONS} or "
@@ -124,9 +132,11 @@ class Inheritance:
         position = self._available(legacy, symbol, position)
         if self.is_sellable(symbol, position.amount):
             self.note(
-                f"took over {figure(position.amount)} {symbol} from session {legacy.name}: entry price "
+                f"taking over {figure(position.amount)} {symbol} from session {legacy.name}: entry price "
                 f"{figure(position.entry_price)}, high {figure(max(position.high, position.entry_price))}"
             )
+            if legacy.needs_confirmation:
+                self.unconfirmed.append((legacy.name, symbol, position.amount))
         elif position.stop and legacy.was_interrupted:
             self.note(f"{symbol} was stopped out in session {legacy.name}, and stays flat until its signal changes")
         elif position.amount:
@@ -136,7 +146,7 @@ class Inheritance:
         else:
             return
         self.positions[symbol] = merged(self.positions.get(symbol), position)
-        if not (legacy.capital and self._funded):
+        if not legacy.capital:
             self._cost_without_cash += (position.amount - position.adopted) * position.entry_price
 
     def _available(self, legacy: Legacy, symbol: str, position: Position) -> Position:
@@ -144,18 +154,30 @@ class Inheritance:
         held = self._view.holding(self._rules[symbol].base)
         if symbol in self.positions:
             held -= self.positions[symbol].amount
-        amount = max(Decimal(0), min(position.amount, held))
+        is_disowned = symbol in legacy.disowned
+        amount = Decimal(0) if is_disowned else max(Decimal(0), min(position.amount, held))
         missing = position.amount - amount
-        if self.is_sellable(symbol, missing):
+        if is_disowned:
+            self.note(f"whatever remains of the {symbol} of session {legacy.name} counts as your own holding")
+        elif self.is_sellable(symbol, missing):
             self.warn(
                 f"session {legacy.name} left {figure(position.amount)} {symbol}, but the account holds only "
                 f"{figure(amount)}; the rest was sold or withdrawn"
             )
+        self._release_capital(legacy, symbol, amount=missing - position.adopted, price=position.close)
         adopted = max(Decimal(0), position.adopted - missing)
         if adopted and self.settings.existing_holdings == "keep":
             self.note(f"{figure(adopted)} {symbol} stay aside, because session {legacy.name} did not buy them")
             return replace(position, amount=amount - adopted, adopted=Decimal(0), unfilled=Decimal(0))
         return replace(position, amount=amount, adopted=adopted)
+
+    def _release_capital(self, legacy: Legacy, symbol: str, *, amount: Decimal, price: Decimal) -> None:
+        if legacy.capital and self.settings.capital and self.is_sellable(symbol, amount):
+            self._released += amount * price
+            self.warn(
+                f"{amount * price:,.2f} return to the capital for {figure(amount)} {symbol}, valued at that session's "
+                f"last price of {figure(price)}; if you received less, lower --capital"
+            )
 
     def _take_restriction(self, legacy: Legacy) -> None:
         restriction = legacy.restriction
@@ -173,13 +195,28 @@ class Inheritance:
         self.warn(f"trading stays {state}, as in the interrupted session {legacy.name}; `tradetui resume` ends that")
         if STRICTNESS[restriction.state] > STRICTNESS[self.restriction.state]:
             self.restriction = restriction
+        elif restriction.state is self.restriction.state:
+            closing = tuple(sorted({*self.restriction.closing, *restriction.closing}))
+            self.restriction = Restriction(restriction.state, self.restriction.reason, closing)
+
+    def _spent(self) -> Decimal:
+        """Return how much capital the earlier sessions have invested, lost, or passed to another successor."""
+        granted: dict[str, Decimal] = {}
+        spent = self._cost_without_cash - self._released
+        for legacy in self._funded:
+            granted[legacy.grant] = max(legacy.capital, granted.get(legacy.grant, Decimal(0)))
+            if legacy.cash is None:
+                self.warn(f"the cash of session {legacy.name} went to its first successor; raise --capital to add some")
+            else:
+                spent -= legacy.cash
+        return spent + sum(granted.values())
 
     def _cash(self) -> Decimal:
         """Return the starting cash. With `capital`, earlier purchases, profits and losses count against it."""
         capital = Decimal(str(self.settings.capital))
         if not capital or not (self._funded or self._cost_without_cash):
             return usable_cash(self._view, self.settings)
-        spent = sum(each.capital - (each.cash or 0) for each in self._funded) + self._cost_without_cash
+        spent = self._spent()
         cash = max(Decimal(0), capital - spent)
         if not cash and not self._holdings():
             raise ConfigError(f"capital = {capital:,.2f}, but earlier sessions have used {spent:,.2f}; raise it")

@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.takeover.inheritance import Inheritance
+from core.commands.takeover.confirmation import confirmed_inheritance
 from core.commands.takeover.opening import Conversion
-from core.commands.takeover.predecessors import Predecessors, swarms_on
+from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.gateway.adapters.live_venue import confirm_holdings
 from core.launch import early_supervisor
 from core.launch.start import check_data, describe_account, prune_old_sessions, view_exchange
+from core.market.spec import Instruments
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
 from core.runtime.home import unnamed_session_directory
@@ -31,7 +32,6 @@ from net.storage.files import try_lock_file
 
 if TYPE_CHECKING:
     from core.market.live.opening import OpenedMarket
-    from core.market.spec import Instruments
 
 LOCK_WAIT_S: Final = 300.0
 POLL_S: Final = 0.25
@@ -68,14 +68,14 @@ def account_lock(settings: Settings, say: Callable[[str], None]) -> Iterator[Non
 def create_successor(
     settings: Settings, traded: Instruments | OpenedMarket, directory: Path | None, console: Console
 ) -> Session:
-    """Create the session, and print what it took over. Hold `account_lock` until its swarm has started.
+    """Print what the session takes over, and create it. Hold `account_lock` until its swarm has started.
 
     Raises ConfigError or SessionError.
     """
-    show = partial(console.print, highlight=False, markup=False, soft_wrap=True)
-    say = partial(show, style="dim")
+    say = partial(console.print, style="dim", highlight=False, markup=False, soft_wrap=True)
     account = _account(settings)
-    swarms = swarms_on(account)
+    instruments = traded if isinstance(traded, Instruments) else traded.market.traded
+    swarms = settled_swarms_on(account, set(map(plain_symbol, instruments.symbols)), say)
     viewed_s = time.time()
     view = view_exchange(settings, traded)
     predecessors = Predecessors(account, settings, view=view, say=say)
@@ -84,10 +84,16 @@ def create_successor(
         time.sleep(max(0.0, predecessors.balances_final_s - time.time()))
         view = view_exchange(settings, traded)
 
-    inheritance = Inheritance(settings, view, predecessors.legacies)
+    inheritance = confirmed_inheritance(
+        settings, view, predecessors.legacies, keeper=predecessors.keeper, console=console
+    )
+    for text in predecessors.warnings:
+        inheritance.warn(text)
     settings = inheritance.settings
     describe_account(view, settings, say)
     traded = check_data(settings)
+    _show(inheritance.notices, console)
+    shown = len(inheritance.notices)
     confirm_holdings(settings)
 
     pruned = prune_old_sessions(settings, console) if directory is None else []
@@ -96,6 +102,7 @@ def create_successor(
         with pending(session):
             create_session(settings, session.directory, traded)
         takeover = Conversion(session, inheritance).takeover()
+        _show(inheritance.notices[shown:], console)
         if predecessors.cessions:
             register(session)  # Later sessions must find the positions even if this one never starts.
         commit(session, takeover, predecessors.cessions)
@@ -107,10 +114,15 @@ def create_successor(
 
     for text in pruned:
         session.add_event(Severity.INFO, "session", text)
-    for severity, text in (*inheritance.notices, *((Severity.WARNING, text) for text in predecessors.warnings)):
+    for severity, text in inheritance.notices:
         session.add_event(severity, "takeover", text)
-        show(text, style="yellow" if severity is Severity.WARNING else None)
     return session
+
+
+def _show(notices: list[tuple[Severity, str]], console: Console) -> None:
+    for severity, text in notices:
+        style = "yellow" if severity is Severity.WARNING else None
+        console.print(text, style=style, highlight=False, markup=False, soft_wrap=True)
 
 
 def warn_of_positions(settings: Settings, traded: Instruments | OpenedMarket, say: Callable[[str], None]) -> None:

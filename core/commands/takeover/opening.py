@@ -52,6 +52,7 @@ class Conversion:
             opening=opening,
             bought={symbol: each.amount - each.adopted for symbol, each in self._inheritance.positions.items()},
             remainders=self._remainders(),
+            grant=self._inheritance.grant,
         )
 
     def _remainders(self) -> dict[str, Position]:

@@ -13,14 +13,17 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Final
 
-from core.commands.takeover.books import FinalBooks, read_books
+from msgspec import structs
+
+from core.commands.takeover.books import FinalBooks, Restriction, read_books
 from core.commands.takeover.inheritance import Legacy, figure, merged
 from core.commands.takeover.settling import OrderLookup
 from core.gateway.adapters.preflight import ExchangeView
 from core.gateway.connector import HISTORY_LAG_MS_MAX, ConnectorError
 from core.market.symbols import plain_symbol
 from core.model.phase import RunState
-from core.runtime.registry.account import Account
+from core.runtime.registry.account import Account, stored_account
+from core.runtime.registry.overlap import last_stopped_at
 from core.runtime.registry.swarms import Activity, KnownSwarm, known_swarms
 from core.runtime.session import Session, SessionError
 from core.runtime.session.takeover import Cession, Position, is_pending, last_active_ns, read_handed_over, read_takeover
@@ -53,8 +56,12 @@ class _Earlier:
         return self.session.settings().existing_holdings == "keep"
 
     def unclaimed_symbols(self) -> set[str]:
-        claims = read_handed_over(self.session).claims
-        return set(self.swarm.symbols).difference(*(claim.symbols for claim in claims))
+        return set(self.swarm.symbols) - read_handed_over(self.session).symbols
+
+    def restriction(self, owned: Collection[str]) -> Restriction:
+        """Return the trading state. Its `flatten` covers only `owned`, so that it sells no later session's position."""
+        restriction = self.books().restriction()
+        return replace(restriction, closing=tuple(symbol for symbol in restriction.closing if symbol in owned))
 
     def positions(self) -> dict[str, Position]:
         if (stored := read_handed_over(self.session).positions) is not None:
@@ -62,18 +69,41 @@ class _Earlier:
         positions = self.books().positions()
         takeover = read_takeover(self.session)
         for symbol, remainder in ({} if takeover is None else takeover.remainders).items():
-            positions[symbol] = merged(positions.get(symbol), remainder)
+            managed = positions.get(symbol)
+            positions[symbol] = merged(managed, remainder)
+            if managed is not None and managed.stop:  # A remainder is part of the position that was stopped out.
+                positions[symbol] = structs.replace(positions[symbol], stop=managed.stop, signal=managed.signal)
         return positions
 
 
 def swarms_on(account: Account) -> list[KnownSwarm]:
-    """Return the swarms that may be on `account`, last started first, after waiting for any that is shutting down."""
+    """Return the swarms that may be on `account`, last started first."""
+    return [each for each in known_swarms() if each.may_be_on(account)]
+
+
+def settled_swarms_on(account: Account, symbols: Collection[str], say: Callable[[str], None]) -> list[KnownSwarm]:
+    """Return `swarms_on(account)` once no swarm on `symbols` is shutting down. Raises SessionError after a timeout."""
     deadline_s = time.monotonic() + ENDING_S_MAX
+    announced = ""
     while True:
-        swarms = [each for each in known_swarms() if each.account is not None and each.account.may_be_same(account)]
-        if not any(map(_is_ending, swarms)) or time.monotonic() > deadline_s:
+        swarms = swarms_on(account)
+        ending = next((each.name for each in swarms if _shared(each, symbols) and _is_ending(each)), None)
+        if ending is None:
             return swarms
+        if ending != announced:
+            announced = ending
+            say(f"waiting up to {ENDING_S_MAX:.0f} s for session {ending} to shut down")
+        if time.monotonic() >= deadline_s:
+            raise SessionError(
+                f"session {ending} is still shutting down, so its positions cannot be taken over and nothing was "
+                f"started; run `tradetui stop {ending}`, then repeat this command"
+            )
         time.sleep(POLL_S)
+
+
+def _shared(swarm: KnownSwarm, symbols: Collection[str]) -> set[str]:
+    """Return those of `symbols` that the swarm may trade."""
+    return set(symbols).intersection(swarm.symbols or symbols)
 
 
 def _is_ending(swarm: KnownSwarm) -> bool:
@@ -105,6 +135,23 @@ def _stopped(swarms: list[KnownSwarm]) -> list[_Earlier]:
     return sorted((each for each in found if each.active_ns), key=lambda each: each.active_ns, reverse=True)
 
 
+def _keeper(swarms: list[KnownSwarm], symbols: Collection[str]) -> str:
+    """Return the name of a session that keeps the holdings of one of `symbols` aside, or an empty string.
+
+    A stopped session counts until a later one has inherited its choice, or overridden it.
+    """
+    undecided = set(symbols)
+    for swarm in swarms:
+        if is_pending(swarm.session):
+            continue
+        shared = _shared(swarm, symbols if swarm.activity is Activity.RUNNING else undecided)
+        if swarm.keeps_holdings and shared - read_handed_over(swarm.session).symbols:
+            return swarm.name
+        if not swarm.has_folder or read_takeover(swarm.session) is not None:
+            undecided.difference_update(swarm.symbols)
+    return ""
+
+
 class Predecessors:
     """Collects the legacies of an account's earlier sessions, and warnings about whatever stays with them."""
 
@@ -118,12 +165,16 @@ class Predecessors:
         self.legacies: list[Legacy] = []
         self.cessions: list[Cession] = []
         self.warnings: list[str] = []
+        self.keeper = ""
+        """The name of a session whose `existing_holdings = "keep"` still applies, even if it passes nothing on."""
         self.balances_final_s = 0.0
         """The Unix time from which the account's balances show every fill of the earlier sessions."""
 
     def collect(self, swarms: list[KnownSwarm], symbols: Collection[str]) -> None:
         """Settle and read the sessions that own any of `symbols`. Raises SessionError if their books stay unknown."""
         self._warn_of_unreadable(swarms, set(symbols))
+        self._warn_of_other_keys(symbols)
+        self.keeper = _keeper(swarms, symbols)
         busy = {symbol for each in swarms if each.activity is Activity.RUNNING for symbol in each.symbols}
         for earlier in _stopped(swarms):
             available = earlier.unclaimed_symbols() - busy
@@ -139,7 +190,7 @@ class Predecessors:
     def _warn_of_unreadable(self, swarms: list[KnownSwarm], symbols: set[str]) -> None:
         """Warn of each swarm that traded one of `symbols` last, but from which nothing can be taken over."""
         for swarm in swarms:
-            shared = symbols.intersection(swarm.symbols) if swarm.symbols else set(symbols)
+            shared = _shared(swarm, symbols)
             symbols = symbols.difference(swarm.symbols)
             if not shared:
                 continue
@@ -158,6 +209,14 @@ class Predecessors:
                 "own holding"
             )
 
+    def _warn_of_other_keys(self, symbols: Collection[str]) -> None:
+        for swarm in last_stopped_at(self._account.venue, symbols):
+            if not swarm.may_be_on(self._account):
+                self.warnings.append(
+                    f"nothing is taken over from session {swarm.name}, because it used another API key. If that is the "
+                    f"same account, stop this swarm, and run `tradetui start {swarm.name}` with the new key"
+                )
+
     def _examine(self, earlier: _Earlier, available: set[str], wanted: set[str]) -> None:
         owned = {symbol for symbol in available if self._is_owner(earlier, symbol)}
         if not (owned or wanted) or not self._is_on_account(earlier, owned):
@@ -172,6 +231,8 @@ class Predecessors:
                 Cession(earlier.session, tuple(sorted(wanted)), positions=positions, active_ns=earlier.active_ns)
             )
         self._owners = dict.fromkeys(owned, earlier) | self._owners
+        if wanted and not owned & wanted:
+            self._take_safeguards(earlier)
         if left := self._listed(earlier, owned - wanted):
             self.warnings.append(
                 f"cannot manage {left} of session {earlier.swarm.name}: no stop protects a position until a session "
@@ -183,6 +244,15 @@ class Predecessors:
                 "whatever remains of that counts as your own holding"
             )
 
+    def _take_safeguards(self, earlier: _Earlier) -> None:
+        """Take the `keep` and the halt of a session whose positions are outdated."""
+        name = earlier.swarm.name
+        if earlier.keeps_holdings():
+            self.keeper = self.keeper or name
+        if earlier.session.was_interrupted():
+            restriction = earlier.restriction(owned=())
+            self.legacies.append(Legacy(name=name, positions={}, was_interrupted=True, restriction=restriction))
+
     def _is_owner(self, earlier: _Earlier, symbol: str) -> bool:
         later = self._owners.get(symbol)
         if later is None:
@@ -190,7 +260,7 @@ class Predecessors:
         return later.keeps_holdings() and earlier.keeps_holdings() and read_takeover(earlier.session) is not None
 
     def _is_on_account(self, earlier: _Earlier, owned: set[str]) -> bool:
-        """Return whether the session used this account. If its key is unknown, the venue must know its orders."""
+        """Return whether the session used this account. Unless it began with this key, its orders are the proof."""
         account = earlier.swarm.account
         if account is not None and account.is_same(self._account):
             return True
@@ -198,11 +268,14 @@ class Predecessors:
             return False
         if asyncio.run(self._lookup(earlier).is_same_account()):
             return True
+        has_key_in_file = stored_account(earlier.session, {}) == self._account
+        if has_key_in_file and earlier.books().last_filled is None:  # There is no order to look up.
+            return True
         left = self._listed(earlier, owned)
         if left or earlier.books().restriction().state is not TradingState.ACTIVE:
             self.warnings.append(
-                f"session {earlier.swarm.name} left {left or 'a halt'}, which is not taken over: its API key is not on "
-                "record, and this account does not show its orders"
+                f"session {earlier.swarm.name} left {left or 'a halt'}, which is not taken over: it may have used "
+                "another API key, and this account does not show its orders"
             )
         return False
 
@@ -221,17 +294,21 @@ class Predecessors:
         self.balances_final_s = max(self.balances_final_s, last_fill_s + HISTORY_LAG_MS_MAX / 1e3)
 
     def _legacy(self, earlier: _Earlier, symbols: set[str]) -> Legacy:
+        takeover = read_takeover(earlier.session)
         legacy = Legacy(
             name=earlier.swarm.name,
             positions={symbol: each for symbol, each in earlier.positions().items() if symbol in symbols},
             keeps_holdings=earlier.keeps_holdings(),
             capital=Decimal(str(earlier.session.settings().capital)),
             was_interrupted=earlier.session.was_interrupted(),
+            restriction=earlier.restriction(symbols),
+            grant=earlier.swarm.name if takeover is None else takeover.grant or takeover.token,
+            needs_confirmation=takeover is None,
         )
         if read_handed_over(earlier.session).positions is not None:
             return legacy
         books = earlier.books()
-        legacy = replace(legacy, cash=books.cash, restriction=books.restriction())
+        legacy = replace(legacy, cash=books.cash)
         if books.day is None:
             return legacy
         if (loss := books.day_loss()) is None:

@@ -27,6 +27,7 @@ from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
+from core.node.parts.lasting_risk import LastingRisk
 from core.node.parts.market import ExchangeAccess
 from core.node.prices import Prices
 from core.node.telemetry import NodeReporter, NodeTelemetry
@@ -111,6 +112,7 @@ class NodeTrader(Trader):
         )
         if exchange is not None:
             self.clock_ns = exchange.source.clock.now_ns
+            self._planner.risk = LastingRisk(self._planner.risk.limits, folder / "day.json", event)
         opening = read_opening(session)
         if opening.day_ns:
             self._planner.risk.open_day(opening.day_ns, lap=0, equity=opening.day_equity_quanta)

@@ -42,13 +42,14 @@ class Account(msgspec.Struct, frozen=True):
 
 
 class _VenueSettings(msgspec.Struct, frozen=True):
-    """The fields of `Settings` that determine the account."""
+    """The fields of `Settings` that determine the account, and whether its holdings are kept aside."""
 
     gateway_protocol: str = "binance"
     venue_address: str = ""
     venue_keys: str = ""
     fix_sender: str = "GATEWAY"
     fix_logon: str = "signature"
+    existing_holdings: str = "trade"
 
 
 def account_of(settings: Settings | _VenueSettings, environment: Mapping[str, str]) -> Account | None:
@@ -64,11 +65,21 @@ def account_of(settings: Settings | _VenueSettings, environment: Mapping[str, st
 
 def stored_account(session: Session, environment: Mapping[str, str]) -> Account | None:
     """Return the account in a session's settings file. Its venue is `UNKNOWN_VENUE` if the file cannot be read."""
+    settings = _stored_settings(session)
+    return Account(UNKNOWN_VENUE) if settings is None else account_of(settings, environment)
+
+
+def keeps_holdings(session: Session) -> bool:
+    """Return whether a session's settings file says `existing_holdings = "keep"`."""
+    settings = _stored_settings(session)
+    return settings is not None and settings.existing_holdings == "keep"
+
+
+def _stored_settings(session: Session) -> _VenueSettings | None:
     try:
-        settings = msgspec.convert(parse_toml(read_text(session.settings_file, 8 * MIB)), _VenueSettings)
+        return msgspec.convert(parse_toml(read_text(session.settings_file, 8 * MIB)), _VenueSettings)
     except (OSError, ValueError, msgspec.ValidationError):
-        return Account(UNKNOWN_VENUE)
-    return account_of(settings, environment)
+        return None
 
 
 def _venue(settings: Settings | _VenueSettings) -> str:

@@ -1,6 +1,6 @@
 """The lasting index of the sessions that this user has started: one file each, in `registry/` of the home directory.
 
-An entry is replaced at every start. It never says whether the session runs, because a crash could not update that.
+An entry is updated at every start. It never says whether the session runs, because a crash could not update that.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ import msgspec
 from core.market.symbols import plain_symbol
 from core.model.records import Severity
 from core.runtime.home import home_directory
-from core.runtime.registry.account import Account, stored_account
+from core.runtime.registry.account import UNKNOWN_VENUE, Account, keeps_holdings, stored_account
 from core.runtime.session import JSON_BYTES_MAX, Session, SessionError
 from net.bounded import parse_json, read_bytes
 from net.storage.files import replace_shared_file
 
 MISSING_KEPT: Final = 50
 """Number of entries that outlive their folders, which may be on a disk that is not mounted."""
+RESUMED_KEYS_KEPT: Final = 16
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -33,7 +34,7 @@ class Entry(msgspec.Struct, frozen=True):
 
     directory: str
     account: Account | None
-    """None for the embedded venue."""
+    """The account of the first start; None for the embedded venue."""
     symbols: tuple[str, ...]
     """The instruments as `plain_symbol` spells them; empty if they are unknown."""
     started_ns: int
@@ -42,6 +43,9 @@ class Entry(msgspec.Struct, frozen=True):
     """The supervisor of that start, or 0. The id may belong to another process by now."""
     roster_digest: str = ""
     """Distinguishes the session from a later one in the same directory."""
+    resumed_on: tuple[Account, ...] = ()
+    """The accounts of later starts, the last one last. Any of their keys may have been wrong."""
+    keeps_holdings: bool = False
 
     @property
     def is_replaced(self) -> bool:
@@ -66,16 +70,34 @@ def describe(session: Session, environment: Mapping[str, str], started_ns: int, 
         started_ns=started_ns,
         supervisor_pid=supervisor_pid,
         roster_digest=roster_digest(session),
+        keeps_holdings=keeps_holdings(session),
     )
 
 
 def register(session: Session, supervisor_pid: int = 0) -> None:
     """Record durably that the session starts now, with the API key that this process would use. Raises OSError."""
-    entry = describe(session, os.environ, time.time_ns(), supervisor_pid)
+    entry = _with_earlier_keys(session, describe(session, os.environ, time.time_ns(), supervisor_pid))
     index_folder().mkdir(parents=True, exist_ok=True, mode=0o700)
     # Unlike msgspec, `json` can store a path that is not valid UTF-8.
     replace_shared_file(_file_of(entry), json.dumps(msgspec.to_builtins(entry)).encode(), 0o600)
     _prune()
+
+
+def _with_earlier_keys(session: Session, entry: Entry) -> Entry:
+    """Add the fingerprints of the session's earlier starts, because the venue has not yet accepted this start's key."""
+    if entry.account is None:
+        return entry
+    before = _read_entry(_file_of(entry))
+    if before is None or before.is_replaced:
+        if not any(session.directory.glob("node-*/log")):
+            return entry
+        before = describe(session, {}, 0)  # The session has run without an entry, as under an earlier release.
+    if before.account is None or before.account.venue == UNKNOWN_VENUE:
+        return entry
+    resumed_on = [each for each in before.resumed_on if each != entry.account]
+    if entry.account.key_fingerprint:
+        resumed_on.append(entry.account)
+    return msgspec.structs.replace(entry, account=before.account, resumed_on=tuple(resumed_on[-RESUMED_KEYS_KEPT:]))
 
 
 def register_or_warn(session: Session, source: str, supervisor_pid: int = 0) -> None:
@@ -94,10 +116,15 @@ def read_entries() -> list[Entry]:
     """Return the readable entries, in no particular order."""
     entries = []
     with contextlib.suppress(OSError):
-        for file in index_folder().glob("*.json"):
-            with contextlib.suppress(OSError, ValueError, msgspec.ValidationError):
-                entries.append(msgspec.convert(parse_json(read_bytes(file, JSON_BYTES_MAX)), Entry))
-    return entries
+        entries = [_read_entry(file) for file in index_folder().glob("*.json")]
+    return [entry for entry in entries if entry is not None]
+
+
+def _read_entry(file: Path) -> Entry | None:
+    try:
+        return msgspec.convert(parse_json(read_bytes(file, JSON_BYTES_MAX)), Entry)
+    except (OSError, ValueError, msgspec.ValidationError):
+        return None
 
 
 def _prune() -> None:

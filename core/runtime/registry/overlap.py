@@ -1,7 +1,8 @@
-"""Finds other swarms that trade the same symbols on the same account."""
+"""Finds other swarms that trade, or have traded, the same symbols on the same account."""
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
@@ -10,8 +11,9 @@ from core.market.symbols import plain_symbol
 from core.runtime.plain_text import plain
 from core.runtime.registry.account import UNKNOWN_VENUE, Account
 from core.runtime.registry.index import roster_digest
-from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms
-from core.runtime.session import Session
+from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms, known_swarms
+from core.runtime.session import Session, SessionError
+from core.runtime.session.takeover import last_active_ns, read_handed_over
 
 SYMBOLS_NAMED_MAX: Final = 3
 
@@ -48,10 +50,29 @@ def find_overlaps(account: Account | None, symbols: Iterable[str], own: Session 
             continue
         shared = tuple(symbol for symbol in swarm.symbols if symbol in wanted)
         may_share_symbols = bool(shared) or not wanted or not swarm.symbols
-        may_share_account = account.may_be_same(swarm.account) or swarm.account.venue == UNKNOWN_VENUE
+        may_share_account = swarm.may_be_on(account) or swarm.account.venue == UNKNOWN_VENUE
         if may_share_symbols and may_share_account:
-            is_certain = bool(shared) and account.is_same(swarm.account) and swarm.activity is Activity.RUNNING
+            in_use = (swarm.account, *swarm.resumed_on)[-1]
+            is_certain = bool(shared) and account.is_same(in_use) and swarm.activity is Activity.RUNNING
             found.append(Overlap(swarm, shared, is_certain))
+    return found
+
+
+def last_stopped_at(venue: str, symbols: Iterable[str]) -> list[KnownSwarm]:
+    """Return the stopped sessions that traded one of `symbols` last at `venue`, with any key, and still own it."""
+    wanted = set(map(plain_symbol, symbols))
+    found = []
+    for swarm in known_swarms():
+        if swarm.account is None or swarm.account.venue != venue:
+            continue
+        shared = wanted.intersection(swarm.symbols)
+        with contextlib.suppress(OSError, SessionError):  # An unreadable session may still own its symbols.
+            if not last_active_ns(swarm.session):
+                continue
+            shared -= read_handed_over(swarm.session).symbols
+        wanted -= shared
+        if shared and swarm.activity is Activity.STOPPED:
+            found.append(swarm)
     return found
 
 

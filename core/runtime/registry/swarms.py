@@ -43,6 +43,13 @@ class KnownSwarm:
     has_folder: bool
     """False if the folder was deleted or moved, or its disk is not mounted."""
     processes: SwarmProcesses
+    resumed_on: tuple[Account, ...] = ()
+    """The accounts of the starts after the first, the last one last. Any of their keys may have been wrong."""
+    keeps_holdings: bool = False
+
+    def may_be_on(self, account: Account) -> bool:
+        """Return whether any start of the session may have used `account`."""
+        return account in self.resumed_on or (self.account is not None and self.account.may_be_same(account))
 
     @property
     def is_in_home(self) -> bool:
@@ -95,6 +102,8 @@ def _find(*, with_stopped: bool) -> Iterator[KnownSwarm]:
             activity=activity,
             has_folder=has_folder(session),
             processes=processes,
+            resumed_on=entry.resumed_on,
+            keeps_holdings=entry.keeps_holdings,
         )
 
 

@@ -357,9 +357,11 @@ class Session:
             (self.directory / "unfinished").touch()
 
     def mark_finished(self) -> None:
-        """Record that the user has chosen to stop the swarm."""
+        """Record that the user has chosen to stop the swarm. A swarm that is not up stays interrupted."""
         with contextlib.suppress(OSError):
-            (self.directory / "unfinished").unlink()
+            status = self.running()
+            if (status is not None and status.ready) or self.is_remote():
+                (self.directory / "unfinished").unlink()
 
     def was_interrupted(self) -> bool:
         """Return whether a stopped swarm at an outside venue ended otherwise than by the user's choice."""

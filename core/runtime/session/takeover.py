@@ -85,6 +85,8 @@ class Takeover(msgspec.Struct, frozen=True, kw_only=True):
     """By symbol, the part of the starting holdings that earlier sessions bought."""
     remainders: dict[str, Position] = {}
     """By symbol, what was too small for this session's lots. It passes to the next session."""
+    grant: str = ""
+    """Identifies the session that was first granted this session's capital; empty if that is this session."""
 
 
 class Claim(msgspec.Struct, frozen=True):
@@ -106,6 +108,10 @@ class HandedOver(msgspec.Struct, frozen=True):
     claims: tuple[Claim, ...] = ()
     positions: dict[str, Position] | None = None
     """The session's final positions, stored because a venue forgets old orders; None if those were not settled."""
+
+    @property
+    def symbols(self) -> set[str]:
+        return {symbol for claim in self.claims for symbol in claim.symbols}
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,10 +10,16 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 import psutil
+
+TURN_WAIT_S: Final = 1.0
+"""How long to wait for another process's probe. That process may be frozen."""
+TURN_POLL_S: Final = 0.002
 
 
 @contextlib.contextmanager
@@ -39,19 +45,37 @@ def exclusive(directory: Path) -> Iterator[bool]:
     """Try to lock the session exclusively, without waiting. Yield False if another process is using it.
     While the lock is held, `in_use` waits."""
     with _opened(directory) as descriptor:
-        free = True
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            free = not isinstance(error, BlockingIOError)  # Other errors come from a file system without locks.
+        with _turn(directory):
+            free = _try_lock(descriptor)
         yield free
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)  # Other errors come from a file system without locks.
+    return True
+
+
+@contextlib.contextmanager
+def _turn(directory: Path) -> Iterator[None]:
+    """Let one process at a time try the directory's lock, so that none mistakes another's probe for a swarm."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):
+            descriptor = os.open(directory / "session.toml", os.O_RDONLY | os.O_NONBLOCK)
+            stack.callback(os.close, descriptor)
+            deadline_s = time.monotonic() + TURN_WAIT_S
+            while not _try_lock(descriptor) and time.monotonic() < deadline_s:
+                time.sleep(TURN_POLL_S)
+        yield
 
 
 def is_in_use(directory: Path) -> bool:
     """Return whether any process holds the lock that `in_use` takes on the session."""
     try:
-        with exclusive(directory) as free:
-            return not free
+        with _turn(directory), _opened(directory) as descriptor:
+            return not _try_lock(descriptor)
     except OSError:
         return False
 

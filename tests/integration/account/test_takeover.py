@@ -234,3 +234,30 @@ def test_keeping_holdings_after_a_session_on_recorded_prices_takes_only_what_tha
             assert taken(third, "BBBUSDT") == about(await account.balance("BBB"))
 
     asyncio.run(trade())
+
+
+def test_a_resumed_session_remembers_its_daily_loss_and_a_second_window_its_keep(tmp_path: Path) -> None:
+    file = tmp_path / "dip.py"
+    file.write_text(
+        "from tradetui import Strategy, Targets\n"
+        "class Dip(Strategy):\n"
+        "    def signals(self, market):\n"
+        "        return Targets([1.0] * len(market), sizes=0.1)\n",
+        encoding="utf-8",
+    )
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 60)) as account:
+            first = await account.start(strategy=str(file), daily_loss_fraction_max=0.01)
+            await account.trade_bars(first, 3)
+            before = await account.balance("AAA")
+            await account.crash(first)
+            resumed = await account.resume(first.session)
+            await account.trade_bars(resumed, 2)
+            assert await account.balance("AAA") == before
+            account.machine.suspend(86_400)
+            await account.trade_bars(resumed, 2)
+            assert await account.balance("AAA") > before
+            assert (await account.create(existing_holdings=None)).settings().existing_holdings == "keep"
+
+    asyncio.run(trade())

@@ -7,7 +7,7 @@ import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from rich.console import Console
@@ -183,3 +183,13 @@ def test_a_stopped_session_whose_recording_is_gone_is_not_started(
         assert ended.value.code == 2
         assert "/none/mine.csv: no file, directory or bundled data set" in capsys.readouterr().err
     assert shown.started == []
+
+
+def test_ctrl_c_during_the_start_leaves_the_session_interrupted(shown: Shown, session: Session, monkeypatch) -> None:
+    stop = AsyncMock()
+    monkeypatch.setattr("core.runtime.registry.stranded.stop_swarm", stop)
+    monkeypatch.setattr(tui.cli.monitor, "_show", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(Session, "mark_finished", Mock())
+    shown.command("attach", "--session", session.directory)
+    stop.assert_awaited_once()
+    Session.mark_finished.assert_not_called()

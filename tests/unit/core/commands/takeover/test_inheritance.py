@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import io
 from decimal import Decimal
 
 import pytest
+from rich.console import Console
 
+from core.commands.takeover import confirmation
 from core.commands.takeover.books import Restriction
 from core.commands.takeover.inheritance import Inheritance, Legacy
 from core.gateway.adapters.preflight import Balance, ExchangeView
 from core.market.symbol_rules import Range, SymbolRules
 from core.model.proposals import Reason
+from core.runtime.session import SessionError
 from core.runtime.session.takeover import Position
 from core.runtime.settings import ConfigError, load_settings
 from core.state.signed_changes import TradingState
@@ -79,3 +83,58 @@ def test_a_halt_and_a_finished_stop_outlive_only_an_interrupted_session(was_inte
 def test_older_rules_refuse_to_drop_a_halt() -> None:
     with pytest.raises(ConfigError, match="needs rules = 5"):
         inherit(left(restriction=Restriction(TradingState.HALTED), was_interrupted=True), rules=4)
+
+
+def test_every_unfinished_flatten_carries_over() -> None:
+    flattens = [Restriction(TradingState.REDUCING, closing=(symbol,)) for symbol in "AB"]
+    assert inherit(*(left(restriction=each, was_interrupted=True) for each in flattens)).restriction.closing == (
+        "A",
+        "B",
+    )
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_finished_stop_does_not_sell_another_sessions_position(order: int) -> None:
+    legacies = [left(0, stop=Reason.STOP_LOSS.value, was_interrupted=True), left()]
+    assert inherit(*legacies[::order]).positions == left().positions
+
+
+@pytest.mark.parametrize(
+    ("earlier", "cash"),
+    [
+        pytest.param([("a", 3_400), ("b", 3_400)], 2_800, id="two windows"),
+        pytest.param([("a", None)], 0, id="second successor"),
+        pytest.param([("a", 0), ("a", 2_800)], 2_800, id="both successors"),
+        pytest.param([("a", 2_800), ("a", None)], 2_800, id="a dropped symbol returns"),
+    ],
+)
+def test_capital_is_granted_once(earlier: list[tuple[str, int | None]], cash: int) -> None:
+    found = inherit(*(left(capital=Decimal(4_000), grant=grant, cash=each) for grant, each in earlier))
+    assert (found.settings.capital, round(found.settings.starting_cash)) == (4_000, cash)
+
+
+@pytest.mark.parametrize(("adopted", "cash"), [(0, 1_400), (100, 800)])
+def test_a_purchase_that_was_sold_by_hand_returns_to_the_capital(adopted: int, cash: int) -> None:
+    found = inherit(left(700, adopted=adopted, capital=Decimal(5_000), cash=Decimal(800)))
+    assert found.settings.starting_cash == cash
+    assert any("600.00 return to the capital" in text for _, text in found.notices) == (not adopted)
+
+
+def confirm(monkeypatch: pytest.MonkeyPatch, typed: str | None) -> Inheritance:
+    monkeypatch.setattr(confirmation, "can_ask", lambda: typed is not None)
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    legacies = [left(keeps_holdings=True, needs_confirmation=True)]
+    settings = load_settings(venue_address="ws://127.0.0.1:9")
+    return confirmation.confirmed_inheritance(settings, VIEW, legacies, keeper="", console=Console(quiet=True))
+
+
+@pytest.mark.parametrize(("typed", "holdings"), [("yes\n", "AAA/USDT=100@6"), ("no\n", ""), (None, "AAA/USDT=100@6")])
+def test_a_position_of_an_earlier_release_needs_an_answer_or_a_warning(monkeypatch, typed, holdings) -> None:
+    found = confirm(monkeypatch, typed)
+    assert found.settings.starting_holdings == holdings
+    assert any("move its folder away" in text for _, text in found.notices) == (typed is None)
+
+
+def test_an_empty_answer_starts_nothing(monkeypatch) -> None:
+    with pytest.raises(SessionError, match="neither yes nor no"):
+        confirm(monkeypatch, "\n")

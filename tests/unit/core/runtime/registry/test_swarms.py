@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from core.runtime.module_command import KEY_VARIABLE
 from core.runtime.registry import index
 from core.runtime.registry.account import account_of
 from core.runtime.registry.index import index_folder, read_entries, register, register_or_warn
@@ -90,3 +91,19 @@ def test_entries_of_missing_folders_are_limited_and_accounts_are_kept_longest(se
         register(each)
         shutil.rmtree(each.directory)
     assert {entry.directory for entry in read_entries()} == {str(session.directory), str(tmp_path / "last")}
+
+
+@pytest.mark.parametrize("key", ["", "wrong"])
+@pytest.mark.parametrize("is_indexed", [True, False])
+def test_resuming_with_another_key_does_not_hide_a_session(tmp_path, monkeypatch, key, is_indexed):
+    settings = Settings(venue_address="ws://127.0.0.1:9")
+    session = stored_session(settings, tmp_path / "desk")
+    if is_indexed:
+        monkeypatch.setenv(KEY_VARIABLE, "right")
+        register(session)
+    (session.folder("node-0") / "log").touch()
+    monkeypatch.setenv(KEY_VARIABLE, key)
+    register(session)
+    (swarm,) = known_swarms()
+    assert swarm.account == account_of(settings, {KEY_VARIABLE: "right"} if is_indexed else {})
+    assert swarm.may_be_on(account_of(settings, {KEY_VARIABLE: key}))

@@ -1,0 +1,51 @@
+"""Asks before taking over from a session that was created without a takeover, such as one of release 0.4.
+
+Its owner may have sold the position by hand long ago, and the balances cannot tell it from the owner's other holdings.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+
+from rich.console import Console
+
+from core.commands.other_swarms import can_ask
+from core.commands.takeover.inheritance import Inheritance, Legacy, figure
+from core.gateway.adapters.preflight import ExchangeView
+from core.runtime.consoles import remarks
+from core.runtime.session import SessionError
+from core.runtime.settings import Settings
+
+
+def confirmed_inheritance(
+    settings: Settings, view: ExchangeView, legacies: Sequence[Legacy], *, keeper: str, console: Console
+) -> Inheritance:
+    """Return the inheritance without the positions that the user declines. Raises ConfigError or SessionError."""
+    inheritance = Inheritance(settings, view, legacies, keeper=keeper)
+    if not can_ask():
+        for name, symbol, amount in inheritance.unconfirmed:
+            inheritance.warn(
+                f"if you have sold the {figure(amount)} {symbol} of session {name} by hand, this swarm takes them from "
+                "your own holdings. In that case stop it, move its folder away, and start again with "
+                "--existing-holdings keep"
+            )
+        return inheritance
+    by_name = {each.name: each for each in legacies}
+    for name, symbol, amount in inheritance.unconfirmed:
+        if not _is_wanted(f"{figure(amount)} {symbol} from session {name}", console):
+            by_name[name] = replace(by_name[name], disowned=by_name[name].disowned | {symbol})
+    return Inheritance(settings, view, list(by_name.values()), keeper=keeper)
+
+
+def _is_wanted(position: str, console: Console) -> bool:
+    question = (
+        f"Take over {position}? The swarm may then sell that amount. Answer no if you have sold that position by "
+        "hand, or regard it as your own. [yes/no] "
+    )
+    remarks(console).print(question, end="", highlight=False, markup=False, soft_wrap=True)
+    answer = sys.stdin.readline().strip().lower()
+    if answer not in ("y", "yes", "n", "no"):
+        raise SessionError("the answer was neither yes nor no, so nothing was taken over or started")
+    return answer in ("y", "yes")

@@ -1,0 +1,54 @@
+"""Keeps the day's opening equity on disk, so that a restart does not reset the daily loss limit on a live market."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from core.model.records import Severity
+from core.strategy.judgement import PreTradeLimits, PreTradeRisk
+from net.bounded import read_bytes
+from net.storage.files import replace_file
+
+FILE_BYTES_MAX: Final = 1_024
+
+
+class _Day(msgspec.Struct, frozen=True):
+    time_ns: int
+    """The market time of the first step that the node saw on that day."""
+    equity_quanta: int
+
+
+class LastingRisk(PreTradeRisk):
+    """Pre-trade checks that measure a day's loss from the equity that was first recorded for that day."""
+
+    def __init__(self, limits: PreTradeLimits, file: Path, event: Callable[[Severity, str], None]) -> None:
+        super().__init__(limits)
+        self._file = file
+        self._event = event
+
+    def open_day(self, time_ns: int, lap: int, equity: int) -> None:
+        super().open_day(time_ns, lap, equity)
+        stored = self._read()
+        if stored is not None and not self.begins_day(stored.time_ns, lap):
+            super().open_day(time_ns, lap, stored.equity_quanta)
+        elif stored is None or stored.time_ns < time_ns:
+            self._write(_Day(int(time_ns), int(equity)))
+
+    def _read(self) -> _Day | None:
+        try:
+            return msgspec.json.decode(read_bytes(self._file, FILE_BYTES_MAX), type=_Day)
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, msgspec.MsgspecError) as error:
+            self._event(Severity.WARNING, f"cannot read {self._file} ({error}); the daily loss counts from now")
+            return None
+
+    def _write(self, day: _Day) -> None:
+        try:
+            replace_file(self._file, msgspec.json.encode(day))  # Not synced, because a cycle waits for this.
+        except OSError as error:
+            self._event(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")

@@ -1,0 +1,20 @@
+"""`tradetui run` says why it makes no progress."""
+
+from dataclasses import replace
+
+from core.launch.run import WaitNotices
+from core.model.node_status import MarketStatus
+from tests.support.tui.fixtures import FakeSession
+
+
+def test_a_long_first_bar_and_a_halt_are_each_reported_once():
+    snapshot = FakeSession(seed=3, cycles=1).snapshot()
+    market = MarketStatus(60_000, 0.0, 0, 0, 0, "", next_close_ms=30_000)
+    waiting = replace(snapshot, cycles=(), nodes=tuple(replace(node, market=market) for node in snapshot.nodes))
+    halted = replace(waiting, trading="halted", trading_reason="by hand")
+    notices = WaitNotices()
+    assert [line for each in (waiting, waiting, halted, halted, waiting) for line in notices.lines(each, 0)] == [
+        "the first bar closes in 30 s",
+        "trading is halted (by hand); `tradetui resume` ends that",
+        "trading is active again",
+    ]
