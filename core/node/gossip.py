@@ -34,6 +34,8 @@ LIVE_S: Final = 2.0
 """A peer that has gossiped nothing new for this long (four gossip rounds) may be dead."""
 RESTING_ROUNDS: Final = 2
 """A resting follower starts an exchange once in this many rounds of a second."""
+RESTING_LIVE_S: Final = 5.0
+"""Replaces `LIVE_S` on long bars, so that a resting peer counts as alive between its exchanges."""
 _HASH_BYTES: Final = 16
 _MEMORY: Final = struct.Struct("<Q16s")
 
@@ -194,7 +196,8 @@ class NodeGossip:
         now = time.monotonic()
         said = (each for each in self._gossip.entries() if each.key == Topic.GATEWAY_LINK and each.value == b"\x01")
         heard = {each.origin: self._gossip.heard_at(each.origin) for each in said if each.origin != self._node}
-        return {peer for peer, heard_s in heard.items() if heard_s is not None and now - heard_s < LIVE_S}
+        live_s = RESTING_LIVE_S if QUIET.has_long_bars else LIVE_S
+        return {peer for peer, heard_s in heard.items() if heard_s is not None and now - heard_s < live_s}
 
     def publish_failed_strategies(self, count: int) -> None:
         self._gossip.publish(Topic.FAILED_STRATEGIES, bytes([min(count, 255)]))

@@ -59,6 +59,11 @@ class QuietPeriod:
         return self._now_ms is not None
 
     @property
+    def has_long_bars(self) -> bool:
+        """Whether other processes may be resting, even if this one is awake."""
+        return self.is_following and self._rest_period_ms > 0
+
+    @property
     def is_resting(self) -> bool:
         if not self._rest_period_ms or self._now_ms is None or time.monotonic() < self._awake_until_s:
             return False
