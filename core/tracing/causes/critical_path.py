@@ -48,6 +48,22 @@ class Receipt(NamedTuple):
     key: int
 
 
+class _Route(NamedTuple):
+    """Decides where the path goes on from a message whose receiver was already busy when it was sent.
+
+    The receiver may have been doing the awaited work, or unrelated work while it waited for the sender.
+    """
+
+    senders_followed: int
+    """The path goes to the sender of this many such messages, the last one first. After that it stays on receivers."""
+    unread_min_ns: int = 0
+    """A message that was read sooner than this always leads to its sender."""
+
+
+_ROUTES: Final = (_Route(0, BUSY_BEFORE_NS), *map(_Route, (0, 1, 2, 3, HOPS_MAX)))
+"""The most likely one comes first."""
+
+
 class ProcessRecord:
     """One process's excerpt, converted to the leader's clock."""
 
@@ -204,10 +220,9 @@ class CriticalPath:
         If the most likely path does so, the others are tried too.
         """
         tried: list[list[Segment]] = []
-        for waker, may_stay in product(
-            self._records[self._leader].wakers(start_ns, end_ns, self._gateway), (True, False)
-        ):
-            parts = list(self._backwards(start_ns, end_ns, waker, may_stay))
+        wakers = self._records[self._leader].wakers(start_ns, end_ns, self._gateway)
+        for waker, route in product(wakers, _ROUTES):
+            parts = list(self._backwards(start_ns, end_ns, waker, route))
             path = [segment for part in reversed(parts) for segment in part]
             if not _is_timer(path, end_ns - start_ns):
                 return path
@@ -222,20 +237,18 @@ class CriticalPath:
         receipts = [each for each in self._records[self._leader].receipts if each.peer == self._gateway]
         for wait_start_ns, end_ns in later_waits:
             for receipt in [each for each in receipts if wait_start_ns < each.handled_ns < end_ns][-WAKERS_MAX:]:
-                parts = list(self._backwards(start_ns, end_ns, receipt, True))
+                parts = list(self._backwards(start_ns, end_ns, receipt, _ROUTES[0]))
                 path = [segment for part in reversed(parts) for segment in part]
                 if not _is_timer(path, end_ns - start_ns):
                     return path
         return []
 
     def _backwards(
-        self, first_ns: int, at_ns: int, waker: Receipt | Interval | None, may_stay: bool
+        self, first_ns: int, at_ns: int, waker: Receipt | Interval | None, route: _Route
     ) -> Iterator[list[Segment]]:
-        """Yield the parts of the path through a wait that `waker` ended, the last part first.
-
-        If `may_stay`, the path remains on a receiver that was already busy long before the message was sent.
-        """
+        """Yield the parts of the path through a wait that `waker` ended, the last part first."""
         process = self._leader
+        busy_receivers = 0
         for hop in range(HOPS_MAX):
             record = self._records[process]
             waker = record.waker(at_ns) if hop else waker
@@ -254,7 +267,9 @@ class CriticalPath:
             sent_ns = self._sent_ns(record, waker)
             sent_ns = first_ns if sent_ns is None else max(first_ns, sent_ns)
             yield self._in_flight(process, waker.peer, sent_ns, at_ns)
-            stays = may_stay and at_ns - sent_ns > BUSY_BEFORE_NS and record.was_busy_before(sent_ns)
+            was_busy = at_ns - sent_ns >= route.unread_min_ns and record.was_busy_before(sent_ns)
+            busy_receivers += was_busy
+            stays = was_busy and busy_receivers > route.senders_followed
             if waker.peer in self._records and not stays:
                 process = waker.peer
             at_ns = sent_ns

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from core.probe.agent.waits import Wait
 from core.probe.agent.watch import Pause
 from core.tracing.causes.critical_path import CriticalPath, refined_shift_ns
@@ -60,6 +62,20 @@ def test_a_distant_followers_message_that_arrives_with_the_deciding_vote_is_not_
     leader.event(QUORUM, peer=1).event(SUSPENDED, since_ms=2).step(cpu=1)
     found = path_ms({0: leader, 1: syncing(50), 2: Thread().idle(1).event(SENT, 9).idle(99)})
     assert found == {"node-0 computing": 3, "node-1 network": 2, "node-1 disk": 50}
+
+
+@pytest.mark.parametrize("heartbeat_ms", [250, 302])
+@pytest.mark.parametrize("leader_busy_ms", [0, 20])
+def test_a_stalled_follower_that_reads_a_heartbeat_before_it_votes_is_found(heartbeat_ms, leader_busy_ms):
+    """A busy leader reads the vote late, so the path must leave one busy receiver and remain on the other."""
+    follower = Thread().idle(3).event(RECEIVED, PROPOSAL).step(blocked=300, wait=Wait.DISK)
+    follower.event(RECEIVED, 8).step(cpu=21).event(SENT, VOTE).idle(50)
+    leader = Thread().step(cpu=2).event(SENT, PROPOSAL).idle(heartbeat_ms - 2).event(SENT, 8)
+    leader.idle(324 - heartbeat_ms - leader_busy_ms // 2).step(cpu=leader_busy_ms + 1)
+    leader.event(RECEIVED, VOTE, 1).event(QUORUM, peer=1).step(cpu=1).event(SUSPENDED, since_ms=2).step(cpu=1)
+    found = path_ms({0: leader, 1: follower})
+    assert found["node-1 disk"] == 300
+    assert "node-0 lock_or_sleep" not in found
 
 
 def gateway_awaiting_venue():
