@@ -114,9 +114,9 @@ class Owner:
         asset = self._chance.choice(list(KEPT))
         judge = self.judges[asset]
         amount = self._chance.choice([20, -20]) if judge.kept >= 20 else 20
-        before = await self._account.balance(asset)
+        before = await self._whole_lots(asset)
         await self._account.trade_by_hand(f"{asset}USDT", amount)
-        judge.kept += await self._account.balance(asset) - before
+        judge.kept += await self._whole_lots(asset) - before
 
     async def trade_by_hand_between_sessions(self) -> None:
         await self._account.shut_down(self.swarm)
@@ -135,6 +135,10 @@ class Owner:
 
     def _last_close(self, asset: str) -> float:
         return self._closes[asset][self.bars_closed - 1]
+
+    async def _whole_lots(self, asset: str) -> Decimal:
+        """Return the balance that can be sold. The fractions that the owner's and the swarm's commissions leave mix."""
+        return await self._account.balance(asset) // LOT * LOT
 
     async def _close_bar(self) -> None:
         self._account.machine.suspend(-time.time() % self._bar_s - BEFORE_CLOSE_S)
@@ -158,7 +162,7 @@ class Owner:
 
     async def _check_trades(self) -> None:
         for asset, judge in self.judges.items():
-            balance = await self._account.balance(asset)
+            balance = await self._whole_lots(asset)
             if balance != judge.kept + judge.owned:
                 (trade,) = await self._account.request("myTrades", symbol=f"{asset}USDT", limit=1)
                 judge.check_trade(balance, float(trade["price"]), self._last_close(asset), value_max=0.12 * CASH)
@@ -166,7 +170,7 @@ class Owner:
     async def _check_books(self) -> None:
         for row in self.swarm.snapshot().positions:
             owned = self.judges[row.instrument.removesuffix("USDT")].owned
-            assert abs(owned - Decimal(str(row.quantity))) < LOT, f"the account has {owned}, but the books have {row}"
+            assert owned == Decimal(str(row.quantity)), f"the account has {owned}, but the books have {row}"
 
     async def check_cash(self) -> None:
         cash = float(await self._account.balance("USDT"))
