@@ -83,20 +83,20 @@ class Owner:
         await self._account.crash(self.swarm)
         await self._miss_bars()
         await self.start()
+        await self._check_first_trades()
 
     async def reboot_and_resume(self) -> None:
         await self._account.crash(self.swarm)
         await self._miss_bars()
         self.swarm = await self._account.resume(self.swarm.session)
-        await self._await_last_bar()  # A resumed swarm trades the last bar that it missed.
-        await self._check_trades()
+        await self._check_first_trades()
 
     async def lose_power_during_a_cycle(self) -> None:
         await self._close_bar()
         await asyncio.sleep(self._chance.uniform(0.0, 0.1))
         await self._account.crash(self.swarm)
         await self.start()
-        await self._check_trades()
+        await self._check_first_trades()
 
     async def halt_and_reboot(self) -> None:
         await self.swarm.client.change_trading(TradingState.HALTED, "by the owner")
@@ -109,6 +109,7 @@ class Owner:
         await self._account.stop(self.swarm)
         self._stops = Stops(loss=self._chance.choice([0.015, 0.025]), trailing=self._chance.choice([0.025, 0.04]))
         await self.start()
+        await self._check_first_trades()
 
     async def trade_by_hand(self) -> None:
         asset = self._chance.choice(list(KEPT))
@@ -151,8 +152,17 @@ class Owner:
         for _ in range(self._chance.randrange(4)):
             await self._close_bar()
 
+    def _last_step(self) -> int:
+        return live_market(self.swarm.session).step_at(time.time_ns() // 1_000_000) - 1
+
+    async def _check_first_trades(self) -> None:
+        """A resumed swarm trades the last bar that it missed, and a new one a bar that closed just as it started."""
+        if self._last_step() >= 0:
+            await self._await_last_bar()
+        await self._check_trades()
+
     async def _await_last_bar(self) -> None:
-        step = live_market(self.swarm.session).step_at(time.time_ns() // 1_000_000) - 1
+        step = self._last_step()
 
         def is_booked() -> bool:
             results = self.swarm.snapshot().results
