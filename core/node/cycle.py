@@ -290,7 +290,7 @@ class CycleRunner:
         too. Otherwise their ordinary batch could be just under the soft limit, and a price move could make it critical
         before it is applied. All its orders would then be denied for lack of a Byzantine certificate.
         """
-        if toggles.consensus is not Consensus.AUTO:
+        if toggles.consensus is not Consensus.AUTO or not proposals.size:
             return np.zeros(proposals.size, np.bool_)
         critical = self._state.critical_rows(proposals, self._prices.question(proposals))
         if critical.any():

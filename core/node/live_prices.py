@@ -248,6 +248,9 @@ class LivePrices(Prices):
             if step < 0:
                 await asyncio.sleep(1.0)
                 continue
+            if self._state.is_decided(step):  # The clock is behind the log, and may be corrected at any time.
+                await asyncio.sleep(min(1.0, self.left_s(step - 1)))
+                continue
             is_due = await self._until_settled(step, self._patience_ms(step)) or await self._without_own_bars(step)
             if is_due and self._feed.newest_closed() <= step and not self._feed.is_far_ahead(step):
                 self.prepare(step)

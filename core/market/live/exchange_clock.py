@@ -7,6 +7,7 @@ response also give an upper bound.
 
 from __future__ import annotations
 
+import math
 import time
 from time import clock_gettime
 from typing import Final
@@ -45,6 +46,8 @@ class ExchangeClock:
         self._pause_s = PAUSES_S[0]
         self._is_skewed = False
         self._suspended_s = _suspended_s()
+        self._resumed_s = -math.inf
+        """The monotonic time at which the last suspend was noticed."""
 
     @property
     def is_known(self) -> bool:
@@ -68,6 +71,7 @@ class ExchangeClock:
         if slept_s < SUSPENDED_S_MIN:
             return
         self._suspended_s += slept_s
+        self._resumed_s = time.monotonic()
         if self._offsets_ms is not None:
             self._offsets_ms = self._offsets_ms[0] + slept_s * 1e3, self._offsets_ms[1] + slept_s * 1e3
         self._upper_ms = None
@@ -92,6 +96,9 @@ class ExchangeClock:
     def measured(self, exchange_ms: int, asked_s: float) -> None:
         """Record the response to a time request that was sent at the monotonic time `asked_s`."""
         self._add_suspended_time()
+        if asked_s < self._resumed_s:  # The response may date from before the suspend, so it gives no upper bound.
+            self.heard(exchange_ms)
+            return
         resolution_ms = 1 if exchange_ms % 1_000 else 1_000  # some exchanges report whole seconds
         self._upper_ms = exchange_ms + resolution_ms - asked_s * 1e3
         if self._offsets_ms is not None and max(self._offsets_ms) > self._upper_ms:

@@ -356,3 +356,14 @@ def test_a_node_without_bars_is_late_only_by_those_that_have_closed(newest: int,
         assert node.prices.status.steps_behind == behind
 
     run_virtually(main())
+
+
+def test_a_leader_whose_clock_falls_behind_the_log_does_not_trade_a_step_again() -> None:
+    async def script(swarm: Swarm) -> None:
+        leader = swarm.leader
+        decided = await swarm.decide(await leader.prices.next_step())
+        true_ms = leader.feed.now_ms
+        leader.feed.now_ms = lambda: true_ms() - 300
+        assert await leader.prices.next_step() == decided.step + 1
+
+    play(script)

@@ -120,3 +120,15 @@ def test_the_time_passes_while_the_machine_is_suspended(world: World, monkeypatc
     assert abs(world.error_ms) < 1_000
     world.run(2)
     assert (abs(world.error_ms) < 1_000, world.clock.is_skewed) == (True, False)
+
+
+def test_a_response_from_before_a_suspend_does_not_set_the_clock_back(world, monkeypatch) -> None:
+    world.run(2)
+    asked_s = exchange_clock.time.monotonic()
+    response_ms = world.exchange_ms
+    suspended_s = exchange_clock._suspended_s() + 600
+    monkeypatch.setattr(exchange_clock, "_suspended_s", lambda: suspended_s)
+    world.machine_ahead_ms = world.exchange_ahead_ms = 600_000
+    world.elapsed_ms += 5
+    world.clock.measured(response_ms, asked_s)
+    assert abs(world.error_ms) < 1_000
