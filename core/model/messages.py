@@ -112,6 +112,8 @@ class Control(IntEnum):
     """Node to node, body [after, last]: request the orders of these log entries (`core.node.members.backfill`)."""
     HISTORY = 33
     """The response to HISTORY_WANTED: a compressed `Excerpt`."""
+    GATEWAY_LOST = 34
+    """From the leader to the other nodes, which may be resting: the active gateway is silent. No body."""
     LIMITS = 14
     """Body {"change": bytes}: new limits that an operator signed (`core.state.signed_changes`)."""
     PARAMETERS = 17

@@ -173,6 +173,7 @@ class Link:
         "datagrams_sent",
         "dials",
         "dirty",
+        "excused_silence",
         "first_message_at",
         "first_word_at",
         "http",
@@ -230,6 +231,8 @@ class Link:
         """Dialling side: the session ticket that this attempt presents."""
         self.is_relaxed = False
         """Whether this side sends no regular heartbeats at present (`net.transport.resting`)."""
+        self.excused_silence = (now, now)
+        """The start and the end of the peer's silence that was not counted when this side last stopped resting."""
         self.last_heard_at = now
         self.last_sent_at = now
         self.last_ping_at = 0.0

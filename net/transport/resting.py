@@ -41,6 +41,19 @@ class RestingEndpoint(Endpoint):
         self._rest = rest
         self._is_watched = is_watched
 
+    def suspect(self, peer_id: int) -> None:
+        """Count the peer's silence during the rest against it, once this process is awake.
+
+        A dead peer is then noticed as early as without the rest. A living peer may have to be dialled again.
+        """
+        for link in self._links:
+            if link.peer != peer_id:
+                continue
+            link.is_relaxed = False
+            start, end = link.excused_silence
+            if link.last_heard_at == end:
+                link.last_heard_at = start
+
     def flush(self) -> None:
         super().flush()
         if self._is_resting:
@@ -95,6 +108,7 @@ class RestingEndpoint(Endpoint):
             return
         if link.is_relaxed:
             link.is_relaxed = False
+            link.excused_silence = (link.last_heard_at, now)
             link.last_heard_at = now  # The peer's silence so far was expected.
         super()._check_heartbeat(link, now)
 

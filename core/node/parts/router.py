@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from core.market.live.quiet_period import QUIET
-from core.model.messages import Control, OrderKind
+from core.model.messages import Control, OrderKind, application
 from core.model.records import Severity
 from core.node.agreement import Agreement
 from core.node.checkpoint import NodeCheckpoint
@@ -26,7 +26,7 @@ from core.runtime.session import GATEWAY_ID, OPERATOR_ID, is_gateway
 from core.state.order_messages import ConditionApplied
 from core.tracing.causes.chosen_cycles import ChosenCycles
 from net.messages import Application, Channel, GossipDelta, GossipDigest, Message
-from net.transport.endpoint import Endpoint
+from net.transport.resting import RestingEndpoint
 from net.transport.settings import PeerEvent, PeerEventKind, is_refusal
 
 _POLLED = frozenset({Control.TRACE, Control.CHART, Control.ORDER, Control.DENIED, Control.PROCESS})
@@ -37,7 +37,7 @@ _POLLED = frozenset({Control.TRACE, Control.CHART, Control.ORDER, Control.DENIED
 class MessageRouter:
     """Routes by the sender's role, which its id shows: nodes have the lowest ids, then gateways, then operators."""
 
-    endpoint: Endpoint
+    endpoint: RestingEndpoint
     faults: FaultyWire
     telemetry: NodeTelemetry
     agreement: Agreement
@@ -88,6 +88,9 @@ class MessageRouter:
             self.members.disks.deliver(sender, message)
         elif message.kind in (Control.HISTORY_WANTED, Control.HISTORY):
             self.backfill.deliver(sender, message)
+        elif message.kind == Control.GATEWAY_LOST:
+            self.endpoint.suspect(self.gateways.active)
+            QUIET.rouse()
         else:
             response = self.checkpoint.answer(message)
             if response is not None:
@@ -134,9 +137,16 @@ class MessageRouter:
     def _on_disconnected(self, peer: int, reason: str) -> None:
         if is_gateway(peer):
             self.gateways.lost(peer)
+            if peer == self.gateways.active and QUIET.has_long_bars and self.agreement.leads():
+                self._report_lost_gateway()
         if peer >= OPERATOR_ID:
             self.telemetry.unsubscribe(peer)
             self.claims.gone(peer)
             self.service.disconnected(peer)
         else:
             self.telemetry.event(Severity.WARNING, f"lost {peer_name(peer)}: {reason}")
+
+    def _report_lost_gateway(self) -> None:
+        """Alert the resting followers, because a restarted gateway can trade only once f + 1 voters have dialled it."""
+        for link in self.endpoint.links(below=GATEWAY_ID):
+            self.endpoint.send(link.peer, application(Channel.CONTROL, Control.GATEWAY_LOST))

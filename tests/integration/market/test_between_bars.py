@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,11 +15,13 @@ import pytest
 
 from core.client.alerts import alerts, has_started
 from core.client.flatten import flatten, what_remains
+from core.market.live.quiet_period import AWAKE_S, QuietPeriod
 from core.model.node_status import own_parameters
 from core.model.orders import TimeInForce
 from core.model.records import Fault, VenueState
 from core.report.profit import equity_curve
 from core.report.verify import verify
+from core.state.signed_changes import TradingState
 from core.venue.exchange import NewOrder
 from core.venue.process import TRADER, Venue
 from tests.support.processes.swarm import attached_to_new_processes, new_session
@@ -102,9 +106,9 @@ async def flatten_in_time(swarm: VirtualSwarm) -> None:
         ("b,p,o,c,m=raft", False),
         ("m=bft", False),
         ("b,o,m=auto", True),
-        pytest.param("m=raft", True, marks=pytest.mark.prove),
-        pytest.param("b,p,o,c,m=bft", True, marks=pytest.mark.prove),
-        pytest.param("m=auto", False, marks=pytest.mark.prove),
+        ("m=raft", True),
+        ("b,p,o,c,m=bft", True),
+        ("m=auto", False),
     ],
 )
 def test_flatten_sells_at_a_quote_far_below_the_close(tmp_path: Path, toggles: str, is_paper: bool) -> None:
@@ -221,5 +225,62 @@ def test_a_slow_pace_delays_neither_toggles_nor_flatten(tmp_path: Path) -> None:
             await flatten(swarm.client, instruments, "a test")
             is_flat, lines = await what_remains(swarm.client, instruments, 3)
             assert is_flat, lines
+
+    asyncio.run(trade())
+
+
+async def order_after_failure_s(swarm: VirtualSwarm, venue: Venue, *, flatten_after_s: float | None) -> float:
+    """Make the active gateway fail, and return the time until the next order reaches the exchange."""
+    place = venue.exchange.place
+    placed_ns = []
+
+    def timed_place(*arguments: object) -> object:
+        placed_ns.append(time.time_ns())
+        return place(*arguments)
+
+    gateways = swarm.snapshot().gateways
+    has_standby = len(gateways) > 1
+    pid = swarm.pid(next((each.name for each in gateways if each.state == "active"), "gateway"))
+    failed_ns = time.time_ns()
+    os.kill(pid, signal.SIGSTOP if has_standby else signal.SIGKILL)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(venue.exchange, "place", timed_place)
+        if flatten_after_s is not None:
+            await asyncio.sleep(flatten_after_s)
+            await flatten(swarm.client, (0,), "a test")
+        await until(lambda: placed_ns, what="an order")
+    events = [each for each in swarm.snapshot().events if each.time_ns > failed_ns]
+    noticed_s = [(each.time_ns - failed_ns) / 1e9 for each in events if each.text.startswith("lost ")]
+    assert max(noticed_s) < 0.7, "every node notices 0.5 s of silence"
+    if has_standby:
+        os.kill(pid, signal.SIGCONT)
+    return (placed_ns[0] - failed_ns) / 1e9
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("gateways", [1, 2])
+def test_resting_delays_no_order_after_the_gateway_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, gateways: int
+) -> None:
+    monkeypatch.setitem(globals(), "STRATEGY", STRATEGY.replace("rebalance=False", "rebalance=True"))
+
+    async def delays_s(swarm: VirtualSwarm, venue: Venue) -> tuple[float, float]:
+        await asyncio.sleep(2 * AWAKE_S)
+        swarm.skip_to_close(600)  # The exchange streams its quotes on whole seconds.
+        flatten_s = await order_after_failure_s(swarm, venue, flatten_after_s=0.8)
+        await swarm.client.change_trading(TradingState.ACTIVE, "")
+        await asyncio.sleep(2 * AWAKE_S)
+        swarm.skip_to_close(AWAKE_S + 0.1)
+        return flatten_s, await order_after_failure_s(swarm, venue, flatten_after_s=None)
+
+    async def trade() -> None:
+        # A slow restart would hide the time that followers take to notice.
+        flags = {"toggles": "optimised", "gateways": gateways, "restart_delay_ms": 300}
+        async with daily_swarm(tmp_path, [100], held=20, **flags) as (swarm, venue):
+            rested_flatten_s, rested_bar_s = await delays_s(swarm, venue)
+            monkeypatch.setattr(QuietPeriod, "is_resting", False)
+            awake_flatten_s, awake_bar_s = await delays_s(swarm, venue)
+            assert rested_flatten_s < awake_flatten_s + 0.6, "dials are up to 0.5 s apart"
+            assert rested_bar_s < awake_bar_s + 0.05
 
     asyncio.run(trade())
