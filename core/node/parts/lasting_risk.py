@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -11,9 +12,11 @@ import msgspec
 from core.model.records import Severity
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from net.bounded import read_bytes
-from net.storage.files import replace_file
+from net.storage.files import replace_file, sync_file, sync_folder
 
 FILE_BYTES_MAX: Final = 1_024
+SYNC_DELAY_S: Final = 0.5
+"""The file is synced this long after it was written, so that the cycle's own writes do not wait for the disk."""
 
 
 class _Day(msgspec.Struct, frozen=True):
@@ -29,6 +32,7 @@ class LastingRisk(PreTradeRisk):
         super().__init__(limits)
         self._file = file
         self._event = event
+        self._syncing: asyncio.Task[None] | None = None
 
     def open_day(self, time_ns: int, lap: int, equity: int) -> None:
         super().open_day(time_ns, lap, equity)
@@ -49,6 +53,27 @@ class LastingRisk(PreTradeRisk):
 
     def _write(self, day: _Day) -> None:
         try:
-            replace_file(self._file, msgspec.json.encode(day))  # Not synced, because a cycle waits for this.
+            replace_file(self._file, msgspec.json.encode(day))
+            self._sync_later()
         except OSError as error:
             self._event(Severity.WARNING, f"cannot write {self._file} ({error}); a restart forgets today's loss")
+
+    def _sync_later(self) -> None:
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            self._sync()
+        else:
+            self._syncing = loop.create_task(self._sync_after_cycle())
+
+    async def _sync_after_cycle(self) -> None:
+        await asyncio.sleep(SYNC_DELAY_S)
+        try:
+            await asyncio.to_thread(self._sync)
+        except OSError as error:
+            self._event(Severity.WARNING, f"cannot sync {self._file} ({error}); a power cut may lose today's loss")
+
+    def _sync(self) -> None:
+        with self._file.open("rb") as file:
+            sync_file(file.fileno())
+        sync_folder(self._file.parent)

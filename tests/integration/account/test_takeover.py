@@ -261,3 +261,19 @@ def test_a_resumed_session_remembers_its_daily_loss_and_a_second_window_its_keep
             assert (await account.create(existing_holdings=None)).settings().existing_holdings == "keep"
 
     asyncio.run(trade())
+
+
+def test_the_daily_loss_adds_up_over_two_reboots(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 95, 90)) as account:
+            for bars in (2, 1):
+                swarm = await account.start()
+                await account.trade_bars(swarm, bars)
+                loss = 100_000 - swarm.snapshot().equity
+                await account.crash(swarm)
+                account.machine.suspend(120)
+            await account.create()
+            assert loss > 900
+            assert f"today's loss of {loss:,.2f} counts" in account.printed
+
+    asyncio.run(trade())
