@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import msgpack
 import pytest
 
+from core.market.live.quiet_period import QuietPeriod
 from core.node.gossip import HASH_EVERY_ENTRIES, NodeGossip, Topic
 from core.state.machine import SwarmState
 from net.consensus.gossip import gossip_bytes
@@ -128,3 +131,19 @@ def test_a_hash_of_an_index_that_is_no_number_stops_no_gossip() -> None:
     pair.nodes[0].deliver(1, GossipDelta((GossipEntry(1, Topic.LIVENESS, 1, value, signature),), ()))
     pair.nodes[0]._compare()
     assert [news.applied_index for news in pair.nodes[0].news()] == [2]
+
+
+@pytest.mark.parametrize(("step_ms", "silent_s", "alive"), [(1_000, 3, set()), (60_000, 3, {1}), (60_000, 6, set())])
+def test_a_resting_peer_counts_as_alive_between_its_exchanges(
+    monkeypatch: pytest.MonkeyPatch, step_ms: int, silent_s: int, alive: set[int]
+) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 100.0, time_ns=time.time_ns)
+    monkeypatch.setattr("core.node.gossip.time", clock)
+    pair = Pair()
+    pair.nodes[1].publish_gateway_link(True)
+    asyncio.run(exchange(pair))
+    quiet = QuietPeriod()
+    quiet.follow(step_ms, lambda: 0.0)
+    monkeypatch.setattr("core.node.gossip.QUIET", quiet)
+    clock.monotonic = lambda: 100.0 + silent_s
+    assert pair.nodes[0].peers_with_gateway_link() == alive

@@ -1,0 +1,46 @@
+"""`tradetui bench idle` and `bench memory` on real swarms, cut short."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.support.command_line import said
+
+pytestmark = [pytest.mark.swarm, pytest.mark.timeout(480)]
+
+PROCESSES = ("node-0", "node-3", "gateway", "recorder", "supervisor")
+Bench = Callable[..., dict[str, float]]
+
+
+@pytest.fixture
+def bench(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Bench:
+    """Return a function that runs a benchmark, and returns its figures by name."""
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+    file = tmp_path / "bench.json"
+
+    def run(*words: str) -> dict[str, float]:
+        code, _, errors = said(capsys, monkeypatch, "bench", *words, "--json", str(file))
+        assert code == 0, errors
+        return {row["name"]: row["ours"] for row in json.loads(file.read_text(encoding="utf-8"))["rows"]}
+
+    return run
+
+
+def test_idle_reports_the_cpu_time_of_each_process(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.bench.unattended.SETTLE_S", 0.0)
+    figures = bench("idle", "--seconds", "1")
+    assert "idle.swarm" in figures
+    assert sum(figures[f"idle.{process}"] for process in PROCESSES) > 0
+
+
+def test_memory_reports_the_growth_of_each_process(bench: Bench) -> None:
+    figures = bench("memory", "--minutes", "0.05")
+    for process in (*PROCESSES, "monitor"):
+        middle_mb = figures[f"memory.{process}.middle"]
+        end_mb = figures[f"memory.{process}.end"]
+        assert end_mb > 0
+        assert figures[f"memory.{process}.growth"] == pytest.approx(100 * (end_mb / middle_mb - 1))
