@@ -28,6 +28,8 @@ from core.runtime.plain_text import age, plain
 from core.state.signed_changes import FOLDER_LOST, TradingState
 from net.consensus.membership import byzantine_faults, byzantine_quorum, majority
 
+_SHARED_ACCOUNT = "shared account"
+_EXIT_FROM = "exit from "
 STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
@@ -81,6 +83,11 @@ class Alert:
     text: str
     kind: str = ""
     """Identifies the alert while its text changes. Empty for a transient alert, which notifies nobody."""
+
+    @property
+    def must_be_shown_whole(self) -> bool:
+        """Whether the text ends with a remedy that the monitor shows nowhere else."""
+        return self.kind == _SHARED_ACCOUNT or self.kind.startswith(_EXIT_FROM) or FOLDER_LOST in self.text
 
 
 def quorum(nodes: int, consensus: Consensus) -> int:
@@ -143,7 +150,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
             text = f"{away} is unreachable: there is no standby gateway until it is back"
             found.append(Alert(Severity.WARNING, text, "standby"))
     if snapshot.shared_account:
-        found.append(Alert(Severity.ERROR, plain(snapshot.shared_account), "shared account"))
+        found.append(Alert(Severity.ERROR, plain(snapshot.shared_account), _SHARED_ACCOUNT))
     found += _orders(snapshot)
     found += _disagreements(snapshot)
     found += _nodes(snapshot)
@@ -204,7 +211,7 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
         found.append(Alert(Severity.ERROR, plain(denied), Topic.DENIED_CYCLES.value))
     if snapshot.trading != TradingState.HALTED:
         notable = (each for each in waiting_exits(snapshot) if each.is_notable)
-        found += [Alert(Severity.ERROR, plain(each.text), f"exit from {plain(each.instrument)}") for each in notable]
+        found += [Alert(Severity.ERROR, plain(each.text), _EXIT_FROM + plain(each.instrument)) for each in notable]
     return found
 
 

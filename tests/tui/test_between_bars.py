@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from core.client.alerts import alerts
-from core.model.node_status import MarketStatus
+from core.model.node_status import ExitObstacle, MarketStatus, WaitingExit
 from core.model.records import SwarmSnapshot, VenueState
 from core.recorder.notify.watch import AlertWatch
+from core.state.signed_changes import FOLDER_LOST
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import settle
 from tui.app import MonitorApp
@@ -77,3 +78,25 @@ def test_an_undecided_bar_is_reported_long_before_the_next(is_overdue: bool, kin
     snapshot = waiting(3, is_overdue=is_overdue)
     watch = AlertWatch()
     assert [each.kind for _ in range(70) for each in watch.look(snapshot, [], snapshot.taken_ns)] == kinds
+
+
+@pytest.mark.slow
+def test_a_narrow_monitor_shows_the_remedies_of_alerts() -> None:
+    calm = waiting(3)
+    locked = (WaitingExit("BTCUSDT", ExitObstacle.LOCKED, True),)
+    nodes = tuple(replace(node, waiting_exits=locked) for node in calm.nodes)
+    overlap = "swarm a also trades BTCUSDT on this account, so each can undo the other's trades; `tradetui stop a`"
+    snapshots = {
+        "cancel that order at the exchange": replace(calm, nodes=nodes, trading="reducing"),
+        "check the account's positions": replace(calm, trading="halted", trading_reason=FOLDER_LOST),
+        "`tradetui stop a`": replace(calm, shared_account=overlap),
+    }
+
+    async def screen(snapshot: SwarmSnapshot) -> str:
+        app = monitor_of(snapshot)
+        async with app.run_test(size=(80, 24)) as pilot:
+            return await settle(app, pilot)
+
+    for remedy, snapshot in snapshots.items():
+        shown = asyncio.run(screen(snapshot))
+        assert remedy in " ".join(shown.split())

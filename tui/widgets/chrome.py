@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from core.analysis.captions import CaptionKind
-from core.client.alerts import STALE_AFTER_S, has_failed, market_of, next_bar_s
+from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
 from core.model.market_time import market_time
 from core.model.node_status import Duty
 from core.model.phase import RunState, is_compiling
@@ -230,7 +230,7 @@ def is_between_bars(view: View) -> bool:
 
 
 class Banner(Panel):
-    """Shows one line per alert, and takes no space if there is none."""
+    """Shows the alerts, and takes no space if there is none."""
 
     LINES = 3
 
@@ -243,32 +243,46 @@ class Banner(Panel):
         super().draw(view)
 
     def _in_full(self, view: View, width: int) -> list[Row]:
-        """Return a profiled program's alerts wrapped over several rows, since truncation would cut off a final hint.
-        Return an empty list for a swarm, or if the alerts need more than `LINES` rows."""
-        if view.snapshot.program is None:
+        """Return a row for each alert, and wrap into the spare rows the alerts whose final hint would be cut off.
+
+        Return an empty list if there are more than `LINES` alerts.
+        """
+        spare = self.LINES - len(view.alerts)
+        if spare < 0:
             return []
         out: list[Row] = []
         for alert in view.alerts:
-            mark, style = ("×", "alarm") if alert.severity is Severity.ERROR else ("!", "caution")
-            for at, (part,) in enumerate(wrapped(alert.text, width - 3)):
-                out.append(fit((Part(f" {' ' if at else mark} {part.text}".ljust(width), style),), width))
-        return out if len(out) <= self.LINES else []
+            lines = []
+            if view.snapshot.program is not None or alert.must_be_shown_whole:
+                lines = [part.text for (part,) in wrapped(alert.text, width - 3)]
+            if not 0 < len(lines) <= spare + 1:
+                out.append(self._one_row(alert, width))
+                continue
+            spare -= len(lines) - 1
+            mark, style = _mark_and_style(alert)
+            for at, line in enumerate(lines):
+                out.append(fit((Part(f" {' ' if at else mark} {line}".ljust(width), style),), width))
+        return out
+
+    def _one_row(self, alert: Alert, width: int, tail: str = "") -> Row:
+        resume = self.own_keys.get("app.twice('active')", "R")
+        text = alert.text.replace("`tradetui resume`", f"{resume} or `tradetui resume`")
+        mark, style = _mark_and_style(alert)
+        fitted = fit((Part(f" {mark} {text}"),), width - len(tail))
+        return (Part("".join(part.text for part in fitted) + tail, style),)
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         if out := self._in_full(view, width):
             return out
-        resume = self.own_keys.get("app.twice('active')", "R")
-        for i, alert in enumerate(view.alerts[:height]):
-            error = alert.severity is Severity.ERROR
-            more = len(view.alerts) - height
-            tail = f"  (+{more} more)" if more > 0 and i == height - 1 else ""
-            text = (
-                f" {'×' if error else '!'} {alert.text.replace('`tradetui resume`', f'{resume} or `tradetui resume`')}"
-            )
-            style = "alarm" if error else "caution"
-            room = width - len(tail)
-            out.append((Part("".join(p.text for p in fit((Part(text),), room)) + tail, style),))
+        more = len(view.alerts) - height
+        for at, alert in enumerate(view.alerts[:height]):
+            tail = f"  (+{more} more)" if more > 0 and at == height - 1 else ""
+            out.append(self._one_row(alert, width, tail))
         return out
+
+
+def _mark_and_style(alert: Alert) -> tuple[str, str]:
+    return ("×", "alarm") if alert.severity is Severity.ERROR else ("!", "caution")
 
 
 class CaptionsLine(Panel):
