@@ -124,7 +124,7 @@ class Performance:
     """Net value of the transfers. `starting_cash` and `equity` include it; `closes` and `drawdown` do not."""
     rounding: int = 0
     """Net cost of the fractions of a lot or tick that an exchange traded, and that the books cannot hold. It lowers
-    profit and is part of the fees of `closes` and `paid`, but not of the fees of `instruments`."""
+    profit and is part of the fees of `paid`, but not of those of `instruments` and `closes`."""
 
     @property
     def hit_rate(self) -> float:

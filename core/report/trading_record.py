@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
+from operator import itemgetter
 
 import numpy as np
 from numpy.typing import NDArray
@@ -101,7 +102,8 @@ def quotes_of(data: MarketData) -> Quote:
 def _events(reports: Iterable[Report], data: MarketData, cash: int, last_step: int) -> Iterator[VenueEvent | Transfer]:
     """Convert execution reports to venue events that `performance` can replay.
     Each fill becomes an order of its own, placed at the step at which the original order was decided."""
-    prices, step = ReplayedPrices(data), -2
+    prices = ReplayedPrices(data)
+    step = -2  # An exit before the first live bar has step -1.
     yield AccountOpened(1, 0, TRADER, cash)
     for report in reports:
         if report.name == TRANSFER:
@@ -138,16 +140,23 @@ class _Commissions:
         self._totals: dict[tuple[str, bool], Commission] = {}
         self._rounding_quanta: Counter[int] = Counter()
         """By instrument, what the reports' fees hold beyond the commissions (`core.gateway.holdings`)."""
+        self._turnover = 0
+        self._rounding_history = [(0, 0)]
+        """The total turnover and the total rounding, in quanta, after each fill that changed the rounding."""
         self._unknown_quanta = self._unknown_turnover = 0
         """Totals for fills whose journal is lost: the nodes know a fee's value, but not its asset or the role."""
 
     def add(self, report: Report) -> Report:
         """Count a report's commission, and return the report."""
         value = report.lots * report.price_ticks
+        if report.terms is not None:
+            self._turnover += value
         if report.cost is not None:
             cost = cost_of(report.cost)
-            if report.terms is not None:
+            if report.terms is not None and report.fee_quanta != cost.quanta:
                 self._rounding_quanta[cost.instrument] += report.fee_quanta - cost.quanta
+                if report.lots:  # A trade of less than a lot is booked with the next fill.
+                    self._rounding_history.append((self._turnover, self._rounding_quanta.total()))
             key = (cost.settlement.fee_asset, cost.settlement.is_maker)
             before = self._totals.get(key, Commission(*key, 0.0, 0, 0))
             amount = before.amount + float(cost.settlement.fee)
@@ -158,9 +167,15 @@ class _Commissions:
         return report
 
     def without_rounding(self, found: Performance) -> Performance:
-        """Return the result with only the commissions as each instrument's fees, and the rest as `rounding`."""
+        """Return the result with only the commissions as fees, and the rest as `rounding`."""
         rows = (replace(row, fees=row.fees - self._rounding_quanta[at]) for at, row in enumerate(found.instruments))
-        return replace(found, instruments=tuple(rows), rounding=self._rounding_quanta.total())
+        closes = (replace(close, fees=close.fees - self._rounding_until(close.turnover)) for close in found.closes)
+        return replace(found, instruments=tuple(rows), closes=tuple(closes), rounding=self._rounding_quanta.total())
+
+    def _rounding_until(self, turnover: int) -> int:
+        """Return the rounding of the first fills, whose values add up to `turnover`."""
+        index = bisect_right(self._rounding_history, turnover, key=itemgetter(0)) - 1
+        return self._rounding_history[index][1]
 
     def by_asset(self, quantum: float) -> tuple[Commission, ...]:
         """Return the totals by asset and role; empty if the venue named no assets."""

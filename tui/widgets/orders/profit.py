@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from core.client.alerts import market_of
 from core.model.market_time import market_time
 from core.model.records import SwarmSnapshot
 from tui.figures import bar_scale, money
@@ -62,7 +63,8 @@ def results_rows(snapshot: SwarmSnapshot, width: int) -> list[Row]:
         fall = f"-{found.drawdown:,.0f} ({found.drawdown_fraction:.2%})" if found.drawdown else "none"
         fall = fall if found.is_drawdown_exact else f"≈ {fall}"
         figures.insert(0, ("largest drawdown", Part(fall, "loss" if found.drawdown else "plain")))
-        figures += [("fees", Part(f"{found.fees:,.0f}")), ("turnover", Part(f"{found.turnover:,.0f}"))]
+        fees_label = "fees" if market_of(snapshot) is None else "fees+rounding"  # The nodes know only the sum.
+        figures += [(fees_label, Part(f"{found.fees:,.0f}")), ("turnover", Part(f"{found.turnover:,.0f}"))]
         if closed := found.closed_trades:
             figures.append(("won", Part(f"{found.winning_trades / closed:.0%} of {closed:,} trades")))
     rows: list[Row] = []

@@ -90,6 +90,7 @@ def test_a_trade_of_less_than_a_lot_costs_what_it_cost(tmp_path: Path, monkeypat
     settings = settings_at(exchange, tmp_path, monkeypatch, INSTRUMENTS)
     found, commissions = performance_of(Session(tmp_path), settings, load_market(settings.data))
     assert (found.instruments[0].position_lots, found.instruments[0].fees, found.rounding) == (0, 3 * 75, 40)
+    assert (found.closes[0].fees, found.closes[-1].fees) == (0, 3 * 75)
     assert commissions == (Commission("BNB", False, 0.00375, 3 * 75, 2_000),)
 
 
