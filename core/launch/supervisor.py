@@ -235,7 +235,9 @@ class Supervisor:
         """Kill each hung gateway or node. `_keep_alive` replaces it, but only once the system has reported its exit."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
-            for child in self._children if self._ready else ():  # `_all_ready` watches the first start.
+            if not self._ready:  # `_all_ready` watches the first start.
+                continue
+            for child in self._children:
                 self._kill_if_hung(child)
 
     def _kill_if_hung(self, child: Child) -> None:

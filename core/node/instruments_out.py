@@ -16,8 +16,9 @@ RECENT_STEPS: Final = 30
 
 def instruments_out(state: SwarmState) -> tuple[InstrumentStatus, ...]:
     """Return the instruments that are not trading according to the replicated state of a live market."""
-    agreed, found = state.live_bars, []
+    agreed = state.live_bars
     assert agreed is not None
+    found = []
     late_steps_min = min(max(2, NOTABLE_LATE_MS // state.spec.step_ms), RECENT_STEPS)
     for at, (symbol, cause) in enumerate(zip(state.spec.symbols, agreed.causes, strict=True)):
         status = state.venue_rules.instruments[at].status if state.venue_rules.instruments else ""

@@ -17,7 +17,9 @@ from core.runtime.plain_text import byte_count, duration, plain
 
 TITLE: Final = "What each optimisation did"
 _COLOURS: Final = dict(zip(Group, ("#4fc3b0", "#5b9bd5", "#e6af50", "#526070"), strict=True))
-_BAR_PX, _ROW_PX, _WIDTH_PX = 420, 34, 1080
+_BAR_PX = 420
+_ROW_PX = 34
+_WIDTH_PX = 1080
 
 
 class Stair(NamedTuple):
@@ -121,13 +123,15 @@ def as_svg(tour: Tour) -> str:
         ends = zip((290, 410, 490, 580), cells[1:], strict=True)
         return [text(24, y, cells.name, more), *(text(x, y, cell, f'text-anchor="end" {more}') for x, cell in ends)]
 
-    muted, longest_ms = 'fill="#93a1b1"', max(each.cycle.wall_ms for each in tour.results)
+    muted = 'fill="#93a1b1"'
+    longest_ms = max(each.cycle.wall_ms for each in tour.results)
     shapes = [text(24, 40, f"tradetui: {TITLE.lower()}", 'font-size="22" font-weight="bold"')]
     shapes += columns(80, Stair("step", "cycle time", "to the fill", "rounds", "bytes"), muted)
     shapes += [text(610 + 115 * at, 80, f"■ {group}", f'fill="{_COLOURS[group]}"') for at, group in enumerate(Group)]
     y = 80
     for result in tour.results:
-        y, x = y + _ROW_PX, 610.0
+        y += _ROW_PX
+        x = 610.0
         shapes += columns(y, stair(result))
         for group, share in result.cycle.shares.items():
             width = _BAR_PX * share * result.cycle.wall_ms / longest_ms

@@ -275,8 +275,10 @@ def _span_row(
     shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool, waiting: Mapping[str, float]
 ) -> Row:
     """Draw one span. `is_nested` means that the rows are in the cycle's order, and are indented by depth."""
-    row, is_wide = shown.span, width >= WIDE_CELLS
-    ran, share = row.inclusive_ms > 0.0, row.inclusive_ms / (table.wall_ms or 1.0)
+    row = shown.span
+    is_wide = width >= WIDE_CELLS
+    ran = row.inclusive_ms > 0.0
+    share = row.inclusive_ms / (table.wall_ms or 1.0)
     # A part of the user's own strategy is shown below that strategy.
     name = plain(" " * row.depth + row.name.rpartition("/")[2] if is_nested else row.name)
     after = f" +{shown.folded}" if shown.folded else ""
