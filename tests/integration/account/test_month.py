@@ -17,7 +17,7 @@ from core.client.flatten import flatten, what_remains
 from core.runtime.session.market import live_market
 from core.state.signed_changes import TradingState
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
-from tests.support.virtual.position_judge import LOT, PositionJudge, Stops
+from tests.support.virtual.position_judge import PositionJudge, Stops, whole_lots
 from tests.support.virtual.swarm import VirtualSwarm
 from tests.support.waiting import until
 
@@ -115,9 +115,9 @@ class Owner:
         asset = self._chance.choice(list(KEPT))
         judge = self.judges[asset]
         amount = self._chance.choice([20, -20]) if judge.kept >= 20 else 20
-        before = await self._whole_lots(asset)
+        before = await self._account.balance(asset)
         await self._account.trade_by_hand(f"{asset}USDT", amount)
-        judge.kept += await self._whole_lots(asset) - before
+        judge.traded_by_hand(before, await self._account.balance(asset))
 
     async def trade_by_hand_between_sessions(self) -> None:
         await self._account.shut_down(self.swarm)
@@ -136,10 +136,6 @@ class Owner:
 
     def _last_close(self, asset: str) -> float:
         return self._closes[asset][self.bars_closed - 1]
-
-    async def _whole_lots(self, asset: str) -> Decimal:
-        """Return the balance that can be sold. The fractions that the owner's and the swarm's commissions leave mix."""
-        return await self._account.balance(asset) // LOT * LOT
 
     async def _close_bar(self) -> None:
         self._account.machine.suspend(-time.time() % self._bar_s - BEFORE_CLOSE_S)
@@ -172,15 +168,14 @@ class Owner:
 
     async def _check_trades(self) -> None:
         for asset, judge in self.judges.items():
-            balance = await self._whole_lots(asset)
+            balance = whole_lots(await self._account.balance(asset))
             if balance != judge.kept + judge.owned:
                 (trade,) = await self._account.request("myTrades", symbol=f"{asset}USDT", limit=1)
                 judge.check_trade(balance, float(trade["price"]), self._last_close(asset), value_max=0.12 * CASH)
 
     async def _check_books(self) -> None:
         for row in self.swarm.snapshot().positions:
-            owned = self.judges[row.instrument.removesuffix("USDT")].owned
-            assert owned == Decimal(str(row.quantity)), f"the account has {owned}, but the books have {row}"
+            self.judges[row.instrument.removesuffix("USDT")].check_books(Decimal(str(row.quantity)))
 
     async def check_cash(self) -> None:
         cash = float(await self._account.balance("USDT"))

@@ -17,6 +17,10 @@ class Stops:
     trailing: float
 
 
+def whole_lots(balance: Decimal) -> Decimal:
+    return balance // LOT * LOT
+
+
 def is_long(close: float) -> bool:
     """Return the test strategy's signal, which the prices carry in their last digit."""
     return round(close * 100) % 2 == 1
@@ -29,6 +33,7 @@ class PositionJudge:
         self.kept = kept
         self.owned = Decimal(0)
         self.stops_seen = 0
+        self._exactly_kept = kept
         self._bought = Decimal(0)
         self._entry_price = 0.0
         self._high = 0.0
@@ -50,6 +55,17 @@ class PositionJudge:
 
     def flatten_requested(self) -> None:
         self._may_sell = True
+
+    def traded_by_hand(self, before: Decimal, after: Decimal) -> None:
+        self.kept += whole_lots(after) - whole_lots(before)
+        self._exactly_kept += after - before
+
+    def check_books(self, booked: Decimal) -> None:
+        """Check that the books equal the account. A lot made of the owner's and the swarm's fractions is either's."""
+        kept = self.kept + self.owned - booked
+        assert abs(kept - self._exactly_kept) < LOT, f"the account has {self.owned}, but the books have {booked}"
+        self.kept = kept
+        self.owned = booked
 
     def check_trade(self, balance: Decimal, last_price: float, close: float, value_max: float) -> None:
         """Check that whatever changed the account's `balance` was allowed."""
