@@ -1,6 +1,7 @@
-"""Asks before taking over from a session that was created without a takeover, such as one of release 0.4.
+"""Asks before a takeover that may sell the owner's own holdings.
 
-Its owner may have sold the position by hand long ago, and the balances cannot tell it from the owner's other holdings.
+If a session was created without a takeover, as in release 0.4, its owner may have sold the position by hand long ago,
+and the balances cannot tell it from the owner's other holdings. An inherited `flatten` also sells later purchases.
 """
 
 from __future__ import annotations
@@ -49,3 +50,12 @@ def _is_wanted(position: str, console: Console) -> bool:
     if answer not in ("y", "yes", "n", "no"):
         raise SessionError("the answer was neither yes nor no, so nothing was taken over or started")
     return answer in ("y", "yes")
+
+
+def confirm_flatten(inheritance: Inheritance, console: Console) -> None:
+    """In a terminal, ask before an inherited `flatten` sells the user's own holdings. Raises SessionError."""
+    if not inheritance.flattens_own_holdings or not can_ask():
+        return
+    remarks(console).print("Also sell what no session left? [y/N] ", end="", highlight=False, markup=False)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise SessionError("nothing was started; add --existing-holdings keep to sell only what the swarm bought")

@@ -89,6 +89,9 @@ class Inheritance:
             for day, loss in legacy.day_losses.items():
                 self.day_losses[day] = self.day_losses.get(day, Decimal(0)) + loss
         self.settings = starting_settings(view, self.settings, cash=self._cash(), holdings=self._holdings())
+        self.flattens_own_holdings = False
+        """Whether an inherited `flatten` would sell more than the earlier sessions left."""
+        self._announce_flatten()
 
     def note(self, text: str) -> None:
         self.notices.append((Severity.INFO, text))
@@ -198,6 +201,23 @@ class Inheritance:
         elif restriction.state is self.restriction.state:
             closing = tuple(sorted({*self.restriction.closing, *restriction.closing}))
             self.restriction = Restriction(restriction.state, self.restriction.reason, closing)
+
+    def _announce_flatten(self) -> None:
+        """Warn of each sale that an inherited `flatten` makes as soon as the session runs."""
+        for name, holding in self._holdings().items():
+            symbol = plain_symbol(name)
+            if symbol not in self.restriction.closing or not self.is_sellable(symbol, holding.amount):
+                continue
+            text = (
+                f"the earlier flatten still applies: this session will sell {figure(holding.amount)} {symbol} at once"
+            )
+            own = holding.amount
+            if symbol in self.positions:
+                own -= self.positions[symbol].amount
+            if self.is_sellable(symbol, own):
+                text += f", including {figure(own)} that no session left"
+                self.flattens_own_holdings = True
+            self.warn(text)
 
     def _spent(self) -> Decimal:
         """Return how much capital the earlier sessions have invested, lost, or passed to another successor."""

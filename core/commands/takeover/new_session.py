@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.takeover.confirmation import confirmed_inheritance
+from core.commands.takeover.confirmation import confirm_flatten, confirmed_inheritance
 from core.commands.takeover.opening import Conversion
 from core.commands.takeover.predecessors import Predecessors, settled_swarms_on, swarms_on
 from core.gateway.adapters.live_venue import confirm_holdings
@@ -94,6 +94,7 @@ def create_successor(
     traded = check_data(settings)
     _show(inheritance.notices, console)
     shown = len(inheritance.notices)
+    confirm_flatten(inheritance, console)
     confirm_holdings(settings)
 
     pruned = prune_old_sessions(settings, console) if directory is None else []

@@ -138,3 +138,25 @@ def test_a_position_of_an_earlier_release_needs_an_answer_or_a_warning(monkeypat
 def test_an_empty_answer_starts_nothing(monkeypatch) -> None:
     with pytest.raises(SessionError, match="neither yes nor no"):
         confirm(monkeypatch, "\n")
+
+
+@pytest.mark.parametrize(
+    ("choice", "sale"),
+    [("keep", "100 AAAUSDT at once"), ("trade", "600 AAAUSDT at once, including 500 that no session left")],
+)
+@pytest.mark.parametrize("was_interrupted", [True, False])
+def test_an_inherited_flatten_says_what_it_will_sell(choice: str, sale: str, was_interrupted: bool) -> None:
+    legacy = left(restriction=Restriction(TradingState.REDUCING, closing=("AAAUSDT",)), was_interrupted=was_interrupted)
+    notices = inherit(legacy, existing_holdings=choice).notices
+    assert any(f"will sell {sale}" in text for _, text in notices) == was_interrupted
+
+
+def test_an_inherited_flatten_asks_only_before_it_sells_other_holdings(monkeypatch: pytest.MonkeyPatch) -> None:
+    legacy = left(restriction=Restriction(TradingState.REDUCING, closing=("AAAUSDT",)), was_interrupted=True)
+    console = Console(file=io.StringIO())
+    monkeypatch.setattr(confirmation, "can_ask", lambda: True)
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n\n"))
+    confirmation.confirm_flatten(inherit(legacy), console)
+    confirmation.confirm_flatten(inherit(legacy, existing_holdings="keep"), console)
+    with pytest.raises(SessionError, match="nothing was started"):
+        confirmation.confirm_flatten(inherit(legacy), console)
