@@ -119,6 +119,8 @@ class Reconciler:
         self._left: Balances | None = None
         """The correction of `books` that this run has found and not booked; None until it has read the balances."""
         self._paid_aside_quanta = 0
+        self._last_open: set[tuple[str, int, str]] = set()
+        """The id, instrument and state of the owner's open orders at the last run, which have been reported."""
         self.free_lots: dict[int, int] = {}
         """`Balances.free_lots` as last read, by instrument."""
 
@@ -300,11 +302,17 @@ class Reconciler:
         return missing
 
     async def _foreign_orders(self, updates: Sequence[VenueUpdate]) -> None:
+        reported = self._last_open
+        self._last_open = set()
         for update in updates:
             if self._ledger.get(update.client_order_id) is not None:
                 continue
             if not update.client_order_id.startswith(PREFIX):
-                self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, "left alone"))
+                key = (update.client_order_id, update.instrument, update.state)
+                self._last_open.add(key)
+                if key not in reported:
+                    what = f"left alone in {self._instruments[update.instrument]}"
+                    self._tell(Difference("foreign order", update.client_order_id, "absent", update.state, what))
                 continue
             answer = await self._cancel(update)
             what = "cancelled" if isinstance(answer, VenueUpdate) else f"cancel was not accepted: {answer}"

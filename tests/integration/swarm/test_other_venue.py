@@ -59,6 +59,7 @@ def test_keys_stay_with_the_gateway(tmp_path: Path, monkeypatch: pytest.MonkeyPa
                 venue.exchange.place(TRADER, NewOrder("by-hand", 0, 1, 1, 1, TimeInForce.GTC), unix_ms())
                 venue.server.publish()
                 told = "gateway: reconciliation: foreign order by-hand: journal absent, venue accepted; left alone"
+                told += f" in {data.spec.symbols[0]}"
                 await until(lambda: told in swarm.events(), 30, "the monitor is told of a stranger's order")
                 assert "venue" not in process_ids(swarm.session)
                 with pytest.raises(SessionError, match="orders go to an outside venue"):

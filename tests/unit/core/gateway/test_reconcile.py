@@ -164,3 +164,16 @@ def test_an_order_listed_with_an_unknown_status_is_in_doubt_after_a_restart(tmp_
         assert trader.gateway.doubts.counts() == (1, 1)
 
     run_gateway(lambda: FakeTrader(tmp_path, connector=connector), work)
+
+
+def test_the_owners_resting_order_is_reported_once_with_its_symbol(tmp_path: Path) -> None:
+    venue: Any = Forgetful()
+    venue.open_orders = AsyncMock(return_value=[VenueUpdate("mine", 7, 0, S.ACCEPTED, 0, (), "", 0)])
+    journal = OrderJournal(tmp_path)
+    ledger = OrderLedger(journal)
+    told: list[Difference] = []
+    reconciler = Reconciler(venue, ledger, journal, ["S0"], told.append, lambda: None, lambda: 0)
+    for _ in range(2):
+        asyncio.run(reconciler.run())
+    journal.close()
+    assert [each.resolution for each in told] == ["left alone in S0"]
