@@ -255,6 +255,7 @@ class SwarmNews:
         leader = _leader(reachable)
         heard = [self._log_ends.beside_leader(report, leader) for report in shown]
         gateway, linked = self.gateways.trading, self.gateways.report(self.connected)
+        trading = _trading_report(linked, newest, reachable)
         settings = self.settings if self.settings is not None else Settings.model_construct()
         return SwarmSnapshot(
             taken_ns=self._heard_ns or time.time_ns(),
@@ -287,8 +288,8 @@ class SwarmNews:
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
             traced=self.traced,
-            trading=linked.trading if linked else newest.trading if newest else "active",
-            trading_reason=linked.trading_reason if linked else newest.trading_reason if newest else "",
+            trading=trading.trading if trading else "active",
+            trading_reason=trading.trading_reason if trading else "",
             limits=newest.limits if newest else {},
             settings=self._dumped(settings),
             in_control=_in_control(reachable),
@@ -332,6 +333,21 @@ def _members(newest: NodeReport | None) -> frozenset[int]:
     """
     replica = newest.status.replica if newest is not None else None
     return frozenset((*replica.voters, *replica.learners)) if replica is not None and replica.voters else frozenset()
+
+
+def _trading_report(
+    gateway: GatewayReport | None, newest: NodeReport | None, reachable: list[NodeReport]
+) -> GatewayReport | NodeReport | None:
+    """Return the report whose trading state applies.
+
+    That is the gateway's, which halts ahead of the log, unless it has missed a restriction that most nodes report.
+    """
+    if gateway is None:
+        return newest
+    if newest is None or gateway.trading != "active" or newest.trading == "active":
+        return gateway
+    agreeing = sum(report.trading == newest.trading for report in reachable)
+    return newest if 2 * agreeing > max(len(reachable), len(_members(newest))) else gateway
 
 
 def _results(

@@ -35,6 +35,7 @@ from core.runtime.output_file import write_json
 from core.runtime.plain_text import age, duration, plain
 from core.runtime.session import SessionError, machine
 from core.runtime.settings import Settings
+from core.state.signed_changes import FOLDER_LOST
 from core.tracing.tracer import timer_cost_ns
 
 if TYPE_CHECKING:
@@ -129,11 +130,16 @@ class WaitNotices:
     def lines(self, snapshot: SwarmSnapshot, now_ns: int) -> list[str]:
         """Return the new lines to print. `now_ns` is Unix time."""
         lines = []
-        if snapshot.trading != self._trading:
+        # Either the gateway or the log alone may hold a restriction, so only both can show that it has ended.
+        is_known = snapshot.trading != "active" or (snapshot.gateway_connected and snapshot.leader is not None)
+        if is_known and snapshot.trading != self._trading:
             self._trading = snapshot.trading
             reason = f" ({plain(snapshot.trading_reason)})" if snapshot.trading_reason else ""
             if snapshot.trading == "active":
                 lines.append("trading is active again")
+            elif snapshot.trading_reason == FOLDER_LOST:
+                remedy = "move it back and resume, or run `tradetui stop` and check the account's positions"
+                lines.append(f"trading is {snapshot.trading}{reason}; {remedy}")
             else:
                 lines.append(f"trading is {snapshot.trading}{reason}; `tradetui resume` ends that")
         if not snapshot.cycles and not self._has_announced_bar:
@@ -244,8 +250,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         waits = WaitNotices()
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
-                last = [event.text for event in snapshot.events[-3:]]
-                raise SessionError("\n".join([f"the swarm stopped: {why_it_stopped(swarm.session)}", *last]))
+                raise SessionError(early_end_text(why_it_stopped(swarm.session), snapshot, cycles))
             if disk != (disk := FullDisk.in_phase(client.phase)):
                 text = "disk space is available again" if disk is None else disk.message
                 progress.console.print(text, style="yellow", markup=False)
@@ -268,6 +273,14 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
     records = snapshot.cycles[:cycles]
     # The records carry this machine's Unix time.
     return RunOutcome(snapshot, records, max(0.0, records[0].started_ns / 1e9 - began_s))
+
+
+def early_end_text(reason: str, snapshot: SwarmSnapshot, cycles: int) -> str:
+    """Explain why a run ended before its `cycles`. `reason` is the result of `why_it_stopped`."""
+    if reason == RunState.STOPPED.value:
+        return f"the swarm was stopped after {len(snapshot.cycles):,} of {cycles:,} cycles"
+    last = [event.text for event in snapshot.events[-3:]]
+    return "\n".join([f"the swarm stopped: {reason}", *last])
 
 
 def _doing(client: SwarmClient, snapshot: SwarmSnapshot) -> str:

@@ -295,3 +295,19 @@ def test_events_that_a_new_subscription_repeats_are_kept_once() -> None:
     for pushed in (events[:1], events):
         news.hear(0, Telemetry.STATUS, report(0, events=pushed))
     assert news.snapshot().events == events
+
+
+@pytest.mark.parametrize(
+    ("gateway", "reducing_nodes", "expected"),
+    [("active", 4, "reducing"), ("active", 1, "active"), ("halted", 4, "halted")],
+)
+def test_a_restarted_gateway_does_not_hide_a_committed_restriction(
+    heard: tuple[SwarmNews, Clock], gateway: str, reducing_nodes: int, expected: str
+) -> None:
+    news, _ = heard
+    for node in range(reducing_nodes):
+        news.hear(node, Telemetry.STATUS, report(node, trading="reducing"))
+    news.connected.add(GATEWAY_ID)
+    restarted = GatewayReport(1, "connected", 0, 0, 0, (), trading=gateway)
+    news.hear(GATEWAY_ID, Telemetry.GATEWAY, report_message(restarted).body)
+    assert news.snapshot().trading == expected

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
-from core.launch.run import WaitNotices
+from core.launch.run import WaitNotices, early_end_text
 from core.model.node_status import MarketStatus
+from core.state.signed_changes import FOLDER_LOST
 from tests.support.tui.fixtures import FakeSession
 
 
@@ -18,3 +19,16 @@ def test_a_long_first_bar_and_a_halt_are_each_reported_once():
         "trading is halted (by hand); `tradetui resume` ends that",
         "trading is active again",
     ]
+
+
+def test_losing_a_halted_gateway_does_not_end_its_halt():
+    active = FakeSession(seed=3, cycles=1).snapshot()
+    notices = WaitNotices()
+    (line,) = notices.lines(replace(active, trading="halted", trading_reason=FOLDER_LOST), 0)
+    assert "move it back" in line
+    assert notices.lines(replace(active, gateway_connected=False), 0) == []
+
+
+def test_a_requested_stop_is_one_sentence():
+    snapshot = FakeSession(seed=3, cycles=1).snapshot()
+    assert early_end_text("stopped", snapshot, 5) == "the swarm was stopped after 1 of 5 cycles"
