@@ -51,6 +51,25 @@ def positions_text(snapshot: SwarmSnapshot, instruments: Sequence[int]) -> str:
     return ", ".join(f"{row.quantity:,.10g} {row.instrument}" for row in rows if row.quantity)
 
 
+def being_closed(snapshot: SwarmSnapshot) -> set[int]:
+    """Return the instruments that the current `flatten` covers, according to any reachable node."""
+    reported = {at for node in snapshot.nodes if node.reachable for at in node.closing}
+    return reported.intersection(range(len(snapshot.positions)))
+
+
+def replacement_warning(snapshot: SwarmSnapshot, earlier: set[int], instruments: Sequence[int]) -> str:
+    """Name the open positions of an `earlier` flatten that one of `instruments` abandons; empty if there are none."""
+    held = {at for at, row in enumerate(snapshot.positions) if row.quantity}
+    abandoned = sorted((earlier & held).difference(instruments))
+    if not abandoned:
+        return ""
+    symbols = ",".join(snapshot.positions[at].instrument for at in sorted({*abandoned, *instruments}))
+    return (
+        f"warning: this replaces an unfinished flatten, and leaves {positions_text(snapshot, abandoned)} open; "
+        f"to close that too, use --symbols {symbols}"
+    )
+
+
 async def flatten(client: Swarm, instruments: tuple[int, ...], reason: str) -> str:
     """Commit the request to close `instruments`, and return the leader's response. Raises SessionError if refused."""
     snapshot = client.snapshot()

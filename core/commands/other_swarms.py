@@ -12,7 +12,7 @@ from rich.console import Console
 
 from core.runtime.consoles import remarks
 from core.runtime.plain_text import plain
-from core.runtime.registry.account import account_of
+from core.runtime.registry.account import account_of, stored_account
 from core.runtime.registry.overlap import find_overlaps
 from core.runtime.registry.swarms import Activity, KnownSwarm, active_swarms
 from core.runtime.session import Session, SessionError, active_sessions, sessions_root
@@ -28,6 +28,22 @@ def swarm_sentence(swarm: KnownSwarm) -> str:
     venue = "the embedded venue" if swarm.account is None else swarm.account.venue
     folder = "" if swarm.has_folder else ", although its folder is gone"
     return plain(f"swarm {swarm.name} at {venue} {verb}{folder}")
+
+
+def session_and_venue(session: Session) -> str:
+    """Describe a session by its name and, if this host knows it, its venue."""
+    text = f"session {session.directory.name}"
+    if (account := stored_account(session, {})) is not None:
+        text += f" at {account.venue}"
+    elif not session.is_joined:  # An invitation may withhold the venue's address.
+        text += " at the embedded venue"
+    return plain(text)
+
+
+def name_swarm(session: Session, console: Console) -> None:
+    """Print the session and the venue on which a command acts."""
+    text = f"this applies to {session_and_venue(session)}"
+    remarks(console).print(text, highlight=False, markup=False, soft_wrap=True)
 
 
 def name_other_swarms(chosen: Session, command: str, console: Console) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -62,9 +63,13 @@ def named_session(directory: Path) -> Session:
 
     if directory.exists():
         return find_session(directory)
+    from core.commands.other_swarms import deleted_session
+
     names = [path.parent.name for path in sessions_root().glob("*/session.toml")]
     nearest = get_close_matches(directory.name, names, 1)
     hint = f"did you mean {nearest[0]}?" if nearest else f"sessions are kept in {sessions_root()}"
+    if deleted_session(directory) is not None:
+        hint = f"its folder is gone, but its swarm still runs; `tradetui stop {shlex.quote(str(directory))}` stops it"
     raise SessionError(f"there is no session {directory}; {hint}")
 
 

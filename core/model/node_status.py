@@ -287,6 +287,8 @@ class NodeStatus:
     """Notices about the venue's order rules; None unless the log carries those rules."""
     waiting_exits: tuple[WaitingExit, ...] = ()
     """Empty unless this node leads."""
+    closing: tuple[int, ...] = ()
+    """The indices of the instruments that `flatten` is closing. Release 0.4 does not report them."""
 
     @property
     def duty(self) -> Duty | None:

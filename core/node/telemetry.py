@@ -281,6 +281,7 @@ class NodeReporter:
             rule_notices=current_notices(self.state, self.trader.clock_ns() // 1_000_000),
             market=None if self.prices is None else self.prices.status,
             waiting_exits=self._waiting_exits(),
+            closing=self.state.trading_change.closing if self.state.trading_change else (),
         )
 
     def _strategies(self) -> tuple[StrategyStatus, ...]:

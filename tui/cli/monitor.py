@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from tui.app import MonitorApp
 
 WATCH_INTERVAL_S = 0.5
+_MARKET_AND_ACCOUNT = ("market", "market_address", "step", "venue_address", "venue_keys", "gateway_protocol")
 
 
 @dataclass(slots=True)
@@ -52,6 +53,8 @@ class _Opening:
     """Whether the swarm is a demonstration that was slowed down until this monitor opened."""
     notice: str = ""
     """A warning for the event log."""
+    mismatch: str = ""
+    """A warning for a dialog: the command asked for another market or account than this swarm's."""
     watched: WatchedStrategy | None = None
 
 
@@ -266,7 +269,8 @@ def _existing_swarm(
     console.print(f"attaching to {session.directory.name}", style="dim")
     if notice := _unused_settings(arguments, session):
         console.print(notice, style="yellow", highlight=False)
-    return session, _Opening(keymap, read_only, owns_swarm=must_start, notice=notice)
+    mismatch = _mismatch(arguments, session) if notice else ""
+    return session, _Opening(keymap, read_only, owns_swarm=must_start, notice=notice, mismatch=mismatch)
 
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
@@ -328,6 +332,27 @@ def _unused_settings(arguments: argparse.Namespace, session: Session) -> str:
     )
 
 
+def _mismatch(arguments: argparse.Namespace, session: Session) -> str:
+    """Return a warning if the command asks for another market or account than the session's; otherwise empty."""
+    from core.commands.other_swarms import session_and_venue
+
+    try:
+        wanted = settings_of(arguments).model_dump(exclude_unset=True)
+    except ConfigError:  # Settings that are not applied must not keep the monitor from opening.
+        wanted = vars(arguments)
+    stored = session.settings().model_dump()
+    if wanted.get("venue_keys") and os.path.realpath(wanted["venue_keys"]) == os.path.realpath(stored["venue_keys"]):
+        stored["venue_keys"] = wanted["venue_keys"]
+    differing = [name for name in _MARKET_AND_ACCOUNT if wanted.get(name) not in (None, stored[name])]
+    if not differing:
+        return ""
+    return (
+        f"This monitor shows the existing {session_and_venue(session)}, and its keys act on that swarm.\n\n"
+        f"None of your settings were applied. These differ: {', '.join(differing)}.\n\n"
+        "To start another swarm, repeat your command with `--session DIR` and a new DIR."
+    )
+
+
 async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, SwarmSnapshot]:
     """Run the monitor until it exits. Return whether the caller must stop the swarm, and the last snapshot. The swarm
     must be stopped if the user chose that, or if `--watch` found a changed strategy."""
@@ -336,6 +361,7 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
     from core.runtime.session import Session
     from core.runtime.session.attendance import UNATTENDED_PACE, Attendance
     from tui.cli.running import Ending, new_app, run_app
+    from tui.dialogs.other_swarm import OtherSwarmDialog
     from tui.keys import keys_file
 
     give_way()
@@ -358,6 +384,8 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
     app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
+    if opening.mismatch:
+        app.call_later(app.push_screen, OtherSwarmDialog(opening.mismatch))
     if opening.was_unattended:
         text = f"It slowed down to {UNATTENDED_PACE} while no monitor was attached, and now runs at full speed again."
         app.notify(text, title="the demonstration kept running", timeout=15)

@@ -11,6 +11,7 @@ from rich.console import Console
 
 from core.commands.arguments import Commands
 from core.commands.session_argument import add_session_argument, running_session
+from core.runtime.consoles import remarks
 from core.runtime.settings import ConfigError
 
 if TYPE_CHECKING:
@@ -47,24 +48,40 @@ def _flatten(arguments: argparse.Namespace, console: Console) -> int:
 
 async def _connected(session: Session, names: list[str], arguments: argparse.Namespace, console: Console) -> int:
     from core.client.client import attached
-    from core.client.flatten import flatten, instruments_named, positions_text, what_remains
+    from core.client.flatten import (
+        being_closed,
+        flatten,
+        instruments_named,
+        positions_text,
+        replacement_warning,
+        what_remains,
+    )
     from core.commands.hosts.first_halt import default_reason
+    from core.commands.other_swarms import name_swarm
     from core.runtime.waiting import wait_until
 
     def say(text: str) -> None:
         console.print(text, highlight=False, markup=False)
 
+    def warn_of_replacement(earlier: set[int]) -> None:
+        if warning := replacement_warning(client.snapshot(), earlier, instruments):
+            remarks(console).print(warning, style="yellow", highlight=False, markup=False)
+
     async with attached(session, CONNECT_TIMEOUT_S) as client:
         await wait_until(lambda: bool(client.snapshot().positions), CONNECT_TIMEOUT_S)
         snapshot = client.snapshot()
         instruments = instruments_named(snapshot, names)
+        name_swarm(session, console)
         say(f"to close: {positions_text(snapshot, instruments) or 'no position at present'}")
+        warn_of_replacement(being_closed(snapshot))
         if not arguments.yes and not await _is_confirmed(console):
             say("nothing was changed")
             return 1
+        replaced = being_closed(client.snapshot())
         say(await flatten(client, instruments, arguments.reason or f"flatten, {default_reason()}"))
         is_flat, lines = await what_remains(client, instruments, arguments.wait)
-    say("\n".join(lines))
+        say("\n".join(lines))
+        warn_of_replacement(replaced)  # "the positions are closed" must not be the last line
     return 0 if is_flat else 1
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from core.commands.other_swarms import deleted_session, name_other_swarms, session_elsewhere
+from core.commands.other_swarms import deleted_session, name_other_swarms, name_swarm, session_elsewhere
 from core.commands.session_argument import running_session
 from core.commands.swarm.trading import change_trading
 from core.runtime.consoles import PlainConsole, print_error, remarks
@@ -62,7 +62,9 @@ async def _halt_among_others(swarm: KnownSwarm, reason: str, console: Console) -
 
 async def _halt(session: Session, reason: str, console: Console) -> bool:
     if has_folder(session):
-        return await change_trading(session, TradingState.HALTED, reason, console)
+        has_halted = await change_trading(session, TradingState.HALTED, reason, console)
+        name_swarm(session, console)
+        return has_halted
     await stop_swarm(session)
     console.print(
         "swarm: stopped, because the key that signs a halt is gone with its folder; check the venue for open orders "

@@ -58,7 +58,9 @@ def test_bare_commands_name_the_other_swarm_and_kill_all_halts_it(tmp_path):
         ):
             path = str(elsewhere.session.directory)
             assert f"tradetui flatten {path}" in await tradetui("flatten", code=2)
-            assert f"tradetui kill {path}" in await tradetui("kill")
+            output = await tradetui("kill")
+            assert f"tradetui kill {path}" in output
+            assert "this applies to session session at the embedded venue" in output
             await reaches(default, TradingState.HALTED)
             assert elsewhere.snapshot().trading == TradingState.ACTIVE
 
@@ -94,6 +96,24 @@ def test_two_swarms_on_one_account_name_each_other_until_one_stops(tmp_path):
     asyncio.run(trade())
 
 
+def test_a_second_flatten_names_what_the_first_leaves_open():
+    async def trade():
+        async with virtual_swarm(sessions_root(), **DEMONSTRATION) as swarm:
+            await until(lambda: any(row.quantity for row in swarm.snapshot().positions), what="a position")
+            os.kill(gateway := swarm.pid("gateway"), signal.SIGSTOP)
+            await asyncio.sleep(1)  # until the fills that were under way are reported
+            other, *_, held = sorted(swarm.snapshot().positions, key=lambda row: abs(row.quantity))
+            command = ("flatten", "--yes", "--wait", "0", "--symbols")
+            first = await tradetui(*command, held.instrument, code=1)
+            assert "this applies to session session at the embedded venue" in first
+            assert "replaces" not in first
+            second = await tradetui(*command, other.instrument, code=1 if other.quantity else 0)
+            assert f"{held.instrument} open; " in second
+            os.kill(gateway, signal.SIGCONT)
+
+    asyncio.run(trade())
+
+
 @pytest.mark.parametrize("words", [("stop",), ("kill", "session")], ids=" ".join)
 def test_a_swarm_without_its_folder_halts_and_can_be_stopped(words):
     async def trade():
@@ -101,6 +121,7 @@ def test_a_swarm_without_its_folder_halts_and_can_be_stopped(words):
             pids = swarm.pids()
             shutil.rmtree(sessions_root())
             await until(lambda: FOLDER_LOST in alert_text(swarm, "halted"), 3, "the halt")
+            assert "its swarm still runs" in await tradetui("flatten", "session", code=2)
             assert "stopped" in await tradetui(*words)
             assert running(pids) == []
 

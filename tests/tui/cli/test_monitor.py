@@ -99,6 +99,18 @@ def test_a_second_monitor_did_not_start_the_swarm_and_says_which_settings_are_no
 
 
 @pytest.mark.slow
+def test_only_another_market_or_account_gets_a_dialog(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session_that_runs(session.directory, monkeypatch)
+    shown.command("--nodes", 7, "--step", session.settings().step)
+    assert shown.monitor["mismatch"] == ""
+    shown.command("--venue-address", "ws://127.0.0.1:9")
+    assert "session one at the embedded venue" in shown.monitor["mismatch"]
+    assert "These differ: venue_address." in shown.monitor["mismatch"]
+
+
+@pytest.mark.slow
 def test_who_leaves_is_told_how_to_come_back(
     shown: Shown, session: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
