@@ -306,8 +306,10 @@ def test_a_restarted_gateway_does_not_hide_a_committed_restriction(
 ) -> None:
     news, _ = heard
     for node in range(reducing_nodes):
-        news.hear(node, Telemetry.STATUS, report(node, trading="reducing"))
+        news.hear(node, Telemetry.STATUS, report(node, trading="reducing", signed_ns=5))
     news.connected.add(GATEWAY_ID)
     restarted = GatewayReport(1, "connected", 0, 0, 0, (), trading=gateway)
     news.hear(GATEWAY_ID, Telemetry.GATEWAY, report_message(restarted).body)
     assert news.snapshot().trading == expected
+    news.hear(GATEWAY_ID, Telemetry.GATEWAY, report_message(replace(restarted, signed_ns=6)).body)
+    assert news.snapshot().trading == gateway
