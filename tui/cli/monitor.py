@@ -55,6 +55,8 @@ class _Opening:
     """A warning for the event log."""
     mismatch: str = ""
     """A warning for a dialog: the command asked for another market or account than this swarm's."""
+    takeover_warnings: tuple[str, ...] = ()
+    """The warnings that the start printed about earlier sessions, and that the monitor would cover."""
     watched: WatchedStrategy | None = None
 
 
@@ -275,13 +277,16 @@ def _existing_swarm(
 
 def _new_swarm(arguments: argparse.Namespace, console: Console) -> tuple[Session, _Opening]:
     from core.commands.swarm.starting import start_new_swarm
+    from core.model.records import Severity
     from tui.keys import own_keys, parse_keys
 
     settings = settings_of(arguments)
     _check_tour(arguments, settings)
     keymap = parse_keys(settings.keys) or own_keys()
     started = start_new_swarm(settings, arguments.session, console, owned=False, live=arguments.live)
-    return started.session, _Opening(keymap, owns_swarm=True, is_new=True)
+    events, _ = started.session.read_events()
+    warnings = tuple(each.text for each in events if each.source == "takeover" and each.severity == Severity.WARNING)
+    return started.session, _Opening(keymap, owns_swarm=True, is_new=True, takeover_warnings=warnings)
 
 
 def _check_tour(arguments: argparse.Namespace, settings: Settings) -> None:
@@ -384,6 +389,10 @@ async def _show(place: Session | RemotePlace, opening: _Opening) -> tuple[bool, 
         table_directory=place.directory / "tables" if isinstance(place, Session) else None,
     )
     app.guide.is_wanted, app.guide.is_new_session = opening.is_tour, opening.is_new
+    if opening.takeover_warnings:
+        app.notify(
+            "\n\n".join(opening.takeover_warnings), title="takeover", severity="warning", timeout=60, markup=False
+        )
     if opening.mismatch:
         app.call_later(app.push_screen, OtherSwarmDialog(opening.mismatch))
     if opening.was_unattended:

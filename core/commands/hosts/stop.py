@@ -7,8 +7,9 @@ import sys
 from rich.console import Console
 from rich.text import Text
 
-from core.runtime.consoles import PlainConsole, print_error
+from core.runtime.consoles import PlainConsole, print_error, remarks
 from core.runtime.plain_text import plain
+from core.runtime.registry.account import stored_account
 from core.runtime.registry.stranded import stop_swarm, stranded_swarm
 from core.runtime.session import Session, SessionError, stop_session
 
@@ -37,7 +38,10 @@ async def stop(session: Session, console: Console, *, local: bool = False) -> bo
     """
     name = session.directory.name
     if stranded_swarm(session) is not None or not session.is_remote():
-        console.print(f"{name}: {'stopped' if await stop_swarm(session) else 'was not running'}", highlight=False)
+        was_running = await stop_swarm(session)
+        if was_running and stored_account(session, {}) is not None:
+            remarks(console).print("any open position stays at the venue, and no stop protects it", style="yellow")
+        console.print(f"{name}: {'stopped' if was_running else 'was not running'}", highlight=False)
         return True
     from core.client.seats import MissingKeyError  # Imported late: it loads QUIC, which would delay a local stop.
 

@@ -92,6 +92,7 @@ class Inheritance:
         self.flattens_own_holdings = False
         """Whether an inherited `flatten` would sell more than the earlier sessions left."""
         self._announce_flatten()
+        self._announce_first_check()
 
     def note(self, text: str) -> None:
         self.notices.append((Severity.INFO, text))
@@ -134,9 +135,10 @@ class Inheritance:
             return
         position = self._available(legacy, symbol, position)
         if self.is_sellable(symbol, position.amount):
+            high = max(position.high, position.entry_price)
             self.note(
                 f"taking over {figure(position.amount)} {symbol} from session {legacy.name}: entry price "
-                f"{figure(position.entry_price)}, high {figure(max(position.high, position.entry_price))}"
+                f"{self._price_text(symbol, position.entry_price)}, high {self._price_text(symbol, high)}"
             )
             if legacy.needs_confirmation:
                 self.unconfirmed.append((legacy.name, symbol, position.amount))
@@ -218,6 +220,21 @@ class Inheritance:
                 text += f", including {figure(own)} that no session left"
                 self.flattens_own_holdings = True
             self.warn(text)
+
+    def _announce_first_check(self) -> None:
+        """Warn that no stop protects the inherited positions until a long first bar closes."""
+        held = {symbol for symbol, each in self.positions.items() if self.is_sellable(symbol, each.amount)}
+        if self.restriction.state is TradingState.HALTED or held.issubset(self.restriction.closing):
+            return
+        if self.settings.market and not self.settings.step.endswith("s"):
+            self.warn(
+                f"stops are first checked when the current {self.settings.step} bar closes, even those that were "
+                "reached while no swarm ran; `tradetui flatten` closes a position now"
+            )
+
+    def _price_text(self, symbol: str, price: Decimal) -> str:
+        tick = self._rules[symbol].price.step
+        return figure(round(price / tick) * tick if tick else price)
 
     def _spent(self) -> Decimal:
         """Return how much capital the earlier sessions have invested, lost, or passed to another successor."""

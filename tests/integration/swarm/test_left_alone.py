@@ -122,7 +122,9 @@ def test_a_swarm_without_its_folder_halts_and_can_be_stopped(words):
             shutil.rmtree(sessions_root())
             await until(lambda: FOLDER_LOST in alert_text(swarm, "halted"), 3, "the halt")
             assert "its swarm still runs" in await tradetui("flatten", "session", code=2)
-            assert "stopped" in await tradetui(*words)
+            output = await tradetui(*words)
+            assert "stopped" in output
+            assert "position" in output
             assert running(pids) == []
 
     asyncio.run(trade())

@@ -17,6 +17,7 @@ import tui.cli.commands
 import tui.cli.monitor
 import tui.cli.serve
 from core.client.place import RemotePlace
+from core.model.records import Severity
 from core.runtime.session import GATEWAY_ID, Session, SessionError, create_session
 from core.runtime.settings import load_settings
 from net.identity import Identity, Roster, RosterEntry
@@ -108,6 +109,17 @@ def test_only_another_market_or_account_gets_a_dialog(
     shown.command("--venue-address", "ws://127.0.0.1:9")
     assert "session one at the embedded venue" in shown.monitor["mismatch"]
     assert "These differ: venue_address." in shown.monitor["mismatch"]
+
+
+@pytest.mark.slow
+def test_the_monitor_repeats_the_warnings_of_a_takeover(
+    shown: Shown, session: Session, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    session.add_event(Severity.INFO, "takeover", "taking over 5 AAA")
+    session.add_event(Severity.WARNING, "takeover", "cannot manage 7 CCC")
+    monkeypatch.setattr("core.commands.swarm.starting.start_new_swarm", Mock(return_value=Mock(session=session)))
+    shown.command()
+    assert shown.monitor["takeover_warnings"] == ("cannot manage 7 CCC",)
 
 
 @pytest.mark.slow

@@ -160,3 +160,9 @@ def test_an_inherited_flatten_asks_only_before_it_sells_other_holdings(monkeypat
     confirmation.confirm_flatten(inherit(legacy, existing_holdings="keep"), console)
     with pytest.raises(SessionError, match="nothing was started"):
         confirmation.confirm_flatten(inherit(legacy), console)
+
+
+@pytest.mark.parametrize(("step", "amount", "warns"), [("1d", 100, True), ("1d", 0, False), ("1s", 100, False)])
+def test_the_start_says_that_stops_wait_for_a_long_bar(step: str, amount: int, warns: bool) -> None:
+    found = inherit(left(amount), market="binance:AAAUSDT", market_address="http://127.0.0.1:9", step=step)
+    assert any("stops are first checked" in text for _, text in found.notices) == warns
