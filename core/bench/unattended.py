@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, median
 from typing import Final
 
 from core.bench.harness import Rows, Run, scratch
@@ -31,6 +31,7 @@ from net.transport.loopback import host_port
 SETTLE_S: Final = 12.0
 """Time for the work that follows a start, such as building the monitor's screens."""
 MEMORY_SAMPLES: Final = 12
+READINGS_PER_SAMPLE: Final = 15
 _HERE: Final = Path(__file__).parent
 _CPU_UNIT: Final = "% of a core"
 
@@ -160,6 +161,15 @@ async def bench_idle(
     yield rows
 
 
+async def _median_memory_mb(swarm: _Swarm, seconds: float) -> dict[str, float]:
+    """Return each process's median during `seconds`. A single reading could meet the recorder's periodic peak."""
+    readings = []
+    for _ in range(READINGS_PER_SAMPLE):
+        await asyncio.sleep(seconds / READINGS_PER_SAMPLE)
+        readings.append(swarm.memory_mb())
+    return {process: median(each[process] for each in readings) for process in swarm.pids}
+
+
 async def bench_memory(run: Run, open_venue: OpenVenue, toggles: str, minutes: float) -> Rows:
     run.title = f"Resident memory after {minutes / 2:g} and {minutes:g} minutes of one-second bars"
     run.settings = {"toggles": toggles, "minutes": minutes}
@@ -167,8 +177,7 @@ async def bench_memory(run: Run, open_venue: OpenVenue, toggles: str, minutes: f
     samples = []
     async with _live_swarm(Installation(), open_venue, step="1s", toggles=toggles, has_monitor=True) as swarm:
         for number in range(1, MEMORY_SAMPLES + 1):
-            await asyncio.sleep(60 * minutes / MEMORY_SAMPLES)
-            samples.append(swarm.memory_mb())
+            samples.append(await _median_memory_mb(swarm, 60 * minutes / MEMORY_SAMPLES))
             sizes = ", ".join(f"{process} {mb:.1f}" for process, mb in samples[-1].items())
             run.say(f"MB after {number * minutes / MEMORY_SAMPLES:.3g} minutes: {sizes}")
         snapshot = await _ready_snapshot(swarm.session)
