@@ -59,6 +59,17 @@ def test_every_screen_works_and_counts_down(cycles: int, sentence: str) -> None:
     asyncio.run(look())
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("trouble", [{"trading": "halted"}, {"gateway_connected": False}], ids=["halt", "no gateway"])
+def test_the_positions_stay_on_screen_while_trading_is_paused(trouble: dict[str, object]) -> None:
+    async def look() -> None:
+        app = monitor_of(replace(waiting(0), **trouble))
+        async with app.run_test(size=(80, 24)) as pilot:
+            assert "Holding " in await settle(app, pilot)
+
+    asyncio.run(look())
+
+
 def test_the_header_says_trading_only_while_the_next_bar_would_be_traded() -> None:
     assert word(waiting(0)) == "trading"
     assert word(waiting(3, is_overdue=True)) == "no cycles"

@@ -216,6 +216,15 @@ def trading_word(view: View) -> str:
     return "strategy silent" if view.strategies_silent else "trading"
 
 
+def is_paused_on_long_bars(view: View) -> bool:
+    """Return whether a halt or a lost gateway keeps a swarm with long bars from running cycles."""
+    snapshot = view.snapshot
+    market = market_of(snapshot)
+    if market is None or market.step_ms < COUNTDOWN_STEP_MS:
+        return False
+    return snapshot.trading == "halted" or not snapshot.gateway_connected
+
+
 def is_between_bars(view: View) -> bool:
     """Return whether no cycle runs only because the leader waits for the close of a live bar."""
     snapshot = view.snapshot

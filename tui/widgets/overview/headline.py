@@ -14,7 +14,7 @@ from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent, plain
 from tui.view import View
-from tui.widgets.chrome import Mode, is_between_bars, trading_word
+from tui.widgets.chrome import Mode, is_between_bars, is_paused_on_long_bars, trading_word
 from tui.widgets.order_path import path_bar, path_legend, segment
 from tui.widgets.overview.between_bars import next_bar_line, positions_line
 from tui.widgets.panel import Panel, Part, Row, first_fitting, fit, key_part, row_cells
@@ -45,7 +45,7 @@ class HeadlinePanel(Panel):
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
         note = _trouble_line(view, width) or self._tail_line(view, width)
-        if is_between_bars(view):
+        if is_between_bars(view) or is_paused_on_long_bars(view):
             note = positions_line(view, width)
         if view.path is not None:
             return [sentence, note, *_path_rows(view, view.path, width)]
