@@ -5,9 +5,12 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
+
+import numpy as np
 
 from core.gateway.connector import VenueUpdate
 from core.gateway.guard import GuardError, requests_in
@@ -30,7 +33,7 @@ from core.state.handover import request_of
 from core.state.portfolio import Fill
 from core.state.signed_changes import STRICTNESS, TradingChange, TradingState
 from core.state.snapshot import session_genesis
-from net.consensus.payload_batch import payloads_of
+from net.consensus.payload_batch import PayloadBatchError, payloads_of
 
 DAY_MS: Final = 86_400_000
 
@@ -84,6 +87,8 @@ class FinalBooks:
         self._read_journal(sources)
         for report in sources.reports():
             self._read_report(report)
+        for batch in self._unmarked_batches(sources.books):
+            self._track_stopped_out(batch)
 
     def _adopted_at_start(self) -> list[int]:
         takeover = read_takeover(self.session)
@@ -137,6 +142,35 @@ class FinalBooks:
                 closes = batch.bars["close"][priced].tolist()
                 positions = self._state.portfolio.positions.tolist()
                 self._state.tracks.decided(batch.proposals[priced].tolist(), closes, positions)
+
+    def _unmarked_batches(self, logs: list[NodeBook]) -> Iterator[DecisionBatch]:
+        """Yield the decisions that most logs hold but none has marked as committed, oldest first."""
+        copies: Counter[tuple[int, bytes]] = Counter()
+        for log in logs:
+            for (_, index), entries in log.undecided.items():
+                with contextlib.suppress(PayloadBatchError):
+                    copies.update({(index, payload) for payload in payloads_of(entries[-1])})
+        for (index, payload), count in sorted(copies.items()):
+            if index <= self._state.applied_index or 2 * count <= len(logs):
+                continue
+            try:
+                content = decode(payload)
+            except ValueError:  # The state machine would ignore this payload too.
+                continue
+            if isinstance(content, DecisionBatch):
+                yield content
+
+    def _track_stopped_out(self, batch: DecisionBatch) -> None:
+        """Record the signals of stopped-out symbols. A change ends the stop, but leaves no order in the journal."""
+        if batch.bars is None:
+            return
+        tracks = self._state.tracks.latest
+        positions = self._state.portfolio.positions.tolist()
+        stopped = [at for at, stop in enumerate(tracks.stops) if stop and tracks.steps[at] < batch.step]
+        flat = [at for at in stopped if not positions[at]]
+        is_wanted = np.isin(batch.proposals["instrument"], flat) & ~is_absent(batch.bars)
+        closes = batch.bars["close"][is_wanted].tolist()
+        self._state.tracks.decided(batch.proposals[is_wanted].tolist(), closes, positions)
 
     def _read_report(self, report: Report) -> None:
         at = report.instrument

@@ -116,6 +116,30 @@ def test_a_stop_that_was_reached_between_two_sessions_sells_on_another_bar_lengt
     asyncio.run(trade())
 
 
+def test_a_signal_that_changed_in_the_last_bar_before_a_crash_ends_a_stop(tmp_path: Path) -> None:
+    """That bar's entry has no order, and no log has marked it as committed yet."""
+    file = tmp_path / "above.py"
+    file.write_text(
+        "from tradetui import Strategy, Targets\n"
+        "class Above(Strategy):\n"
+        "    def signals(self, market):\n"
+        "        return Targets(1.0 * (market.closes[:, -1] > 92), sizes=0.1, rebalance=False, stop_loss=0.05)\n",
+        encoding="utf-8",
+    )
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 94, 94, 91, 94)) as account:
+            first = await account.start(strategy=str(file), toggles="optimised,m=raft")
+            await account.trade_bars(first, 4)
+            assert await account.balance("AAA") == about(KEPT)
+            await account.crash(first)
+            account.machine.suspend(600)
+            await account.trade_bars(await account.start(strategy=str(file)))
+            assert await account.balance("AAA") > KEPT + 90
+
+    asyncio.run(trade())
+
+
 def test_a_halt_and_the_daily_loss_pass_through_a_session_that_never_came_up(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path, (100, 90)) as account:
