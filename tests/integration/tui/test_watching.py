@@ -22,6 +22,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.swarm, pytest.mark.xdist_group("watching")]
 HERE = {"PYTHONPATH": str(REPOSITORY)}
 SETTLE_S = 8.0
+EMPTY_BYTES_MAX = 20_000
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +69,10 @@ def test_one_of_two_monitors_is_killed_and_trading_goes_on(runner: asyncio.Runne
 
 
 async def screenshots(profile: Path, url: str, count: int) -> list[bytes]:
-    """Return PNGs of the page at `url`, two seconds apart."""
+    """Return `count` different PNGs of the drawn page at `url`. Raises TimeoutError if it is empty or stands still.
+
+    A monitor that is short of CPU time redraws only every few seconds, so pictures at fixed times may be equal.
+    """
     found = []
     async with browser_page(profile) as page:
         await page.ask("Page.enable")
@@ -77,9 +81,13 @@ async def screenshots(profile: Path, url: str, count: int) -> list[bytes]:
             while not await page.evaluate("document.body.classList.contains('-first-byte')"):
                 await asyncio.sleep(0.2)
         await asyncio.sleep(SETTLE_S)
-        for _ in range(count):
-            found.append(base64.b64decode((await page.ask("Page.captureScreenshot", format="png"))["data"]))
-            await asyncio.sleep(2.0)
+        async with asyncio.timeout(60):
+            while len(found) < count:
+                picture = base64.b64decode((await page.ask("Page.captureScreenshot", format="png"))["data"])
+                is_loading = not found and len(picture) <= EMPTY_BYTES_MAX
+                if not is_loading and picture not in found:
+                    found.append(picture)
+                await asyncio.sleep(2.0)
     return found
 
 
@@ -99,5 +107,5 @@ def test_a_browser_shows_moving_figures(runner: asyncio.Runner, swarm: RunningSw
     keep = os.environ.get("TRADETUI_SCREENSHOT")
     if keep:
         Path(keep).write_bytes(pictures[-1])
-    assert all(len(picture) > 20_000 for picture in pictures), "an empty page is a few kilobytes"
-    assert len(set(pictures)) == len(pictures), "the figures move"
+    assert all(len(picture) > EMPTY_BYTES_MAX for picture in pictures), "an empty page is a few kilobytes"
+    assert len(set(pictures)) == 3, "the figures move"
