@@ -63,9 +63,13 @@ def test_every_screen_works_and_counts_down(cycles: int, sentence: str) -> None:
 @pytest.mark.parametrize("trouble", [{"trading": "halted"}, {"gateway_connected": False}], ids=["halt", "no gateway"])
 def test_the_positions_stay_on_screen_while_trading_is_paused(trouble: dict[str, object]) -> None:
     async def look() -> None:
-        app = monitor_of(replace(waiting(0), **trouble))
+        snapshot = waiting(0)
+        nodes = tuple(replace(node, activity="paused: no orders can be sent") for node in snapshot.nodes)
+        app = monitor_of(replace(snapshot, nodes=nodes, **trouble))
         async with app.run_test(size=(80, 24)) as pilot:
-            assert "Holding " in await settle(app, pilot)
+            screen = await settle(app, pilot)
+            assert "No cycle has run yet" in screen
+            assert "Holding " in screen
 
     asyncio.run(look())
 
