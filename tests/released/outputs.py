@@ -11,17 +11,17 @@ import lzma
 import os
 import re
 import shlex
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from .ports import free_port
 from .workloads import PROFILE_FLAGS, TRADETUI, live_flags, local_exchange, require_installed, write_sources
 
 NODES = 4
@@ -60,7 +60,7 @@ KEYED_BY_DATA = re.compile(
 def session_outputs(folder: Path) -> dict[str, Any]:
     """Run a short session in `folder`. Return its HTTP responses and the JSON results of the commands that read it."""
     subprocess.run([TRADETUI, "doctor", "--warm"], check=True, capture_output=True)  # reports need compiled kernels
-    port = _free_ports()
+    port = free_port(NODES)
     command = "run --cycles 120 --pace 40/s --toggles optimised --session session"
     with _start(folder, "run", command, TRADETUI_HTTP_PORT=str(port)) as process:
         try:
@@ -74,7 +74,7 @@ def session_outputs(folder: Path) -> dict[str, Any]:
 def live_outputs(folder: Path) -> dict[str, Any]:
     """Trade on a local exchange that halts an instrument. Return the results that need a running exchange or swarm."""
     with local_exchange(_environment(folder)) as exchange:
-        port, run = _free_ports(), f"run --toggles optimised {live_flags(exchange)}"
+        port, run = free_port(NODES), f"run --toggles optimised {live_flags(exchange)}"
         with _start(folder, "endless", f"{run} --cycles 100000 --gateways 2", TRADETUI_HTTP_PORT=str(port)) as process:
             try:
                 _pages(process, folder, port)
@@ -132,16 +132,6 @@ def _result(process: subprocess.Popen[bytes], folder: Path, name: str, exit_code
         process.terminate()
     assert process.returncode in exit_codes, (folder / f"{name}.log").read_text(encoding="utf-8")
     return json.loads((folder / f"{name}.json").read_text(encoding="utf-8"))
-
-
-def _free_ports() -> int:
-    """Return the first of `NODES` consecutive free ports."""
-    while True:
-        with ExitStack() as stack, suppress(OSError, OverflowError):
-            port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-            for offset in range(1, NODES):
-                stack.enter_context(socket.create_server(("127.0.0.1", port + offset)))
-            return port
 
 
 def _pages(process: subprocess.Popen[bytes], folder: Path, port: int) -> dict[str, Any]:

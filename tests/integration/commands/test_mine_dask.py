@@ -14,8 +14,9 @@ import pytest
 from core.strategy.mining.clustering import MiningSettings, mine
 from core.strategy.mining.workers import DaskCluster, LocalProcesses, WorkersError
 from kernels import cache
+from tests.released.ports import free_port
 from tests.support.market.large_panel import LIMITED, write_panel
-from tests.support.processes.dask_cluster import dask_cluster, free_port
+from tests.support.processes.dask_cluster import dask_cluster
 
 distributed = pytest.importorskip("distributed", reason="Dask is not installed: pip install '.[mining]'")
 pytestmark = pytest.mark.xdist_group("mining")

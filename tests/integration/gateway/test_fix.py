@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Awaitable
 from importlib.util import find_spec
 from pathlib import Path
@@ -15,6 +14,7 @@ from core.gateway.release import VenueUnavailable
 from core.model.orders import TimeInForce
 from core.model.records import OrderState as S
 from core.model.records import VenueState
+from tests.released.ports import free_port
 from tests.support.processes.own_process import in_own_process
 from tests.support.venue.cuts import CuttingProxy, entries_through_cuts
 from tests.support.venue.session import (
@@ -111,9 +111,7 @@ def test_a_venue_that_comes_back_is_found_again(tmp_path: Path) -> None:
 def test_against_a_quickfix_acceptor(tmp_path: Path) -> None:
     from tests.support.venue import quickfix_side as side
 
-    with socket.socket() as free:
-        free.bind((HOST, 0))
-        port = free.getsockname()[1]
+    port = free_port()
 
     async def work() -> None:
         acceptor = side.Acceptor(tmp_path / "quickfix", port)

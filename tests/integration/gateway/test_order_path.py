@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 import time
 from collections.abc import Awaitable
 from dataclasses import replace
@@ -29,6 +28,7 @@ from core.venue.events import OrderAccepted
 from core.venue.exchange import NewOrder
 from core.venue.journal import read_events
 from core.venue.process import TRADER, Venue, journal_path
+from tests.released.ports import free_port
 from tests.support.venue.session import (
     INSTRUMENTS,
     SCALE,
@@ -313,9 +313,7 @@ def test_down_is_said_at_once_and_refused_by_name_and_comes_back(tmp_path: Path)
 
 def test_a_gateway_started_before_its_venue_waits_for_it(tmp_path: Path) -> None:
     async def work() -> None:
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            port = free.getsockname()[1]
+        port = free_port()
         trader = Trader(tmp_path, port)
         await trader.gateway.start(wait=False)
         await until(lambda: trader.gateway.state is VenueState.DOWN)

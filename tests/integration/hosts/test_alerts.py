@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 import subprocess
 import time
 import urllib.error
@@ -19,6 +18,7 @@ from core.recorder.process import recording_file
 from core.runtime.session import stop_session
 from core.runtime.settings import load_settings
 from core.state.signed_changes import TradingState
+from tests.released.ports import free_port
 from tests.support.processes.joined_hosts import PATIENCE_S, THIS_RELEASE, Processes, found_swarm
 from tests.support.processes.swarm import running_swarm
 from tests.support.processes.webhook import Response, Webhook, webhook
@@ -77,9 +77,7 @@ async def damaged_files(folder, hook):
 
 
 def free_tcp_address() -> str:
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{free.getsockname()[1]}"
+    return f"127.0.0.1:{free_port()}"
 
 
 def status_of(address: str, route: str) -> int:

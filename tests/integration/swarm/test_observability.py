@@ -18,8 +18,8 @@ from core.client.otlp_export import export
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import OPTIMISED, Consensus
 from core.tracing.otlp import SpanKind, trace_id
+from tests.released.ports import free_port
 from tests.support.paths import REPOSITORY
-from tests.support.processes.browser import free_ports
 from tests.support.processes.otlp_receiver import Received, otlp_receiver
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
@@ -43,7 +43,7 @@ class Seen:
 @pytest.fixture(scope="module")
 def seen(tmp_path_factory: pytest.TempPathFactory) -> Seen:
     async def sitting(url: str) -> tuple[str, int, tuple[str, ...], int | None]:
-        folder, port = tmp_path_factory.mktemp("seen"), free_ports(4)
+        folder, port = tmp_path_factory.mktemp("seen"), free_port(4)
         async with running_swarm(folder, toggles="optimised", http_port=port, pace="10/s") as swarm:
             # The gateway prepares orders only in cycles of two rounds, which Raft mode takes only after a veto.
             await swarm.client.set_toggles(replace(OPTIMISED, consensus=Consensus.BFT))

@@ -20,7 +20,8 @@ import aiohttp
 import psutil
 import pytest
 
-from tests.support.processes.browser import CHROMIUM, Page, answers, browser_page, free_port, start
+from tests.released.ports import free_port
+from tests.support.processes.browser import CHROMIUM, Page, answers, browser_page, start
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.waiting import until
 

@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.released.ports import free_port
 from tests.support.paths import REPOSITORY
-from tests.support.processes.browser import CHROMIUM, answers, browser_page, free_port, start
+from tests.support.processes.browser import CHROMIUM, answers, browser_page, start
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.tui.terminal import Terminal
 from tests.support.waiting import until

@@ -8,7 +8,6 @@ import contextlib
 import datetime
 import os
 import re
-import socket
 import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
@@ -18,6 +17,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+
+from tests.released.ports import free_port
 
 USER, PASSWORD = "trader", "hunter2-secret"
 OTHER_HOST = "127.1"
@@ -78,8 +79,7 @@ async def small_proxy(tls: ssl.SSLContext | None = None) -> AsyncIterator[Runnin
 @contextlib.asynccontextmanager
 async def tinyproxy(folder: Path) -> AsyncIterator[RunningProxy]:
     """Run tinyproxy with a password."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        proxy = RunningProxy(probe.getsockname()[1])
+    proxy = RunningProxy(free_port())
     log, config = folder / "tinyproxy.log", folder / "tinyproxy.conf"
     config.write_text(
         f'Port {proxy.port}\nListen 127.0.0.1\nBasicAuth {USER} {PASSWORD}\nLogFile "{log}"\nLogLevel Info\n',

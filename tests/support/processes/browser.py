@@ -8,7 +8,6 @@ import itertools
 import json
 import os
 import shutil
-import socket
 import subprocess
 import urllib.request
 from collections.abc import AsyncIterator
@@ -17,6 +16,7 @@ from typing import IO, Any
 
 import websockets
 
+from tests.released.ports import free_port
 from tests.support.paths import REPOSITORY
 from tests.support.waiting import until
 
@@ -32,22 +32,6 @@ OFFLINE_FLAGS = (
     "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
 """The browser can reach only the loopback address, which every name under `.test` resolves to."""
-
-
-def free_port() -> int:
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        return int(sock.getsockname()[1])
-
-
-def free_ports(count: int) -> int:
-    """The first of so many in a row, below those that the system gives to whoever asks for any."""
-    for first in range(20_000, 32_000, count):
-        with contextlib.ExitStack() as taken, contextlib.suppress(OSError):
-            for port in range(first, first + count):
-                taken.enter_context(socket.socket()).bind(("127.0.0.1", port))
-            return first
-    raise AssertionError(f"no {count} free ports in a row")
 
 
 def start(command: list[str], log: IO[bytes] | None = None) -> subprocess.Popen[bytes]:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-import socket
 import subprocess
 from pathlib import Path
 
 import aiohttp
 
+from tests.released.ports import free_port
 from tests.support.tui.terminal import Terminal
 
 TIMEOUT_S = 180
@@ -89,8 +89,7 @@ def _trade(tradetui: Path) -> None:
 
 
 def _serve(tradetui: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     with _open(tradetui, "serve", "--port", str(port)) as terminal:
         _expect(terminal, f"127.0.0.1:{port}")
         asyncio.run(_read_page(port))

@@ -14,6 +14,7 @@ from core.launch import process
 from core.runtime.hosts.health import Health
 from core.runtime.hosts.systemd import watchdog_interval_s
 from core.runtime.session import Session
+from tests.released.ports import free_port
 from tests.support.command_line import said
 
 
@@ -59,9 +60,7 @@ def test_bad_settings_end_a_service_with_the_code_that_prevents_a_restart(manage
 
 
 def test_a_process_that_is_not_ready_is_still_alive():
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{free_port()}"
 
     def get(route):
         try:
