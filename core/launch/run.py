@@ -25,7 +25,7 @@ from core.market.pace import parse_pace
 from core.market.spec import Instruments
 from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
-from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.records import CycleRecord, Severity, SwarmSnapshot
 from core.model.toggles import parse_toggles
 from core.model.traced_cycles import slow_cycles_json
 from core.model.trade_changes import INCOMPLETE, changes_to_dict
@@ -33,7 +33,7 @@ from core.runtime.consoles import print_error, remarks
 from core.runtime.disk_trouble import FullDisk
 from core.runtime.output_file import write_json
 from core.runtime.plain_text import age, duration, plain
-from core.runtime.session import SessionError, machine
+from core.runtime.session import Session, SessionError, machine
 from core.runtime.settings import Settings
 from core.state.signed_changes import FOLDER_LOST
 from core.tracing.tracer import timer_cost_ns
@@ -150,6 +150,23 @@ class WaitNotices:
         return lines
 
 
+class ProcessErrors:
+    """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._offset = 0
+        self._has_started = False
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        """Return the new lines to print. They wait for the first leader, because a failed start has its own message."""
+        self._has_started |= snapshot.leader is not None
+        if not self._has_started:
+            return []
+        events, self._offset = self._session.read_events(self._offset)
+        return [plain(f"{event.source}: {event.text}") for event in events if event.severity is Severity.ERROR]
+
+
 async def run_cycles(
     settings: Settings,
     cycles: int,
@@ -248,6 +265,7 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
         reported: set[str] = set()
         trouble = MarketTrouble()
         waits = WaitNotices()
+        errors = ProcessErrors(swarm.session)
         while not goal.is_met(snapshot := client.snapshot()):
             if swarm.supervisor.poll() is not None or client.run_state is RunState.FAILED:
                 raise SessionError(early_end_text(why_it_stopped(swarm.session), snapshot, cycles))
@@ -258,6 +276,8 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
                 progress.console.print(warning or "the clock agrees with the exchange's again", style="yellow")
             for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
                 progress.console.print(text, style="yellow", markup=False)
+            for text in errors.lines(snapshot):
+                progress.console.print(text, style="yellow", markup=False, highlight=False)
             for each in instruments_out(snapshot):
                 if each.is_notable and (text := plain(f"{each.symbol} is {each.state}: {each.reason}")) not in reported:
                     reported.add(text)

@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
-from core.launch.run import WaitNotices, early_end_text
+from core.launch.run import ProcessErrors, WaitNotices, early_end_text
 from core.model.node_status import MarketStatus
+from core.model.records import Severity
+from core.runtime.session import Session
 from core.state.signed_changes import FOLDER_LOST
 from tests.support.tui.fixtures import FakeSession
 
@@ -27,6 +29,19 @@ def test_losing_a_halted_gateway_does_not_end_its_halt():
     (line,) = notices.lines(replace(active, trading="halted", trading_reason=FOLDER_LOST), 0)
     assert "move it back" in line
     assert notices.lines(replace(active, gateway_connected=False), 0) == []
+
+
+def test_a_node_that_died_during_the_start_is_reported_once_when_the_others_trade(tmp_path):
+    trading = FakeSession(seed=3, cycles=1).snapshot()
+    leaderless = replace(trading, leader=None)
+    session = Session(tmp_path)
+    errors = ProcessErrors(session)
+    session.add_event(Severity.INFO, "supervisor", "started")
+    session.add_event(Severity.ERROR, "node-1", "ended with code 1")
+    assert errors.lines(leaderless) == []
+    assert errors.lines(trading) == ["node-1: ended with code 1"]
+    session.add_event(Severity.ERROR, "node-2", "ended with code 1")
+    assert errors.lines(leaderless) == ["node-2: ended with code 1"]
 
 
 def test_a_requested_stop_is_one_sentence():
