@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import random
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Protocol
@@ -230,8 +231,20 @@ class Venue:
             self.exchange.advance(step, self._prices.advance_to(step), self._clock_ms())
         return self.exchange.step
 
-    async def start(self) -> int:
-        """Start the WebSocket, REST and FIX servers (no FIX with a `Tape`), and return the WebSocket port."""
+    async def start(self, *, may_change_ports: bool = False) -> int:
+        """Start the WebSocket, REST and FIX servers (no FIX with a `Tape`), and return the WebSocket port.
+
+        If `may_change_ports`, a venue without a `Tape` replaces a port that is in use with a free one.
+        """
+
+        async def listen(start: Callable[[str, int], Awaitable[int]], port: int) -> int:
+            try:
+                return await start(self.settings.host, port)
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE or not may_change_ports:
+                    raise
+            return await start(self.settings.host, 0)
+
         if self.control is not None:
             self.control.has_started = True
             self.rest_port = await self.server.start(
@@ -241,9 +254,9 @@ class Venue:
             return self.rest_port
         if self._live is not None:
             self._tasks = [asyncio.create_task(self._beat()), asyncio.create_task(self._live.books.follow())]
-        self.rest_port = await self.rest.start(self.settings.host, self.settings.rest_port)
-        self.fix_port = await self.fix.start(self.settings.host, self.settings.fix_port)
-        return await self.server.start(self.settings.host, self.settings.port)
+        self.rest_port = await listen(self.rest.start, self.settings.rest_port)
+        self.fix_port = await listen(self.fix.start, self.settings.fix_port)
+        return await listen(self.server.start, self.settings.port)
 
     async def _beat(self) -> None:
         """Every 100 ms, advance the market to the clock, requote any live order books and update the streams."""
@@ -335,7 +348,7 @@ def _starting_lots(settings: Settings, scale: MarketScale) -> tuple[int, ...]:
 
 
 def _last_port(file: Path) -> int:
-    """Return the port of the previous run, or 0. A restarted venue reuses it, so that the gateway can reconnect."""
+    """Return the port of the previous run, or 0. A restarted venue reuses it if it is still free."""
     try:
         return int(file.read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -369,7 +382,8 @@ async def run_venue_process(session: Session, stopping: asyncio.Event, ready: Ca
 
 
 async def _run(venue: Venue, session: Session, stopping: asyncio.Event, ready: Callable[[], None]) -> None:
-    port = await venue.start()
+    # Any outgoing connection may have taken a previous port. The gateway reads these files whenever it connects.
+    port = await venue.start(may_change_ports=True)
     write_port(session.venue_rest_port_file, venue.rest_port)
     write_port(session.venue_fix_port_file, venue.fix_port)
     write_port(session.venue_port_file, port)

@@ -1,4 +1,4 @@
-"""The session's own venue starts with the account that the swarm's books start with."""
+"""The session's own venue starts with the account that the swarm's books start with, on ports that are free."""
 
 from __future__ import annotations
 
@@ -17,7 +17,16 @@ from core.runtime.settings import load_settings
 from core.venue.exchange import NewOrder
 from core.venue.journal import read_events
 from core.venue.order_book import SELL
-from core.venue.process import TRADER, ReplayedPrices, Venue, journal_path, venue_settings
+from core.venue.process import (
+    TRADER,
+    ReplayedPrices,
+    Venue,
+    journal_path,
+    run_venue_process,
+    venue_settings,
+    write_port,
+)
+from net.transport.loopback import loopback
 
 
 @pytest.mark.slow
@@ -45,3 +54,22 @@ def test_starting_holdings_can_be_sold_and_pnl_and_verify_count_them(tmp_path: P
     checked = VenueAccount(TRADER, [0] * len(scale.instruments))
     list(checked.orders(read_events(journal_path(session.directory / "venue"))))
     assert checked.lots[at] == lots
+
+
+@pytest.mark.slow
+def test_a_restarted_venue_leaves_ports_that_were_taken_meanwhile(tmp_path: Path) -> None:
+    session = create_session(load_settings(), tmp_path / "session")
+    session.folder("venue")
+    files = (session.venue_port_file, session.venue_rest_port_file, session.venue_fix_port_file)
+
+    async def restart() -> None:
+        stopping = asyncio.Event()
+        async with await asyncio.get_running_loop().create_server(asyncio.Protocol, loopback(), 0) as other:
+            taken = other.sockets[0].getsockname()[1]
+            for file in files:
+                write_port(file, taken)
+            await run_venue_process(session, stopping, ready=stopping.set)
+        ports = {int(file.read_text(encoding="utf-8")) for file in files}
+        assert len(ports - {0, taken}) == len(files)
+
+    asyncio.run(restart())
