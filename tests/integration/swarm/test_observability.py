@@ -7,8 +7,10 @@ import json
 import re
 import shutil
 import subprocess
+import time
 import urllib.request
 from dataclasses import dataclass, replace
+from unittest import mock
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -42,22 +44,40 @@ class Seen:
 
 @pytest.fixture(scope="module")
 def seen(tmp_path_factory: pytest.TempPathFactory) -> Seen:
-    async def sitting(url: str) -> tuple[str, int, tuple[str, ...], int | None]:
+    async def sitting() -> tuple[str, int, tuple[str, ...], int | None]:
         folder, port = tmp_path_factory.mktemp("seen"), free_port(4)
         async with running_swarm(folder, toggles="optimised", http_port=port, pace="10/s") as swarm:
             # The gateway prepares orders only in cycles of two rounds, which Raft mode takes only after a veto.
             await swarm.client.set_toggles(replace(OPTIMISED, consensus=Consensus.BFT))
             await swarm.cycles(10)
-            exporting = asyncio.create_task(export(swarm.session, url, 4.0, Console(quiet=True)))
-            await until(lambda: received.requests["/v1/traces"], 60, "the first traces arrive")
-            await swarm.client.set_toggles(OPTIMISED)
-            sent = await exporting
+            sent = await export_across_a_switch(swarm, received)
             pages = [await asyncio.to_thread(metrics, swarm, port + node) for node in range(4)]
             return swarm.session.directory.name, sent, tuple(pages), swarm.snapshot().leader
 
     with otlp_receiver() as received:
-        name, sent, pages, leader = asyncio.run(sitting(received.url))
+        name, sent, pages, leader = asyncio.run(sitting())
     return Seen(name, sent, received, pages, leader)
+
+
+async def export_across_a_switch(swarm: RunningSwarm, received: Received) -> int:
+    """Export cycles from before and after a switch to `OPTIMISED`, and return how many were sent.
+
+    The export's clock stands still until enough has arrived, however slowly the swarm trades.
+    """
+
+    def cycles_received() -> int:
+        return sum(span.name == ROOT for _, span in received.spans())
+
+    with mock.patch("core.client.otlp_export.time", wraps=time) as clock:
+        clock.monotonic.return_value = 0.0
+        exporting = asyncio.create_task(export(swarm.session, received.url, 4.0, Console(quiet=True)))
+        await until(lambda: received.requests["/v1/traces"], 60, "the first traces arrive")
+        await swarm.client.set_toggles(OPTIMISED)
+        goal = cycles_received() + 20
+        await until(lambda: cycles_received() >= goal, what=f"the traces of {goal} cycles", every_s=0.5)
+        await until(lambda: received.requests["/v1/metrics"], what="the first metrics")
+        clock.monotonic.return_value = 4.0
+        return await exporting
 
 
 def metrics(swarm: RunningSwarm, port: int) -> str:
