@@ -35,7 +35,8 @@ def test_the_report_needs_no_network(tmp_path: Path) -> None:
             for domain in ("Page", "Network", "Log", "Runtime"):
                 await page.ask(f"{domain}.enable")
             await page.ask("Page.navigate", url=report.resolve().as_uri())
-            await page.listen(3.0)
+            await page.listen_for("Page.loadEventFired")
+            await page.listen(3.0)  # for any late request
             shown = "document.querySelectorAll('figure svg').length"
             plots = (await page.ask("Runtime.evaluate", expression=shown))["result"]["value"]
             picture = base64.b64decode((await page.ask("Page.captureScreenshot", format="png"))["data"])

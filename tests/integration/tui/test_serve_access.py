@@ -89,6 +89,32 @@ async def serving(swarm: RunningSwarm, port: int, log: Path, *flags: str) -> Asy
     assert [monitor for monitor in monitors if monitor.is_running()] == []
 
 
+@contextlib.asynccontextmanager
+async def other_pages(url: str, count: int) -> AsyncIterator[None]:
+    """Keep `count` WebSockets open. They respond to the server's pings only while they are read."""
+
+    async def read(socket: aiohttp.ClientWebSocketResponse) -> None:
+        async for _ in socket:
+            pass
+
+    async with aiohttp.ClientSession() as client:
+        readers = [asyncio.create_task(read(await client.ws_connect(url))) for _ in range(count)]
+        try:
+            yield
+        finally:
+            for reader in readers:
+                reader.cancel()
+            await asyncio.wait(readers)
+
+
+def read_only_monitors(server: psutil.Process) -> int:
+    count = 0
+    for monitor in server.children():
+        with contextlib.suppress(psutil.NoSuchProcess):  # The previous page's monitor may be exiting.
+            count += "--read-only" in monitor.cmdline()
+    return count
+
+
 async def becomes_true(page: Page, expression: str) -> None:
     async with asyncio.timeout(60):
         while not await page.evaluate(expression):
@@ -134,8 +160,7 @@ async def foreign_page_gets_nothing(page: Page, url: str, folder: Path) -> None:
         framing = f"const f = document.createElement('iframe'); f.src = '{url}'; f.onload = r; document.body.append(f)"
         await page.ask("Log.enable")
         await page.evaluate(f"new Promise(r => {{ {framing} }}).then(() => true)")
-        await page.listen(0.5)
-        assert "frame-ancestors" in str(page.events)
+        await page.listen_for("frame-ancestors")
 
 
 def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
@@ -169,10 +194,10 @@ def test_only_the_printed_url_controls_the_swarm(tmp_path: Path) -> None:
             assert await page.evaluate(NOTICE) == "", "a reload keeps control"
 
             await page.evaluate("sessionStorage.clear()")
-            async with aiohttp.ClientSession() as client:
-                others = [await client.ws_connect(f"{plain}ws") for _ in range(7)]
+            async with other_pages(f"{plain}ws", 7):
+                await until(lambda: read_only_monitors(server) == 7, what="a monitor for each page", every_s=0.2)
                 await visit(page, plain, f"{MESSAGE}.includes('7 read-only pages are already open')")
-                assert sum(monitor.cmdline()[-1] == "--read-only" for monitor in server.children()) == len(others)
+                assert read_only_monitors(server) == 7
                 await keep_picture(page, "refused")
 
             await foreign_page_gets_nothing(page, url, tmp_path / "site")

@@ -18,7 +18,7 @@ import websockets
 
 from tests.released.ports import free_port
 from tests.support.paths import REPOSITORY
-from tests.support.waiting import until
+from tests.support.waiting import NO_TIMEOUT, until
 
 CHROMIUM = next(
     (path for name in ("chromium", "chromium-browser", "google-chrome") if (path := shutil.which(name))), None
@@ -73,12 +73,34 @@ class Page:
             return reply["result"].get("value")
         return None
 
+    async def listen_for(self, words: str) -> None:
+        """Collect the browser's events until one contains `words`."""
+        listening = asyncio.create_task(self.listen(NO_TIMEOUT))
+        try:
+            await until(lambda: words in str(self.events), what=f"an event with {words!r}")
+        finally:
+            listening.cancel()
+            await asyncio.wait([listening])
+
     async def listen(self, seconds: float) -> None:
         """Take what the browser says for so long."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while True:
                     self.events.append(json.loads(await self._connection.recv()))
+
+
+async def _first_page_url(debug_port: int) -> str:
+    """Wait for the browser's first page, which opens later than the port, and return its DevTools URL."""
+    urls: list[str] = []
+
+    def has_page() -> bool:
+        targets = json.loads(answers(f"http://127.0.0.1:{debug_port}/json/list") or "[]")
+        urls.extend(each["webSocketDebuggerUrl"] for each in targets if each["type"] == "page")
+        return bool(urls)
+
+    await until(has_page, 60, "the browser's first page")
+    return urls[0]
 
 
 @contextlib.asynccontextmanager
@@ -93,10 +115,7 @@ async def browser_page(profile: Path, size: str = "1400,900", *flags: str) -> As
         command.append("--no-sandbox")  # Chromium does not start as root otherwise.
     with start(command) as browser:
         try:
-            await until(lambda: answers(f"http://127.0.0.1:{debug}/json/list"), 60, "the browser")
-            pages = json.loads(answers(f"http://127.0.0.1:{debug}/json/list"))
-            page = next(each for each in pages if each["type"] == "page")
-            async with websockets.connect(page["webSocketDebuggerUrl"], max_size=None) as connection:
+            async with websockets.connect(await _first_page_url(debug), max_size=None) as connection:
                 yield Page(connection)
         finally:
             browser.terminate()
