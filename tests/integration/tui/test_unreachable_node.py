@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.client.pushes import STALE_AFTER_S
+from core.model.records import Fault
 from core.runtime.endpoints import monitor_transport_settings
 from core.runtime.push_schedule import PUSH_INTERVAL_S
 from tests.support.paths import REPOSITORY
@@ -80,9 +81,11 @@ def test_an_unreachable_node_is_shown_and_comes_back_by_itself(tmp_path: Path) -
                     return lambda: (on.pump(0.02), word in on.text())[1]
 
                 await until(shows("cycles/s"), 60, "the monitor draws")
-                victim = next(node for node in range(4) if node != swarm.snapshot().leader)
+                leader = await swarm.leader()
+                victim = next(node for node in range(4) if node != leader)
                 pid = swarm.pid(f"node-{victim}")
                 before = swarm.last_cycle
+                swarm.session.set_fault(victim, Fault.PAUSED)  # or the supervisor replaces the node as hung
                 os.kill(pid, signal.SIGSTOP)  # nothing answers, nothing is closed: as when its host is gone
                 try:
                     await until(shows(f"node {victim} is unreachable"), 10, "it is said")

@@ -74,6 +74,19 @@ class RunningSwarm:
         await until(has_traded_or_failed, 120, "the first cycle")
         assert self.last_cycle > 0, self.events()
 
+    async def leader(self) -> int:
+        """Wait for a leader and return it. A snapshot has none in an election, or while the leader's push is late."""
+        leader = None
+
+        def is_known() -> bool:
+            nonlocal leader
+            leader = self.snapshot().leader
+            return leader is not None
+
+        await until(is_known, what="a leader")
+        assert leader is not None
+        return leader
+
     async def cycles(self, count: int, timeout_s: float = 60) -> None:
         """Wait for `count` more cycles."""
         goal = self.last_cycle + count
