@@ -65,8 +65,7 @@ def test_a_live_market_is_traded_on_prices_that_the_nodes_agree_on(
             ) as swarm,
         ):
             await swarm.cycles(3)
-            leader = swarm.snapshot().leader
-            assert leader is not None
+            leader = await swarm.leader()
             venue.control.inject("halt GE BREAK")
             for fault in (Fault.WRONG_PRICES, Fault.LATE_PRICES, Fault.NO_PRICES):
                 await swarm.client.set_fault(leader, fault)

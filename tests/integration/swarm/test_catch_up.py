@@ -80,6 +80,7 @@ def test_a_node_that_was_down_and_one_without_its_disk_catch_up_by_snapshot(tmp_
         flags = {"checkpoint_interval_entries": INTERVAL, "restart_delay_ms": 60_000, "durability": "strict"}
         async with running_swarm(tmp_path, toggles=f"b,s,p,c,o,m={mode}", **flags) as swarm:
             await swarm.cycles(5)
+            await until(lambda: swarm.client.ready, what="the supervisor accepts changes of the wanted nodes")
             await away(swarm, 3, lose_disk=False)
             before = swarm.last_cycle
             await away(swarm, 2, lose_disk=True)

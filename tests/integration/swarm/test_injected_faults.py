@@ -33,7 +33,7 @@ def test_faults_are_real_named_and_over_when_restored(tmp_path: Path) -> None:
         async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
             client = swarm.client
             await swarm.cycles(5)
-            leader = swarm.snapshot().leader
+            leader = await swarm.leader()
             victim = next(node for node in range(4) if node != leader)
             said = await client.set_fault(victim, Fault.CUT)
             assert said == f"node {victim} is cut off"

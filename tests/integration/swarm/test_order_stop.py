@@ -114,6 +114,8 @@ def test_a_killed_session_has_orders_in_doubt_until_it_is_started_again(tmp_path
 
     async def work() -> None:
         started = await trade(session, 5)
+        # A process that has not started has the id 0, which `os.kill` takes for the caller's own process group.
+        await until(lambda: all(process_ids(session).values()), what="the start of every process")
         await freeze_gateway_and_venue_with_orders_on_the_wire(session)
         state = session.read_swarm()
         assert state is not None

@@ -42,8 +42,7 @@ def test_a_swarm_goes_over_to_qh3_process_by_process(tmp_path: Path, monkeypatch
             assert 'quic = "aioquic"' in text
             assert not list(witnessed.glob("[0-9]*")), "no process uses qh3 for its links yet"
             settings.write_text(text.replace('quic = "aioquic"', 'quic = "qh3"'), encoding="utf-8")
-            leader = swarm.snapshot().leader
-            assert leader is not None
+            leader = await swarm.leader()
             for name in (f"node-{(leader + 1) % 4}", f"node-{leader}", "gateway"):
                 await begun_anew(swarm, name, witnessed)
                 await swarm.cycles(10)

@@ -6,7 +6,6 @@ import asyncio
 import signal
 import subprocess
 import sys
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -64,6 +63,7 @@ async def hears_of_an_order_and_of_each_process(swarm: RunningSwarm) -> None:
     assert sum(each.quantity for each in found.changes) == pytest.approx(ended.quantity)
     assert 0 < found.received_ns <= found.sent_ns < found.answered_ns
     for node in range(4):
+        await until(lambda node=node: swarm.client.is_linked(node), what=f"a link to node {node}")
         use = await swarm.client.process_use(node)
         assert min(use.memory_mb, use.processor_s) > 0.0
     denied = await swarm.client.denied_decisions()
@@ -72,7 +72,7 @@ async def hears_of_an_order_and_of_each_process(swarm: RunningSwarm) -> None:
 
 async def kill_leader(swarm: RunningSwarm) -> None:
     """Wait until another node leads and trades, and the killed one follows."""
-    leader = swarm.snapshot().leader
+    leader = await swarm.leader()
     killed = swarm.kill(f"node-{leader}")
     await until(lambda: swarm.snapshot().leader not in (None, leader), 30, "another node leads")
     await swarm.cycles(2)  # beyond what the killed one had said and nobody had read yet
@@ -122,22 +122,25 @@ def test_whatever_is_killed_comes_back_in_both_modes_and_no_order_is_lost_or_dou
     assert all(book.state.portfolio.realised), "both were traded"
 
 
+def started_processes() -> dict[str, int]:
+    """Return the ids of the running swarm's processes so far, by name."""
+    for session in running_sessions():
+        if state := session.read_swarm():
+            return {"supervisor": state.supervisor_pid} | {each.name: each.pid for each in state.processes if each.pid}
+    return {}
+
+
 def test_ctrl_c_of_run_leaves_no_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path))
     command = [sys.executable, "-m", "tui.cli.commands", "run", "--cycles", "100000"]
     process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
     try:
-        deadline = time.monotonic() + 120
-        pids: list[int] = []
-        while len(pids) < 7 and time.monotonic() < deadline:
-            time.sleep(0.2)
-            states = [session.read_swarm() for session in running_sessions()]
-            pids = [p.pid for state in states if state for p in state.processes if p.pid]
-            pids += [state.supervisor_pid for state in states if state]
-        assert len(pids) == 7
+        block_until(lambda: len(started_processes()) >= 7, 120, "the supervisor, venue, gateway and nodes")
+        pids = started_processes()
+        assert len(pids.keys() - {"recorder"}) == 7
         process.send_signal(signal.SIGINT)
         assert process.wait(60) == 130
-        assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
+        assert [pid for pid in pids.values() if Path(f"/proc/{pid}").exists()] == []
     finally:
         process.kill()
 

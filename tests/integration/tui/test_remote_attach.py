@@ -68,6 +68,7 @@ async def an_observer_changes_nothing(swarm: RunningSwarm) -> None:
         assert looks_on in await refused(lambda: observer.set_toggles(OPTIMISED))
         assert looks_on in await refused(lambda: observer.set_fault(2, Fault.SILENT))
         assert looks_on in await refused(observer.take_control)
+        await until(lambda: observer.snapshot().leader is not None, what="a leader for requests that are sent once")
         assert looks_on in await refused(lambda: observer.export_profile(swarm.session.directory, "", 0.1))
         members = await observer.ask_leader(Control.CHANGE_MEMBERS, {"change": b""})
         assert looks_on in members["text"]
@@ -118,6 +119,7 @@ async def the_command_shows_it(swarm: RunningSwarm) -> None:
             return lambda: (monitor.pump(0.02), word in monitor.text())[1]
 
         await until(shows(" in control "), 60, "it takes control, for nobody has it")
+        await until(swarm.client.holder, what="the nodes report the claim to this client too")
         holder = swarm.client.holder()
         assert holder is not None
         assert holder.name == "operator-5"

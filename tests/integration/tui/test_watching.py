@@ -64,7 +64,7 @@ def test_one_of_two_monitors_is_killed_and_trading_goes_on(runner: asyncio.Runne
             before = second.text()
             await until(lambda: (second.pump(0.05), second.text() != before)[1], 10, "the other one draws on")
             assert not any(event.startswith("supervisor") and "error" in event for event in swarm.events())
-            assert all(each.reachable for each in swarm.snapshot().nodes)
+            await until(lambda: all(each.reachable for each in swarm.snapshot().nodes), what="every node is reachable")
 
     runner.run(sitting())
 
