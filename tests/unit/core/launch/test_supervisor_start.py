@@ -23,7 +23,6 @@ def starting(folder: Path, monkeypatch: pytest.MonkeyPatch, node_1: str) -> tupl
     """A swarm that is not up yet. Node 1 runs the script `node_1`; the others are ready at once."""
     session, supervisor = supervised(folder, monkeypatch, f'case "$*" in *node-1*) {node_1};; *) {OBEYS};; esac')
     supervisor._ready = False
-    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 0.1)
     monkeypatch.setattr("core.launch.supervisor.PROGRESS_INTERVAL_S", 0.01)
     return session, supervisor
 
@@ -32,7 +31,16 @@ def test_a_process_that_does_nothing_towards_its_start_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     session, supervisor = starting(tmp_path, monkeypatch, "exec cat")
-    monkeypatch.setattr("core.launch.supervisor.processor_s", lambda pid: 1.0)
+    (idle,) = (child for child in supervisor._children if child.name == "node-1")
+    ticks = itertools.count()
+
+    def only_others_work(pid: int) -> float:
+        if idle.process is not None and pid == idle.process.pid:
+            return 1.0
+        return float(next(ticks))
+
+    monkeypatch.setattr("core.launch.supervisor.processor_s", only_others_work)
+    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 0.1)
     with pytest.raises(StartError, match="node-1 is stuck"):
         asyncio.run(supervisor.run())
     assert why_it_stopped(session).startswith("failed: node-1 is stuck: not ready, and idle for 0.1 s; see ")
@@ -50,6 +58,7 @@ def test_a_slow_process_is_waited_for_as_long_as_it_works(tmp_path: Path, monkey
         return float(next(ticks))
 
     monkeypatch.setattr("core.launch.supervisor.processor_s", works)
+    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 0.1)
 
     async def work() -> None:
         running = asyncio.create_task(supervisor.run())
@@ -95,7 +104,6 @@ def test_the_other_nodes_and_the_recorder_start_without_a_damaged_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     session, supervisor = starting(tmp_path, monkeypatch, DAMAGED)
-    monkeypatch.setattr("core.launch.supervisor.STUCK_S", 60.0)
 
     async def work() -> None:
         running = asyncio.create_task(supervisor.run())
