@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import time
 from pathlib import Path
 from typing import Any
 
@@ -49,6 +50,9 @@ def rests(index: int) -> Any:
 
 async def breaks_off(venue: Venue, trader: Trader, monkeypatch: pytest.MonkeyPatch) -> None:
     """The second order happens in memory only: its answer must be the end of the link."""
+    # Both orders must arrive within their short receive window, so the wall clock stands still until `undo`.
+    now_ns = time.time_ns()
+    monkeypatch.setattr(time, "time_ns", lambda: now_ns)
     assert [o.state for o in await trader.gateway.execute([rests(1)], authority())] == [S.ACCEPTED]
     serving = asyncio.create_task(venue.serve_until(asyncio.Event()))
     fill_the_disk(venue, monkeypatch)
