@@ -134,7 +134,14 @@ def test_a_command_that_hangs_is_ended_with_what_it_started(tmp_path: Path, monk
         if started.exists() and started.read_text(encoding="utf-8"):
             break
     child = Path("/proc") / started.read_text(encoding="utf-8").strip()
-    block_until(lambda: not child.exists() or "zombie" in (child / "status").read_text(), 10, "the end of the child")
+
+    def has_ended() -> bool:
+        try:
+            return "zombie" in (child / "status").read_text(encoding="utf-8")
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    block_until(has_ended, 10, "the end of the child")
 
 
 @pytest.mark.parametrize(("command", "said"), [("/nowhere/tell", "cannot be run: No such file"), ("false", "code 1")])
@@ -223,6 +230,7 @@ def test_a_running_swarm_tells_whom_its_settings_name_now(tmp_path: Path, server
         await alerter.look(swarm.snapshot(), ())
         session.settings_file.write_text("on_alert = [\n", encoding="utf-8")
         for _ in range(2):
+            swarm.now_ns = time.time_ns()  # or a slow disk would raise an alert about stale snapshots
             await alerter.look(swarm.snapshot(), ())
         await alerter.close()
 
