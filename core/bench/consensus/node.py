@@ -21,6 +21,7 @@ import uvloop
 
 from core.bench.worker import answer_commands
 from core.runtime.process_care import end_process, tune_garbage_collection
+from core.runtime.waiting import wait_until
 from net.consensus.epoch import SwitchOrder
 from net.consensus.membership import Membership, encode_membership
 from net.consensus.payload_batch import payloads_of
@@ -36,6 +37,8 @@ from net.transport.settings import LOOPBACK_DATAGRAM_BYTES_MAX, TransportSetting
 from net.wire.kinds import CodecKind
 
 PAYLOAD_BYTES = 128
+FIRST_DECISION_TIMEOUT_S = 20.0
+"""How much longer a load runs if none of its proposals was decided in the requested time."""
 _ID = struct.Struct("<Q")
 
 
@@ -259,6 +262,7 @@ class BenchNode:
         load.latencies_ms.clear()
         before = self._counters(load)
         await asyncio.sleep(command["seconds"])
+        await wait_until(lambda: load.latencies_ms, FIRST_DECISION_TIMEOUT_S)
         result = {name: count - before[name] for name, count in self._counters(load).items()}
         load.stop()
         return result | {"latencies_ms": sorted(load.latencies_ms)}

@@ -191,7 +191,8 @@ async def catch_up(folder: Path, mode: str, decisions: int) -> None:
         away_at = (await cluster.statuses())[wiped]["commit_index"]
         await cluster.kill(wiped)
         (folder / f"node-{wiped}" / "log").unlink()
-        await trading.decide(decisions // 10)
+        two_checkpoints = 2 * settings["checkpoint_interval_entries"] * settings["batch_payloads"]
+        await trading.decide(max(decisions // 10, two_checkpoints))
         await cluster.start(wiped)
         await is_back(wiped, away_at)
         before = trading.decided
@@ -241,6 +242,15 @@ def test_a_killed_leader_is_replaced_and_comes_back_in_each_mode(tmp_path: Path,
 
 def runs(statuses: dict[int, dict[str, Any]], mode: str) -> bool:
     return {status["mode"] for status in statuses.values()} == {mode}
+
+
+def test_a_load_that_is_too_short_lasts_until_its_first_decision(tmp_path: Path) -> None:
+    async def run() -> dict[str, Any]:
+        async with running_cluster(tmp_path / "cluster", 4, "RAFT") as cluster:
+            leader = await cluster.leader()
+            return await cluster.ask(leader, do="load", first_id=1, in_flight=1, batch=1, warm_up_s=0.0, seconds=0.0)
+
+    assert asyncio.run(run())["decided"] > 0
 
 
 def test_the_bench_measures_and_leaves_no_process(tmp_path: Path) -> None:
