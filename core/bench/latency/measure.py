@@ -40,6 +40,8 @@ WARM_UP_BARS: Final = 2
 MONITOR_FRAMES_MIN: Final = 8
 """Number of frames after which a monitor has finished starting."""
 FIRST_ORDER_TIMEOUT_S: Final = 180.0
+EXTRA_BARS_MAX: Final = 30
+"""Number of bars by which a block is extended while none of its bars has an order."""
 STOP_TIMEOUT_S: Final = 20.0
 
 _HERE: Final = Path(__file__).parent
@@ -193,8 +195,12 @@ async def _until_drawn(screen: Screen, frames: int) -> None:
 
 
 async def _time_bars(venue: Venue, first: int, bars: int) -> list[float]:
-    await _sleep_until_middle_of(first + bars - 1)
-    return first_orders_ms(_arrivals_ns(venue), range(first, first + bars))
+    for extra_bars in range(EXTRA_BARS_MAX + 1):
+        block = range(first, first + bars + extra_bars)
+        await _sleep_until_middle_of(block[-1])
+        if latencies_ms := first_orders_ms(_arrivals_ns(venue), block):
+            return latencies_ms
+    return []
 
 
 async def _stop(process: asyncio.subprocess.Process) -> None:

@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from core.bench.latency import measure
 from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
 from core.bench.published.document import PublishError, read_document, to_markdown
 from core.bench.rows import Row
@@ -164,3 +165,11 @@ def test_leader_changes_are_counted_from_who_led_the_cycles(monkeypatch: pytest.
         client.cycles += [Mock(cycle=cycle, leader=leader) for cycle, leader in enumerate(leaders, side.cycles + 1)]
         asyncio.run(side.block(len(leaders)))
     assert side.leaders == [0, 1, 0, 2]
+
+
+@pytest.mark.parametrize(("bars_with_orders", "count"), [((10, 13, 14), 2), ((9, 16, 17), 1), ((9, 99), 0)])
+def test_a_block_without_orders_is_extended_to_the_next_order(
+    bars_with_orders: tuple[int, ...], count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(measure, "_arrivals_ns", lambda venue: [bar * BAR_NS + 5_000_000 for bar in bars_with_orders])
+    assert asyncio.run(measure._time_bars(Mock(), 10, 4)) == [5.0] * count
