@@ -66,6 +66,20 @@ async def _ready_snapshot(session: Session) -> SwarmSnapshot:
         await link.close()
 
 
+async def _started_process_ids(session: Session) -> dict[str, int]:
+    """Wait for every process, and return the ids. The recorder starts after the swarm is ready. Raises SessionError."""
+
+    def starting() -> list[str]:
+        state = session.running()
+        if state is None:
+            return []
+        return [process.name for process in state.processes if not process.pid]
+
+    if not await wait_until(lambda: not starting(), START_TIMEOUT_S):
+        raise SessionError(f"the measured swarm did not start {', '.join(starting())}")
+    return process_ids(session)
+
+
 @asynccontextmanager
 async def _live_swarm(
     installation: Installation, open_venue: OpenVenue, *, step: str, toggles: str, has_monitor: bool
@@ -98,7 +112,7 @@ async def _live_swarm(
         if not await owner.stdout.readline():
             raise SessionError(f"the swarm of {installation.name} did not start; its error is printed above")
         await _ready_snapshot(session)
-        pids = process_ids(session)
+        pids = await _started_process_ids(session)
         if (state := session.running()) is not None:
             pids["supervisor"] = state.supervisor_pid
         if has_monitor:
