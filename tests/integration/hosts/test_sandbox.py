@@ -17,8 +17,9 @@ from tests.support.hosts.sandbox import in_sandbox, why_unavailable
 from tests.support.paths import REPOSITORY
 
 LISTEN = """
-import socket
+import socket, sys
 server = socket.socket(type=socket.SOCK_DGRAM); server.bind(("", 9)); server.settimeout(2); print(flush=True)
+sys.stdin.read()  # The datagrams wait in the socket until the sender has ended.
 count = 0
 try:
     while server.recv(9): count += 1
@@ -35,9 +36,11 @@ def _needs_namespaces() -> None:
 
 def arriving(sender: str, receiver: str) -> int:
     """Return how many of 100 datagrams arrive."""
-    with subprocess.Popen([*inside(receiver), sys.executable, "-c", LISTEN], stdout=subprocess.PIPE) as server:
+    listen = [*inside(receiver), sys.executable, "-c", LISTEN]
+    with subprocess.Popen(listen, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
         server.stdout.readline()
         subprocess.run([*inside(sender), sys.executable, "-c", SEND, receiver], check=True)
+        server.stdin.close()
         return int(server.stdout.read())
 
 
