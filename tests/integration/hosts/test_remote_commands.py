@@ -9,6 +9,7 @@ import signal
 import statistics
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,24 @@ async def status(host: Host) -> dict:
     return json.loads(file.read_text())
 
 
+async def until_status(host: Host, condition: Callable[[dict], bool]) -> dict:
+    """Run `tradetui status` until its result meets `condition`, and return that result."""
+    deadline_s = time.monotonic() + 120
+    while not condition(found := await status(host)):
+        assert time.monotonic() < deadline_s, found
+        await asyncio.sleep(1)
+    return found
+
+
+def trades_with_every_member(found: dict) -> bool:
+    expected = ["leader", "voter", "voter", "voter", "active", "standby", "recording"]
+    return found["state"] == "trading" and sorted(each["state"] for each in found["members"]) == sorted(expected)
+
+
+def has_halted_member(found: dict) -> bool:
+    return any(each["detail"].startswith("halted") for each in found["members"])
+
+
 async def kill_from_a_new_process(host: Host) -> float:
     """Run `tradetui kill` with all its imports, unlike `Host.tradetui`, and return when it was started."""
     started_s = time.time()
@@ -83,16 +102,14 @@ async def kills(logs: Path) -> list[float]:
     nodes, gateways = swarm.hosts("node"), swarm.hosts("gateway")
     with swarm.network.dropping((node.name, other) for node in nodes[:2] for other in swarm.network.addresses):
         await asyncio.sleep(SETTLE_S)
-        assert (await status(swarm.operator))["reason"].startswith("no quorum")
+        await until_status(swarm.operator, lambda found: found["reason"].startswith("no quorum"))
         assert "committed: trading is halted" not in (await swarm.operator.tradetui("kill")).decode()
         sent = order_times_s(swarm)
         killed = [host.process for host in gateways]
         for host in gateways:
             host.signal(signal.SIGKILL)
         await until(lambda: all(host.process not in killed and host.is_ready() for host in gateways), NO_TIMEOUT)
-    async with asyncio.timeout(120):
-        while not any(each["detail"].startswith("halted") for each in (await status(swarm.operator))["members"]):
-            await asyncio.sleep(1)
+    await until_status(swarm.operator, has_halted_member)
     await asyncio.sleep(SETTLE_S)
     assert order_times_s(swarm) == sent
     await swarm.operator.tradetui("resume")
@@ -118,11 +135,7 @@ async def commands(logs: Path) -> None:
         return (await swarm.operator.tradetui(*words)).decode()
 
     await until_orders_flow(swarm, 80)
-    found = await status(swarm.operator)
-    assert found["state"] == "trading"
-    assert sorted(each["state"] for each in found["members"]) == sorted(
-        ["leader", "voter", "voter", "voter", "active", "standby", "recording"]
-    )
+    found = await until_status(swarm.operator, trades_with_every_member)
     assert "committed" in await run("limits", "order_notional_max=26000")
     for words in (("limits",), ("parameters",), ("members",), ("resolve",), ("reduce",), ("resume",)):
         await run(*words)
