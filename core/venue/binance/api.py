@@ -212,6 +212,9 @@ class SpotApi:
             "userDataStream": session.subscribed is not None,
         }
 
+    def supports(self, method: str) -> bool:
+        return method in self._signed or method in self._public
+
     def is_public(self, method: str) -> bool:
         return method in self._public
 

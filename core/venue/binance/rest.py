@@ -149,7 +149,7 @@ class RestServer:
         sent = request.query, request.body.decode("latin-1")
         params = _parameters(sent[1]) | _parameters(sent[0])
         self._api.charge(method or "", params, now_ms)
-        if method is None:
+        if method is None or not self._api.supports(method):
             raise VenueReject(
                 rejects.UNSUPPORTED, f"This operation is not supported: {request.method} {request.path[:100]}", 404
             )

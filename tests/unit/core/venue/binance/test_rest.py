@@ -13,6 +13,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given
 
+from core.venue.binance.api import SpotApi
 from core.venue.binance.rest import (
     BODY_BYTES_MAX,
     HEAD_BYTES_MAX,
@@ -25,7 +26,7 @@ from core.venue.binance.rest import (
 )
 from core.venue.faults import FaultSource
 from core.venue.settings import Injection
-from tests.support.venue.api import NOW, api
+from tests.support.venue.api import KEYS, NOW, api
 
 GET = b"GET /api/v3/time?a=1 HTTP/1.1\r\nHost: x\r\nX-MBX-APIKEY: k\r\n\r\n"
 POST = b"POST /api/v3/order HTTP/1.1\r\nContent-Length: 5\r\n\r\na=b&c"
@@ -126,6 +127,13 @@ def test_refusals_carry_their_code(
 ) -> None:
     found = call(rest(), method, path, query, **options)
     assert (found[0], found[1]["code"]) == (status, code)
+
+
+def test_a_venue_without_a_replay_refuses_its_methods() -> None:
+    live = SpotApi(api().exchange, {"key": (KEYS, 1)})
+    server = RestServer(live, lambda: None, FaultSource(Injection()), lambda: NOW)
+    status, body = call(server, "GET", "/api/v3/replay/times")
+    assert (status, body["code"]) == (404, -1020)
 
 
 class Wire(asyncio.Transport):
