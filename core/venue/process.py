@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import random
 import signal
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Protocol
@@ -231,20 +230,8 @@ class Venue:
             self.exchange.advance(step, self._prices.advance_to(step), self._clock_ms())
         return self.exchange.step
 
-    async def start(self, *, may_change_ports: bool = False) -> int:
-        """Start the WebSocket, REST and FIX servers (no FIX with a `Tape`), and return the WebSocket port.
-
-        If `may_change_ports`, a venue without a `Tape` replaces a port that is in use with a free one.
-        """
-
-        async def listen(start: Callable[[str, int], Awaitable[int]], port: int) -> int:
-            try:
-                return await start(self.settings.host, port)
-            except OSError as error:
-                if error.errno != errno.EADDRINUSE or not may_change_ports:
-                    raise
-            return await start(self.settings.host, 0)
-
+    async def start(self) -> int:
+        """Start the WebSocket, REST and FIX servers (no FIX with a `Tape`), and return the WebSocket port."""
         if self.control is not None:
             self.control.has_started = True
             self.rest_port = await self.server.start(
@@ -254,9 +241,9 @@ class Venue:
             return self.rest_port
         if self._live is not None:
             self._tasks = [asyncio.create_task(self._beat()), asyncio.create_task(self._live.books.follow())]
-        self.rest_port = await listen(self.rest.start, self.settings.rest_port)
-        self.fix_port = await listen(self.fix.start, self.settings.fix_port)
-        return await listen(self.server.start, self.settings.port)
+        self.rest_port = await self.rest.start(self.settings.host, self.settings.rest_port)
+        self.fix_port = await self.fix.start(self.settings.host, self.settings.fix_port)
+        return await self.server.start(self.settings.host, self.settings.port)
 
     async def _beat(self) -> None:
         """Every 100 ms, advance the market to the clock, requote any live order books and update the streams."""
@@ -381,9 +368,29 @@ async def run_venue_process(session: Session, stopping: asyncio.Event, ready: Ca
             QUIET.clear()
 
 
+async def _port_if_free(host: str, port: int) -> int:
+    """Return `port`, or 0 if it is in use."""
+    if not port:
+        return 0
+    try:
+        probe = await asyncio.get_running_loop().create_server(asyncio.Protocol, host, port, start_serving=False)
+    except OSError:
+        return 0
+    probe.close()
+    await probe.wait_closed()
+    return port
+
+
 async def _run(venue: Venue, session: Session, stopping: asyncio.Event, ready: Callable[[], None]) -> None:
-    # Any outgoing connection may have taken a previous port. The gateway reads these files whenever it connects.
-    port = await venue.start(may_change_ports=True)
+    # Any outgoing connection may have taken a previous port. The gateway reads the port files whenever it connects.
+    previous = venue.settings
+    venue.settings = replace(
+        previous,
+        port=await _port_if_free(previous.host, previous.port),
+        rest_port=await _port_if_free(previous.host, previous.rest_port),
+        fix_port=await _port_if_free(previous.host, previous.fix_port),
+    )
+    port = await venue.start()
     write_port(session.venue_rest_port_file, venue.rest_port)
     write_port(session.venue_fix_port_file, venue.fix_port)
     write_port(session.venue_port_file, port)

@@ -137,8 +137,7 @@ class FixServer:
         """
         for path in sorted(self._directory.glob("*-*.sqlite")):
             owner, _, sender = path.stem.partition("-")
-            if sender not in self._clients:  # An attempt on another port may have opened it.
-                self._open(int(owner), sender)
+            self._open(int(owner), sender)
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: FixConnection(self, None, self._now_s, self._write), host, port)
         bound: int = self._server.sockets[0].getsockname()[1]
