@@ -20,7 +20,7 @@ def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: 
             await swarm.cycles(5)
             told: list[str] = []
             folder, diff = await swarm.client.export_pair(
-                tmp_path / "profiles", "<svg/>", 1.0, BASELINE, OPTIMISED, told.append
+                tmp_path / "profiles", "<svg/>", 3.0, BASELINE, OPTIMISED, told.append
             )
             assert told == []
             assert swarm.client.snapshot().toggles == OPTIMISED
@@ -37,7 +37,7 @@ def test_a_pair_of_profiles_names_functions_and_puts_the_toggles_back(tmp_path: 
             assert diff.second_decisions > 0
             assert any("cycle.py" in each.function for each in diff.functions)
             sampled = flame((folder / "b" / "profile.folded").read_bytes())
-            assert sampled.total_us >= 300_000
+            assert sampled.total_us >= 900_000
             await swarm.cycles(3)
             assert swarm.client.cycles[-1].toggles == OPTIMISED
             print([(f.function, round(f.first_us), round(f.second_us)) for f in diff.functions[:8]])
