@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import io
 import select
-import sys
 from dataclasses import dataclass
 from typing import Final, TextIO
 
@@ -43,9 +42,8 @@ def allowance_s(name: str, settings: Settings) -> float:
     return 0.0
 
 
-async def send_heartbeats() -> None:
+async def send_heartbeats(output: TextIO) -> None:
     """Write heartbeats until cancelled, or until the supervisor is gone."""
-    output = sys.stdout  # A running strategy redirects `sys.stdout`.
     with contextlib.suppress(OSError):
         while True:
             if not _is_full(output):  # A frozen supervisor must not block its members.

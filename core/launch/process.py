@@ -14,7 +14,7 @@ import sys
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TextIO
 
 import uvloop
 
@@ -74,6 +74,8 @@ def run_process(
 async def _run(
     name: str, session: Session, owned: bool, listen: str | None, recording_mb_max: int | None, health: str | None
 ) -> None:
+    output = sys.stdout  # Later, a strategy's thread redirects `sys.stdout` whenever it runs.
+    ready = functools.partial(_ready, output)
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -83,7 +85,7 @@ async def _run(
         listen = listen or own_address(session, name)
     listen = listen or stored_listen_address(session, name)
     watchdog = asyncio.create_task(feed_watchdog())
-    heartbeats = asyncio.create_task(send_heartbeats()) if owned and is_watched(name) else None
+    heartbeats = asyncio.create_task(send_heartbeats(output)) if owned and is_watched(name) else None
     collector = asyncio.create_task(collect_in_small_steps())
     permit = asyncio.create_task(_stop_without_permit(name, session, stopping))
     try:
@@ -91,7 +93,7 @@ async def _run(
             member = await _member_name(name, session, stopping)
             if member is not None:
                 body = _body(name if name == "recorder" else member, listen, owned, recording_mb_max)
-                await _while_member(body(session, stopping, _ready), session, member, listen, stopping)
+                await _while_member(body(session, stopping, ready), session, member, listen, stopping)
     except Exception as error:
         if name == "recorder":
             from core.recorder.process import report_failure
@@ -164,7 +166,7 @@ async def _member_name(name: str, session: Session, stopping: asyncio.Event) -> 
     def waiting(text: str) -> None:
         print(text, file=sys.stderr, flush=True)
         session.add_event(Severity.INFO, name, text)
-        _ready()  # `tradetui start` must return, because the operator's next command may be the admission.
+        _ready(sys.stdout)  # `tradetui start` must return, because the operator's next command may be the admission.
 
     return await admitted(session, name, stopping, waiting)
 
@@ -214,9 +216,9 @@ def needs_repair(error: BaseException) -> bool:
     return is_damage(error) or isinstance(error, ConfigError | IdentityError | SessionError | MarketDataError)
 
 
-def _ready() -> None:
+def _ready(output: TextIO) -> None:
     tune_garbage_collection()
-    print("ready", flush=True)
+    print("ready", file=output, flush=True)
     notify("READY=1")
 
 
@@ -248,10 +250,11 @@ def _body(
 
 def run_supervised(name: str, directory: Path, recording_mb_max: int | None = None) -> None:
     """Call `run_process`, and report a fatal exception to the supervisor and in the log."""
+    output = sys.stdout  # A strategy may still be running, and redirecting it, when the exception arrives.
     try:
         run_process(name, Session(directory), owned=True, recording_mb_max=recording_mb_max)
     except Exception as error:
-        print(f"{ENDED_BY.decode()}{in_words(error)}", flush=True)
+        print(f"{ENDED_BY.decode()}{in_words(error)}", file=output, flush=True)
         is_refused = isinstance(error, SessionError) and Session(directory).is_joined  # for example, a revoked key
         if is_refused or is_damage(error):
             traceback.print_exc()

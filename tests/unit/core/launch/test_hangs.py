@@ -2,14 +2,17 @@
 
 import asyncio
 import contextlib
+import io
 import itertools
 import os
+from unittest.mock import AsyncMock, Mock
 
 import psutil
 import pytest
 
-from core.launch import hangs
+from core.launch import hangs, process
 from core.launch.hangs import CHECK_INTERVAL_S, HangWatch, ProcessSample, allowance_s, send_heartbeats
+from core.runtime.session import Session
 from core.runtime.settings import Settings
 
 
@@ -56,8 +59,8 @@ def test_a_process_with_heartbeats_is_not_inspected(monkeypatch):
 
 
 def test_a_supervisor_that_reads_nothing_does_not_block_the_member():
-    async def beat_once():
-        task = asyncio.create_task(send_heartbeats())
+    async def beat_once(output):
+        task = asyncio.create_task(send_heartbeats(output))
         await asyncio.sleep(0)
         assert not task.done()
 
@@ -66,5 +69,24 @@ def test_a_supervisor_that_reads_nothing_does_not_block_the_member():
     with contextlib.suppress(BlockingIOError):
         while True:
             os.write(writing, bytes(4096))
-    with open(reading, "rb"), open(writing, "w", encoding="utf-8") as output, contextlib.redirect_stdout(output):
-        asyncio.run(beat_once())
+    with open(reading, "rb"), open(writing, "w", encoding="utf-8") as output:
+        asyncio.run(beat_once(output))
+
+
+def test_a_strategy_that_runs_during_the_start_does_not_capture_the_lines_for_the_supervisor(
+    tmp_path, monkeypatch, capsys
+):
+    printed_by_strategy = io.StringIO()
+
+    async def run_node(session, stopping, ready):
+        with contextlib.redirect_stdout(printed_by_strategy):
+            await asyncio.sleep(0)
+            ready()
+
+    monkeypatch.setattr(process, "_body", lambda *_: run_node)
+    monkeypatch.setattr(process, "stop_when_closed", Mock())
+    monkeypatch.setattr(process, "stop_when_displaced", AsyncMock())
+    monkeypatch.setattr(process, "tune_garbage_collection", Mock())
+    asyncio.run(process._run("node-0", Session(tmp_path), True, "127.0.0.1:0", None, None))
+    assert printed_by_strategy.getvalue() == ""
+    assert set(capsys.readouterr().out.split()) == {"alive", "ready"}
