@@ -243,6 +243,11 @@ class Predecessors:
                 f"session {earlier.swarm.name} once left {abandoned}, which the sessions after it did not take over; "
                 "whatever remains of that counts as your own holding"
             )
+        elif read_takeover(earlier.session) is not None and (outdated := self._listed(earlier, wanted - owned)):
+            self.warnings.append(
+                f"session {earlier.swarm.name} held {outdated}, but another session traded the same symbols until "
+                "later; anything beyond that session's positions counts as your own holding"
+            )
 
     def _take_safeguards(self, earlier: _Earlier) -> None:
         """Take the `keep` and the halt of a session whose positions are outdated."""

@@ -242,6 +242,24 @@ def test_only_one_of_two_starts_takes_over_from_a_session_whose_key_is_not_on_re
     asyncio.run(trade())
 
 
+def test_the_first_to_stop_of_two_overlapping_sessions_is_named(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with account_with(tmp_path) as account:
+            flags = {"existing_holdings": "trade", "market": "binance:BBBUSDT"}
+            first = await account.start(**flags)
+            await account.trade_bars(first)
+            second = await account.start(**flags)
+            await account.stop(second)
+            await account.trade_bars(first)
+            await account.stop(first)
+
+            await account.create(**flags)
+            assert f"BBBUSDT from session {first.session.directory}" in account.printed
+            assert f"session {second.session.directory} held" in account.printed
+
+    asyncio.run(trade())
+
+
 def test_keeping_holdings_after_a_session_on_recorded_prices_takes_only_what_that_bought(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path) as account:
