@@ -150,6 +150,21 @@ class WaitNotices:
         return lines
 
 
+class ClockNotices:
+    """Reports when the clock begins to differ from the exchange's, and when it agrees again."""
+
+    def __init__(self) -> None:
+        self._is_skewed = False
+
+    def lines(self, snapshot: SwarmSnapshot) -> list[str]:
+        warning = clock_warning(snapshot)
+        is_known = any(node.reachable and node.market is not None for node in snapshot.nodes)
+        if not is_known or bool(warning) == self._is_skewed:
+            return []
+        self._is_skewed = bool(warning)
+        return [warning or "the clock agrees with the exchange's again"]
+
+
 class ProcessErrors:
     """Reports the errors in the session's event log, such as a node that died. Each is reported once."""
 
@@ -260,7 +275,9 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
     with Progress(*columns, console=remarks(console), transient=True, auto_refresh=False) as progress:
         tracer = client.trace_slow_cycles()
         task = progress.add_task("starting", total=cycles)
-        goal, asked_s, was_skewed = CycleGoal(cycles), 0.0, False
+        goal = CycleGoal(cycles)
+        asked_s = 0.0
+        clock = ClockNotices()
         disk: FullDisk | None = None
         reported: set[str] = set()
         trouble = MarketTrouble()
@@ -272,8 +289,8 @@ async def _trade(client: SwarmClient, swarm: StartedSwarm, cycles: int, began_s:
             if disk != (disk := FullDisk.in_phase(client.phase)):
                 text = "disk space is available again" if disk is None else disk.message
                 progress.console.print(text, style="yellow", markup=False)
-            if was_skewed != (was_skewed := bool(warning := clock_warning(snapshot))):
-                progress.console.print(warning or "the clock agrees with the exchange's again", style="yellow")
+            for text in clock.lines(snapshot):
+                progress.console.print(text, style="yellow")
             for text in (*trouble.lines(snapshot, time.monotonic()), *waits.lines(snapshot, time.time_ns())):
                 progress.console.print(text, style="yellow", markup=False)
             for text in errors.lines(snapshot):
@@ -299,7 +316,7 @@ def early_end_text(reason: str, snapshot: SwarmSnapshot, cycles: int) -> str:
     """Explain why a run ended before its `cycles`. `reason` is the result of `why_it_stopped`."""
     if reason == RunState.STOPPED.value:
         return f"the swarm was stopped after {len(snapshot.cycles):,} of {cycles:,} cycles"
-    last = [event.text for event in snapshot.events[-3:]]
+    last = dict.fromkeys(event.text for event in snapshot.events[-3:])  # Several nodes may report the same.
     return "\n".join([f"the swarm stopped: {reason}", *last])
 
 

@@ -225,7 +225,7 @@ def why_it_stopped(session: Session) -> str:
     phase = state.phase if state is not None else ""
     if RunState.of(phase) in (RunState.FAILED, RunState.STOPPED):
         return phase
-    return last_line(session.folder("log") / "supervisor.log") or phase
+    return last_line(session.folder("log") / "supervisor.log") or "its supervisor ended without a message"
 
 
 def take_from_exchange(

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from core.launch.run import ProcessErrors, WaitNotices, early_end_text
+from core.launch.run import ClockNotices, ProcessErrors, WaitNotices, early_end_text
 from core.model.node_status import MarketStatus
 from core.model.records import Severity
 from core.runtime.session import Session
@@ -42,6 +42,20 @@ def test_a_node_that_died_during_the_start_is_reported_once_when_the_others_trad
     assert errors.lines(trading) == ["node-1: ended with code 1"]
     session.add_event(Severity.ERROR, "node-2", "ended with code 1")
     assert errors.lines(leaderless) == ["node-2: ended with code 1"]
+
+
+def test_a_wrong_clock_is_not_right_again_when_the_nodes_stop():
+    snapshot = FakeSession(seed=3, cycles=1).snapshot()
+    notices = ClockNotices()
+
+    def lines(skew_ms, reachable):
+        market = MarketStatus(60_000, 0.0, 0, 0, 0, "", clock_skew_ms=skew_ms, is_clock_skewed=bool(skew_ms))
+        nodes = tuple(replace(node, market=market, reachable=reachable) for node in snapshot.nodes)
+        return notices.lines(replace(snapshot, nodes=nodes))
+
+    assert "check NTP" in lines(5_000, reachable=True)[0]
+    assert lines(5_000, reachable=False) == []
+    assert lines(0, reachable=True) == ["the clock agrees with the exchange's again"]
 
 
 def test_a_requested_stop_is_one_sentence():
