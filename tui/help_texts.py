@@ -66,8 +66,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "switch_t switch_u switch_v switch_w"),
     ),
     "Look": (
-        Key("1–6", "screens", "screens: monitor, compare, swarm, orders, profile, cycle",
-            "screen_monitor screen_compare screen_swarm screen_orders screen_profile screen_cycle"),
+        Key("1–7", "screens", "screens: monitor, compare, swarm, orders, profile, cycle, signals",
+            "screen_monitor screen_compare screen_swarm screen_orders screen_profile screen_cycle screen_signals"),
         Key("U", "unfold the stages", "first screen: show every span of the cycle, or only the stages again", "unfold"),
         Key("tab", "next pane", "show the panels that do not fit in the window", "next_pane"),
         Key("h l", "other panel",
@@ -328,6 +328,7 @@ SCREENS: Final[dict[str, Rows]] = {
         HOTTEST,
     ),
     "cycle": CYCLE,
+    "signals": (),
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (

@@ -1,4 +1,4 @@
-"""The base of the six screens: status and warnings above, captions and keys below, panels between."""
+"""The base of the main screens: status and warnings above, captions and keys below, panels between."""
 
 from __future__ import annotations
 

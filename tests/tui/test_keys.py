@@ -165,7 +165,7 @@ def test_a_monitor_that_looks_on_says_why_it_injects_no_fault():
     drive(SIZES[0], body)
 
 
-@pytest.mark.parametrize("key", ["ctrl+z", "D", "T", "U", "N"])
+@pytest.mark.parametrize("key", ["ctrl+z", "D", "T", "U", "7", "N"])
 def test_a_users_binding_wins_over_any_newer_default(key, monkeypatch):
     monkeypatch.setattr("tui.keys.BINDINGS", (*BINDINGS, Binding("N,f12", "new", id="new")))
     keymap = parse_keys(f"help={key}")

@@ -86,7 +86,7 @@ def test_only_old_repeats_of_a_held_arrow_are_dropped():
 @pytest.mark.slow
 def test_all_panels_of_a_screen_are_drawn_from_the_same_view():
     async def body(app, client, pilot):
-        for key in "123456":
+        for key in "1234567":
             await pilot.press(key)
             await settle(app, pilot)
             for _ in range(3):

@@ -53,7 +53,7 @@ def test_rows_leave_what_textual_would_have_drawn(size, monkeypatch):
         return {type(update) for update in terminal.updates}
 
     async def body(app, client, pilot):
-        for screen in ("1", "2", "3", "4", "5", "6", "1"):
+        for screen in ("1", "2", "3", "4", "5", "6", "7", "1"):
             await pilot.press(screen)
             await pilot.pause()
             assert RowsUpdate in await ticks(app, client, pilot), screen

@@ -22,7 +22,7 @@ PAGE = (
     ("b s m …", "switch one optimisation while the swarm trades"),
     ("9 0", "all optimisations on, all off"),
     ("a", "run an experiment: measure whether a toggle helps"),
-    ("1-6", "screens: monitor, compare, swarm, orders, profile, cycle"),
+    ("1-7", "screens: monitor, compare, swarm, orders, profile, cycle, signals"),
     ("↓ enter", "select a row and show its details"),
     ("f", "inject a fault into a node and watch the others cope"),
     ("K", "kill switch, pressed twice: no further order is sent"),

@@ -1,4 +1,4 @@
-"""The screens of the keys `1` to `6`. Each has a module with its panels and a stylesheet with their layout."""
+"""The screens of the keys `1` to `7`. Each has a module with its panels and a stylesheet with their layout."""
 
 from __future__ import annotations
 
@@ -12,17 +12,18 @@ from tui.screens.cycle import CycleScreen as CycleScreen
 from tui.screens.monitor import MonitorScreen as MonitorScreen
 from tui.screens.orders import OrdersScreen as OrdersScreen
 from tui.screens.profile import ProfileScreen as ProfileScreen
+from tui.screens.signals import SignalsScreen as SignalsScreen
 from tui.screens.swarm import SwarmScreen as SwarmScreen
 
 STYLESHEETS = [
     *(
         Path(__file__).with_name(f"{name}.tcss")
-        for name in ("common", "monitor", "compare", "swarm", "orders", "profile", "cycle")
+        for name in ("common", "monitor", "compare", "swarm", "orders", "profile", "cycle", "signals")
     ),
     Path(__file__).parents[1] / "dialogs" / "dialogs.tcss",
 ]
 
-_SCREENS = (MonitorScreen, CompareScreen, SwarmScreen, OrdersScreen, ProfileScreen, CycleScreen)
+_SCREENS = (MonitorScreen, CompareScreen, SwarmScreen, OrdersScreen, ProfileScreen, CycleScreen, SignalsScreen)
 SCREENS: dict[str, Callable[[], Screen[None]]] = {screen.MODE: screen for screen in _SCREENS}
 """The screen classes by mode, in the order of their keys `1`, `2`, ..."""
 KEY_OF_SCREEN = {mode: str(number) for number, mode in enumerate(SCREENS, 1)}

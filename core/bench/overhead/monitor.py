@@ -46,7 +46,7 @@ KEY_INTERVAL_S = 0.37
 KEY_TIMEOUT_S = 3.0
 SOAK_SAMPLE_S = 5.0
 SOAK_S_MIN = 30 * SOAK_SAMPLE_S
-SOAK_KEYS = (b"2", b"3", b"4", b"5", b"6", b"1")
+SOAK_KEYS = (b"2", b"3", b"4", b"5", b"6", b"7", b"1")
 """Keys that visit every screen and return to the first."""
 
 

@@ -15,7 +15,7 @@ from tests.support.tui.terminal import Terminal
 
 TIMEOUT_S = 180
 """A new installation compiles its kernels while it trades."""
-SWARM_SCREENS = ("2 compare", "3 swarm", "4 orders", "5 profile", "6 cycle", "1 monitor")
+SWARM_SCREENS = ("2 compare", "3 swarm", "4 orders", "5 profile", "6 cycle", "7 signals", "1 monitor")
 PROGRAM_SCREENS = ("2 compare", "5 profile", "6 cycle", "1 monitor")
 CYCLES_SHOWN = r"[1-9][\d,]* (cycles so far|timed cycles)"
 BOT = """import time
