@@ -464,11 +464,13 @@ class MonitorApp(
         self.redraw()
 
     def action_seek_to(self, at_ns: int) -> None:
-        """Move a replay to `at_ns`, and discard the figures derived from the previous position."""
+        """Move a replay to `at_ns`, and discard the figures derived from the previous position. A pause stays."""
         if isinstance(self._client, Seekable):
             self._client.seek(at_ns)
             self._builder = ViewBuilder()
-            self._frozen = None
+            if self._frozen is not None:
+                self._frozen = self._build_view(self.front, self._clock_ns(), at_once=True)
+                self._discard_frozen_chart()
             self.redraw()
 
     def action_scrub_to_start(self) -> None:

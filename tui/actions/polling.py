@@ -107,7 +107,7 @@ class Asking(MonitorBase):
         self._chart.receive(message)
         if message.until is not None:
             shown = self._frozen
-            if shown is None or shown.snapshot.cycles[-1].step != message.until:
+            if shown is None or not shown.snapshot.cycles or shown.snapshot.cycles[-1].step != message.until:
                 return
             self._frozen = replace(shown, instrument=message.instrument, chart=message.chart, chart_note=message.reason)
         self.redraw()

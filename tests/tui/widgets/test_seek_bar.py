@@ -15,7 +15,7 @@ from core.recorder.replay import Replay
 from tests.support.recorded.sitting import load
 from tests.support.sessions.recorded import recorded_session
 from tests.support.tui.pilot import SIZES, settle
-from tui.app import MonitorApp
+from tui.app import SEEK_NS, MonitorApp
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_the_bar_shows_position_and_marks_and_a_click_seeks(size, tmp_path):
 
 
 @pytest.mark.slow
-def test_space_pauses_a_replay_and_notes_still_expire(tmp_path, monkeypatch):
+def test_space_pauses_a_replay_across_seeks_and_notes_still_expire(tmp_path, monkeypatch):
     clock_s = [0.0]
     recording = SessionRecording(recording_file(recorded_session(tmp_path / "session")))
     replay = Replay(recording, speed=2.0, clock=lambda: clock_s[0])
@@ -63,6 +63,11 @@ def test_space_pauses_a_replay_and_notes_still_expire(tmp_path, monkeypatch):
             await pilot.pause(0.01)
             assert " paused " in await settle(app, pilot)
             assert (replay.now_ns, app.note) == (middle_ns, "")
+            for key, expected_ns in (("left", middle_ns - SEEK_NS), ("right", middle_ns)):
+                await pilot.press(key)
+                clock_s[0] += 60
+                assert " paused " in await settle(app, pilot)
+                assert replay.now_ns == app.shown().now_ns == expected_ns
             await pilot.press("space")
             clock_s[0] += 0.25
             assert replay.now_ns == middle_ns + 500_000_000
