@@ -136,6 +136,7 @@ class MonitorApp(
         self._session_file = session_file
         self._wants_introduction = tour
         self._drawn_ns = 0
+        self._is_unfolded = False
         self._speed_before_pause: float | None = None
         self._builder = ViewBuilder()
         self._history = ViewHistory()
@@ -262,7 +263,7 @@ class MonitorApp(
             heat_of=self._heat_of,
             at_once=at_once or self.is_swarm,  # a program's table takes ten times as long
         )
-        live = self._with_responses(live)
+        live = replace(self._with_responses(live), is_unfolded=self._is_unfolded)
         if self.guide.is_running:
             self._builder.note_own_change()
             live = replace(live, tour=self.guide.line)
@@ -274,7 +275,7 @@ class MonitorApp(
         if is_covered and not is_due:
             return
         self._drawn_ns = now_ns
-        shown = live if self._frozen is None else replace(self._frozen, tour=live.tour)
+        shown = live if self._frozen is None else replace(self._frozen, tour=live.tour, is_unfolded=live.is_unfolded)
         screen.draw(live, shown, self._mode(screen, now_ns, live), at_once=at_once)
 
     def _start_wanted_tours(self, screen: PanelScreen, live: View) -> None:
@@ -409,11 +410,8 @@ class MonitorApp(
     # -- the view
 
     def action_unfold(self) -> None:
-        if self.monitor is None:
-            self._say("the stages are on the first screen")
-        else:
-            self.monitor.toggle_folding()
-            self.redraw()
+        self._is_unfolded = not self._is_unfolded
+        self.redraw()
 
     def delay_update(self, delay: float = 0.05) -> None:
         """Skip Textual's pause in repainting after a screen switch, once all screens have been built."""
@@ -487,6 +485,8 @@ class MonitorApp(
             self.redraw()
 
     def action_show_tab(self, tab: str) -> None:
+        if self.monitor is not None and self.monitor.spans_hide_tabs:
+            self._is_unfolded = False
         if self.front is not None:
             self.front.show_tab(tab)
             self.call_after_refresh(self.redraw)

@@ -93,6 +93,7 @@ _KEYS: Final[dict[str, tuple[Key, ...]]] = {
         Key("[ ]", "previous, next", "show the previous or next stage (profile screen) or cycle (cycle screen)",
             "one_before next_one"),
         Key("- +", "time range", "double or halve the time range of a cycle's timeline", "more_steps fewer_steps"),
+        Key("U", "unfold", "screens 2, 5 and 6: show every stage and column, or fold them again", "unfold"),
         Key("space", "freeze", "freeze or unfreeze the figures; the program keeps running", "freeze"),
         Key("q", "quit", "leave the monitor; asks whether the program should keep running", "leave"),
     ),

@@ -68,7 +68,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
     "Look": (
         Key("1–7", "screens", "screens: monitor, compare, swarm, orders, profile, cycle, signals",
             "screen_monitor screen_compare screen_swarm screen_orders screen_profile screen_cycle screen_signals"),
-        Key("U", "unfold the stages", "first screen: show every span of the cycle, or only the stages again", "unfold"),
+        Key("U", "unfold the stages", "screens 1, 2, 5 and 6: show every span and its identifier, or fold them again",
+            "unfold"),
         Key("tab", "next pane", "show the panels that do not fit in the window", "next_pane"),
         Key("h l", "other panel",
             "focus the previous or next panel; table keys act on the panel whose title is highlighted",

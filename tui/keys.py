@@ -225,10 +225,10 @@ def explained(groups: Mapping[str, Sequence[Key]], keymap: Mapping[str, str]) ->
     return {title: tuple(map(own, keys)) for title, keys in groups.items()}
 
 
-SWARM_ACTIONS: Final = frozenset(
-    ("guide", "unfold", "twice", "trading", "control", "denied", "settings", "fault", "condition")
-)
+SWARM_ACTIONS: Final = frozenset(("guide", "twice", "trading", "control", "denied", "settings", "fault", "condition"))
 """The actions that need nodes, orders or a swarm's settings."""
+_FOLDING_SCREENS: Final = ("compare", "profile", "cycle")
+"""The screens that U unfolds, besides a swarm's first screen."""
 
 FORMER: Final = {"k": ("fault", "k moves the cursor up; press f to inject a fault")}
 """Keys whose meaning changed, each with its former action and a hint that is shown at the first press."""
@@ -244,6 +244,8 @@ class KeyHints(MonitorBase):
         notifications while none is shown, so that its key, escape, reaches other bindings."""
         if action == "choose_cycle":
             return not self.is_swarm
+        if action == "unfold":
+            return self.is_swarm if self.current_mode == "monitor" else self.current_mode in _FOLDING_SCREENS
         if not self.is_swarm:
             if action == "press":
                 return parameters[0] in self._client.snapshot().loop.keys

@@ -155,6 +155,8 @@ class View:
     pace: PaceSummary | None = None
     advice: tuple[Suggestion, ...] | None = None
     """The keys that are worth trying, the best first; None for a program, and until enough cycles have run."""
+    is_unfolded: bool = False
+    """True if the user wants every span with its identifier (key U), and not only the main stages by plain names."""
 
     @property
     def silent_s(self) -> float:

@@ -9,7 +9,7 @@ from statistics import fmean, median_low
 from typing import Final, NamedTuple
 
 from core.analysis.what_if import ACTS_ON
-from core.model.loop import UNTIMED
+from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
 from core.model.toggles import Consensus, Toggles
@@ -52,6 +52,34 @@ STAGES: Final = {
 ENCODING: Final = Stage("quic_message_serialization", "encoding", Group.CONSENSUS)
 VOTING: Final = Stage("quic_consensus", "voting", Group.CONSENSUS)
 WHOLE: Final = Stage(ROOT, "whole cycle", Group.OTHER)
+_PLAIN_NAMES: Final = {
+    **{stage.span: stage.name for stage in (WHOLE, *STAGES.values(), ENCODING, VOTING)},
+    "pattern_matching_dtw_single": "DTW kernel",
+    "news_fetching": "fetching news",
+    "news_nlp_processing": "scoring news",
+    "news_aggregation": "combining news",
+    "reasoningbank_vector_search": "memory search",
+    "reasoningbank_trajectory_lookup": "past trades",
+    "reasoningbank_learning": "learning",
+    "risk_var_calculation": "value at risk",
+    "risk_position_sizing": "position sizing",
+    "risk_exposure_checks": "limit checks",
+    "strategy_signal_generation": "signals",
+    "strategy_indicators": "indicators",
+    "strategy_pattern_signals": "pattern signals",
+    "strategy_decision_logic": "deciding",
+    "quic_network_send": "sending messages",
+    "order_validation": "building orders",
+    "order_placement": "placing orders",
+    "order_confirmation": "awaiting fills",
+    "order_backpressure": "order backlog",
+}
+
+
+def plain_name(span: str, tree: SpanTree = SWARM_SPANS) -> str:
+    """Return the name that screens show for a span of `tree`. A built-in span's name is unique, and has at most 16
+    characters. The spans of a program or of the user's strategy keep their own names, which are untrusted text."""
+    return _PLAIN_NAMES.get(span, span) if tree.is_swarm else span
 
 
 def stage_of_span(name: str) -> Stage:

@@ -36,8 +36,6 @@ class MonitorScreen(PanelScreen):
 
     def __init__(self) -> None:
         super().__init__()
-        self._is_unfolded: bool | None = None
-        """Whether all spans are shown. None until the user chooses; until then, only a large window shows them all."""
         self._toggles: Toggles | None = None
 
     def panels(self) -> Iterable[Widget]:
@@ -62,22 +60,14 @@ class MonitorScreen(PanelScreen):
     def on_resize(self) -> None:
         if self.is_swarm:
             self.set_class(self.app.size.width < 100 or self.app.size.height < 40, "-compact")
-            self._apply_folding()
 
-    def toggle_folding(self) -> None:
-        """Show all spans, or only the stages again."""
-        self._is_unfolded = not self.has_class("-unfolded")
-        self._apply_folding()
-
-    def _apply_folding(self) -> None:
-        is_large = self.app.size.width >= 170 and self.app.size.height >= 46
-        is_unfolded = is_large if self._is_unfolded is None else self._is_unfolded
-        self.set_class(is_unfolded, "-unfolded")
-        for panel in self.query(SpansPanel):
-            panel.is_unfolded = is_unfolded
-            panel.draw_again()
+    @property
+    def spans_hide_tabs(self) -> bool:
+        """Whether the unfolded spans have taken the place of the switchable pane."""
+        return self.has_class("-unfolded") and (self.has_class("-compact") or not self.has_class("-tall"))
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
+        self.set_class(self.is_swarm and live.is_unfolded, "-unfolded")
         self._headline.mode = mode
         for panel in self._effects:
             panel.mode = mode
@@ -97,8 +87,8 @@ class MonitorScreen(PanelScreen):
         self.set_class(tab != EFFECT_TAB, "-pane")
         if tab == EFFECT_TAB:
             return
-        if self.has_class("-unfolded") and not self.has_class("-tall"):  # the spans have taken the pane's place
-            self.toggle_folding()
+        if self.spans_hide_tabs:
+            self.remove_class("-unfolded")  # a hidden pane cannot take the focus
         self.tab = tab
         self.set_class(tab == "events", "-events")
         for pane in self.query(PanePanel):

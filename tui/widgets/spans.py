@@ -156,8 +156,6 @@ class SpansPanel(TablePanel):
     """The table of span timings. Nested spans are folded into their parents unless the user unfolds, sorts or
     filters."""
 
-    is_unfolded = False
-
     @cached_property
     def _waiting(self) -> WaitingTracker:
         return WaitingTracker()
@@ -191,7 +189,7 @@ class SpansPanel(TablePanel):
                 return "No cycle under this condition yet"
             return "No cycle under these toggles yet"
         key = self.own_keys.get("app.unfold", "U")
-        has_header = self.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
+        has_header = view.is_unfolded or self.table.is_arranged or self.size.height > len(stage_spans(view.table))
         hint = "" if has_header or key == NO_KEY else f" ({key} unfolds)"
         legend = waiting_legend("▇") if self._waiting.shares(view.snapshot) and not self.remark() else ""
         title = f"Time per stage, last {cycles} cycle{'s' * (cycles > 1)}"
@@ -204,7 +202,7 @@ class SpansPanel(TablePanel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         table, waiting = self.table, self._waiting.shares(view.snapshot)
-        if self.is_unfolded or table.is_arranged:
+        if view.is_unfolded or table.is_arranged:
             has_all = table.is_arranged or table.cursor is not None
             spans = all_spans(view.table) if has_all else shown_spans(view.table, height - 1)
             name_cells = 39 if width >= WIDE_CELLS else min(34, width - 20)

@@ -58,9 +58,15 @@ _VALUES: Final[dict[object, str]] = {
 }  # fmt: skip
 
 
-def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = ()) -> str:
-    """Return a toggle's value as screens name it: `on`, `Byzantine`, or the word of the user's strategy."""
-    return _VALUES.get(getattr(toggles, ANY_FIELD_OF_KEY[key])) or plain(word_of(toggles, key, own))
+def value_name(toggles: Toggles, key: str, own: Sequence[OwnSwitch] = (), *, is_short: bool = False) -> str:
+    """Return a toggle's value as screens name it: `on`, `Byzantine`, or the word of the user's strategy.
+
+    With `is_short`, a built-in value has at most 11 characters, and is clear only next to the toggle's name.
+    """
+    value = getattr(toggles, ANY_FIELD_OF_KEY[key])
+    if value is Serialization.MSGPACK_COLUMNS and not is_short:
+        return "MessagePack columns"
+    return _VALUES.get(value) or plain(word_of(toggles, key, own))
 
 
 def value_word(toggles: Toggles, key: str) -> str:
@@ -107,7 +113,7 @@ def switch_parts(view: View, key: str, own: Sequence[OwnSwitch]) -> list[Part]:
     slider, style = (f"{'━' * at}●{'─' * (2 - at)}", "accent") if position else ("○──", "muted")
     if key in view.asked:
         return [Part(slider, style, action), Part(" switching…", "warning")]
-    return [Part(slider, style, action), Part(f" {value_name(toggles, key, own)}", style, action)]
+    return [Part(slider, style, action), Part(f" {value_name(toggles, key, own, is_short=True)}", style, action)]
 
 
 def _toggle_row(view: View, key: str, width: int, name: str, own: Sequence[OwnSwitch]) -> Row:
@@ -139,7 +145,9 @@ def change_label(change: Change, own: Sequence[OwnSwitch], is_short: bool) -> st
         return presets.get(preset_of(change.after) or "", f"{' '.join(change.keys)} together")
     (key,) = change.keys
     name = "" if is_short else f"{NAME_OF_KEY.get(key) or plain(name_of(key, own))} "
-    return f"{key}, {name}{value_name(change.before, key, own)} → {value_name(change.after, key, own)}"
+    before = value_name(change.before, key, own, is_short=True)
+    after = value_name(change.after, key, own, is_short=True)
+    return f"{key}, {name}{before} → {after}"
 
 
 def speed_parts(found: Timing, is_measuring: bool, words: tuple[str, str] = ("faster", "slower")) -> list[Part]:
