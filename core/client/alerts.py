@@ -430,7 +430,7 @@ def _nodes(snapshot: SwarmSnapshot) -> list[Alert]:
     away = [str(node.node) for node in snapshot.nodes if not node.reachable]
     voting = voters(snapshot)
     total = len(voting)
-    needed = quorum(total, snapshot.toggles.consensus)
+    needed = byzantine_quorum(total)  # also in Raft mode, a decision needs this many opinions
     if snapshot.nodes and snapshot.leader is None:
         text = "no leader: trading is paused until the nodes have elected one"
         found.append(Alert(Severity.ERROR, text, "no leader"))

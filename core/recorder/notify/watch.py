@@ -278,7 +278,7 @@ def _spare_voters(snapshot: SwarmSnapshot, found: dict[str, Alert]) -> dict[str,
         and not (node.abstains and snapshot.toggles.consensus is Consensus.BFT)
         and (node.lag_entries or 0) <= LAG_ENTRIES_MAX
     ]
-    if len(working) != quorum(len(voting), snapshot.toggles.consensus):
+    if len(working) != quorum(len(voting), Consensus.BFT):  # every mode needs this many opinions
         return {}
     away = next((each for kind, each in found.items() if Topic.of(kind) is Topic.AWAY), None)
     if away is not None and len(working) == sum(node.reachable and node.node in voting for node in snapshot.nodes):
