@@ -2,16 +2,89 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from textual.worker import Worker
 
-from core.analysis.tour import STEP_S, STEPS, Tour, TourError, refusal
+from core.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, refusal
 from tui.dialogs.guide import StaircaseScreen, TourQuestion
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
 from tui.view import TourLine
+
+
+class Visit(NamedTuple):
+    """Another screen that the tour shows after a step."""
+
+    screen: str
+    step_share: float
+    """The length of the visit, as a share of the length of a step."""
+    explanation: str
+    brief: str
+    """The explanation for a window of 80 columns."""
+
+
+_, _, _LAST_BYZANTINE, _FIRST_RAFT, _ALL_ON, _ = STEPS
+VISITS: Final = {
+    _LAST_BYZANTINE: Visit(
+        screen="swarm",
+        step_share=0.4,
+        explanation="Screen 3 shows one real Byzantine vote. Count the trips between the leader and the other nodes.",
+        brief="Screen 3 shows one real Byzantine vote. Count the trips.",
+    ),
+    _FIRST_RAFT: Visit(
+        screen="swarm",
+        step_share=0.6,
+        explanation="Screen 3 again: a Raft vote below the Byzantine vote, on the same scale.",
+        brief="Screen 3: a Raft vote below the Byzantine vote, on the same scale.",
+    ),
+    _ALL_ON: Visit(
+        screen="signals",
+        step_share=0.6,
+        explanation="Screen 7 shows what the strategy wanted, why it traded or did not, and which limit is nearest.",
+        brief="Screen 7 shows why the swarm traded, and which limit is nearest.",
+    ),
+}
+
+
+class _VisitingTour(Tour):
+    """A tour that shows other screens between its steps, so that their requests slow no measured cycle."""
+
+    def __init__(self, app: MonitorBase, step_s: float) -> None:
+        super().__init__(app.swarm, step_s)
+        self._app = app
+        self.visit: Visit | None = None
+
+    async def _after(self, step: Step) -> None:
+        visit = VISITS.get(step)
+        if visit is None or not self._is_showing("monitor"):
+            return
+        self.visit = visit
+        self._app.action_show(visit.screen)
+        await self._stay(visit.step_share * self._step_s)
+        self.visit = None
+        if self._is_showing(visit.screen):
+            self._app.action_show("monitor")
+
+    def _is_showing(self, screen: str) -> bool:
+        """Return whether `screen` is on top. The tour never takes the user away from another screen or a dialog."""
+        return self._app.current_mode == screen and self._app.screen is self._app.front
+
+    async def _stay(self, duration_s: float) -> None:
+        end_s = time.monotonic() + duration_s
+        toggles = self._swarm.cycles[-1].toggles
+        while True:
+            await asyncio.sleep(POLL_S)
+            if reason := refusal(self._swarm.snapshot()):
+                raise TourError(reason)
+            if self._swarm.cycles[-1].toggles != toggles:
+                raise TourError("another operator changed the toggles")
+            if time.monotonic() >= end_s:
+                return
 
 
 class Guide:
@@ -19,7 +92,7 @@ class Guide:
 
     def __init__(self, app: MonitorBase, directory: Path, tell_not_restored: Callable[[str], None]) -> None:
         self._app, self._directory, self._tell_not_restored = app, directory, tell_not_restored
-        self._tour: Tour | None = None
+        self._tour: _VisitingTour | None = None
         self.work: Worker[None] | None = None
         self.step_s = STEP_S
         self.is_new_session = False
@@ -35,7 +108,7 @@ class Guide:
     def line(self) -> TourLine | None:
         if self._tour is None or not self.is_running:
             return None
-        step = STEPS[self._tour.number - 1]
+        step = self._tour.visit or STEPS[self._tour.number - 1]
         texts = ("Restoring the toggles…",) if self._tour.is_restoring else (step.explanation, step.brief)
         return TourLine(self._tour.number, len(STEPS), texts)
 
@@ -45,7 +118,7 @@ class Guide:
 
         def start(is_confirmed: bool | None) -> None:
             if is_confirmed and self._is_allowed(obstacle()):  # much can change while the question is open
-                self._tour = Tour(self._app.swarm, self.step_s)
+                self._tour = _VisitingTour(self._app, self.step_s)
                 self.work = self._app.run_worker(self._run(self._tour), group="tour", exit_on_error=False)
                 self._app.action_show("monitor")
 

@@ -25,6 +25,7 @@ from tui.widgets.program.switches import SwitchesPanel
 from tui.widgets.seek_bar import SeekBar
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import TogglesPanel
+from tui.widgets.tour_line import TourPanel
 
 PREPARE_S = 0.1
 """Pause in which the panels of a hidden screen receive their size and pending key presses are handled."""
@@ -90,6 +91,8 @@ class PanelScreen(Screen[None]):
     def compose(self) -> ComposeResult:
         yield StatusLine()
         yield Banner()
+        if self.MODE in ("swarm", "signals"):
+            yield TourPanel()
         with Container(id="body"):
             yield from self.panels()
         yield StartupPanel(id="startup")

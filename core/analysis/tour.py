@@ -116,9 +116,13 @@ class Tour:
             for number, step in enumerate(STEPS, 1):
                 self.number = number
                 await self._take(step, with_preset(original, step.toggles))
+                await self._after(step)
         finally:
             self.is_restoring = True
             await put_back(self._swarm, original, tell)
+
+    async def _after(self, step: Step) -> None:
+        """Let a subclass act between two steps. Cycles that run meanwhile are not measured."""
 
     async def _take(self, step: Step, toggles: Toggles) -> None:
         snapshot = self._swarm.snapshot()

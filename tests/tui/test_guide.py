@@ -16,6 +16,7 @@ from core.model.toggles import parse_toggles
 from core.report import tour_card
 from tests.support.tui.pilot import SIZES, drive, screen_text, settle
 from tui.dialogs.guide import StaircaseScreen, TourQuestion
+from tui.guide import VISITS
 
 pytestmark = pytest.mark.slow
 OWN = parse_toggles("p,d=topk")
@@ -77,6 +78,31 @@ def test_a_whole_tour_ends_with_a_staircase_that_can_be_saved(size, tmp_path):
 
 def test_the_explanations_fit_their_windows():
     assert all(len(step.brief) <= 80 - 11 and len(step.explanation) <= 118 - 11 for step in tour.STEPS)
+    assert all(len(visit.brief) <= 78 - 11 and len(visit.explanation) <= 118 - 11 for visit in VISITS.values())
+
+
+def test_the_tour_shows_the_vote_and_the_signals_but_measures_no_cycle_meanwhile(monkeypatch):
+    async def body(app, client, pilot):
+        visited = []
+        unmeasured = set()
+
+        async def stay(guided, duration_s):
+            assert guided.visit.brief in await settle(app, pilot)
+            visited.append(app.current_mode)
+            client.session.advance(10)
+            unmeasured.add(client.session.cycle)
+
+        monkeypatch.setattr("tui.guide._VisitingTour._stay", stay)
+        prepare(app, client)
+        await pilot.press("T", "y")
+        while app.guide.is_running:
+            if app.current_mode == "monitor":
+                client.session.advance(2)
+            await asyncio.sleep(0.005)
+        assert (visited, app.current_mode) == (["swarm", "swarm", "signals"], "monitor")
+        assert unmeasured.isdisjoint(record.cycle for step in app.guide._tour._timed for record in step)
+
+    drive(SIZES[0], body)
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ class HeadlinePanel(Panel):
     """The last summary of the slowest cycles, and the state of the snapshot for which it was computed."""
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        sentence = _tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
+        sentence = tour_line(view, width) or outside_line(view, width) or headline(view, self.mode, width)
         note = _trouble_line(view, width) or self._tail_line(view, width)
         if is_between_bars(view) or is_paused_on_long_bars(view):
             note = positions_line(view, width)
@@ -82,7 +82,7 @@ def _trouble_line(view: View, width: int) -> Row:
     return ()
 
 
-def _tour_line(view: View, width: int) -> Row:
+def tour_line(view: View, width: int) -> Row:
     if (tour := view.tour) is None:
         return ()
     step = Part(f" Tour {tour.number}/{tour.steps} ", "caution")
