@@ -5,6 +5,7 @@ from __future__ import annotations
 from textual.geometry import Size
 
 from core.client.alerts import accused, quorum, voters
+from core.client.margin import HEARD_LATELY_S as HEARD_LATELY_S
 from core.model.node_status import NOT_VOTING, Duty, NodeStatus, PeerLink
 from core.model.records import SwarmSnapshot, VenueState
 from core.model.toggles import Consensus
@@ -12,10 +13,10 @@ from net.messages import Mode
 from tui.figures import milliseconds, plain, with_mode_names
 from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting
+from tui.widgets.swarm import log_position, role_name
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
-HEARD_LATELY_S = 3.0
 _ROUTINE = (Duty.LEADING, "following")
 """The values of `NodeStatus.activity` that add nothing to a node's role."""
 
@@ -55,7 +56,7 @@ class ConsensusPanel(TablePanel):
         if spare >= 2:
             out.append(_proof(snapshot))
         out.append(
-            (Part("  node       behind   ping" if width < 40 else "  node        log entry  behind     ping", "muted"),)
+            (Part("  node       behind   ping" if width < 40 else "  node                      log     ping", "muted"),)
         )
         if spare < 0:  # too many to show: those that need attention first, then the leader
             nodes.sort(key=lambda node: (node.reachable, not node.abstains, node.node != snapshot.leader, node.node))
@@ -144,7 +145,7 @@ def _state(node: NodeStatus, snapshot: SwarmSnapshot) -> tuple[str, str, str]:
 def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
     mark, word, style = _state(node, snapshot)
     replica, weight = node.replica, "strong" if style == "accent" else "plain"
-    role = "starting" if replica is None else "follower" if replica.role == "replica" else replica.role
+    role = "starting" if replica is None else role_name(replica)
     link = None if node.node == snapshot.leader else _link_to(node.node, snapshot)
     lag = f"{node.lag_entries:,}" if node.lag_entries is not None and node.reachable else "–"
     trip = f"{milliseconds(link.round_trip_ms)} ms" if link is not None and link.connected and node.reachable else "–"
@@ -157,7 +158,7 @@ def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
         before = f"was {role}, last at {index}" if replica is not None else plain(node.activity)
         return (*head, Part(word, style), Part(_heard_by(node.node, snapshot)), Part(f"  {before}", "muted"))
     last = Part(f"{trip:>9}") if word in _ROUTINE else Part(f" {plain(word)}", style)
-    return (*head, Part(f"{role:<9.9}", weight), Part(f"{index:>10}{lag:>8.6}"), last)
+    return (*head, Part(f"{role:<9.9}", weight), Part(f"{log_position(node, snapshot):>18}"), last)
 
 
 def _heard_by(node: int, snapshot: SwarmSnapshot) -> str:

@@ -39,6 +39,23 @@ def last_index(snapshot: SwarmSnapshot) -> int:
     return max((node.replica.last_index for node in snapshot.nodes if node.replica), default=0)
 
 
+def role_name(replica: ReplicaStatus) -> str:
+    """Return a node's role in at most nine characters, with the same words in every mode."""
+    return {"replica": "follower", "pre-candidate": "candidate"}.get(replica.role, plain(replica.role))
+
+
+def log_position(node: NodeStatus, snapshot: SwarmSnapshot) -> str:
+    """Return the leader's last committed entry, or a follower's distance from the leader.
+
+    Followers report less often than the leader, so their own indices would suggest a lag that does not exist.
+    """
+    if node.replica is None:
+        return "–"
+    if node.node == snapshot.leader or node.lag_entries is None:
+        return f"entry {node.replica.commit_index:,}"
+    return f"{node.lag_entries:,} behind" if node.lag_entries else "up to date"
+
+
 def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
     """Draw the end of a log on `width` cells: `■` committed, `□` stored but uncommitted, `·` missing."""
     first = max(0, last - BAR_ENTRIES)
@@ -93,8 +110,7 @@ class NodesPanel(TablePanel):
         term = "view " if snapshot.toggles.consensus is Consensus.BFT else "term "
         heads = [
             head("node", "    "), head("role", "role      "), head("mode", "mode    "), head("epoch", "epoch "),
-            head("term", term), head("commit", "   commit "), head("last", "     last " * wide), head("lag", " lag "),
-            head("msg/s", " msg/s"),
+            head("term", term), head("lag", "       committed "), head("msg/s", " msg/s"),
         ]  # fmt: skip
         heads.append(head("elections", " elections") if wide else Part(""))
         heads.append(Part(_host_cell("host", snapshot), "muted"))
@@ -135,7 +151,7 @@ def _gateway_rows(snapshot: SwarmSnapshot) -> list[Row]:
 
 def _bar_from(wide: bool, snapshot: SwarmSnapshot) -> int:
     """Return the column at which the log bars begin."""
-    return (75 if wide else 55) + len(_host_cell("", snapshot))
+    return (67 if wide else 57) + len(_host_cell("", snapshot))
 
 
 def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
@@ -152,12 +168,11 @@ def _node_row(node: NodeStatus, view: View, width: int, wide: bool) -> Row:
     if replica is None:
         at = f" at {host}" if (host := host_of(node.node, snapshot)) else ""
         return (*head, Part((plain(node.activity) or "starting") + at, "muted"))
-    lag = f"{node.lag_entries:,}" if node.lag_entries is not None else "–"
     messages = view.message_rates.get(node.node)
     head += [
-        Part(f"{replica.role if node.reachable else 'away':<9.9} ", style),
+        Part(f"{role_name(replica) if node.reachable else 'away':<9.9} ", style),
         Part(f"{mode_name(replica.mode):<9} {replica.epoch:>3} {replica.term:>4}", "muted"),
-        Part(f" {replica.commit_index:>9,}" + f" {replica.last_index:>9,}" * wide + f" {lag:>4}"),
+        Part(f" {log_position(node, snapshot):>16}"),
         Part(f" {rate(messages) if messages is not None and node.reachable else '–':>6}"),
     ]
     if wide:
