@@ -1,0 +1,161 @@
+"""A measured round of voting. Times are nanoseconds since the round's first message, on the leader's clock."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+import msgspec
+
+from core.model.conditions import Condition
+from core.model.toggles import Consensus, Toggles
+
+
+class MessageKind(StrEnum):
+    CHECK_REQUEST = "check request"
+    """The leader asks for opinions on its proposals."""
+    OPINION = "opinion"
+    FORWARD = "forward"
+    """A node submits an entry's content to the node that leads the Byzantine vote."""
+    PROPOSAL = "proposal"
+    """The log entry: Raft's AppendEntries, or a Byzantine block."""
+    ACKNOWLEDGEMENT = "acknowledgement"
+    """A Raft follower has stored the entry."""
+    VOTE = "vote"
+    """The first Byzantine vote, which on the fast path is the only one."""
+    CERTIFICATE = "certificate"
+    """The proof that a quorum cast the first Byzantine vote."""
+    FINAL_VOTE = "final vote"
+    COMMIT_NOTICE = "commit notice"
+    """Raft's commit index without an entry, or the certificate of the final votes."""
+    PRE_VOTE_REQUEST = "pre-vote request"
+    PRE_VOTE = "pre-vote"
+    BALLOT_REQUEST = "ballot request"
+    """Raft's RequestVote."""
+    BALLOT = "ballot"
+    REFUSAL = "refusal"
+    """A Raft node refuses an entry, a pre-vote or a ballot."""
+    HANDOVER = "handover"
+    """A Raft leader asks its successor to campaign."""
+    GIVE_UP = "give up"
+    """A Byzantine vote to replace the leader, or the certificate of such votes."""
+
+
+class RoundMessage(msgspec.Struct, frozen=True):
+    """One message to one receiver. At least one of its two times is known."""
+
+    kind: MessageKind
+    sender: int
+    receiver: int
+    sent_ns: int | None
+    """None if the sender has no record of the message."""
+    received_ns: int | None
+    """None if the receiver has no record of the message. Across hosts, it may precede `sent_ns` by the clock error."""
+    is_on_path: bool = False
+    """Whether the message is in the chain of causes that ended the round."""
+    is_lost: bool = False
+    """Whether the receiver kept recording for at least a second, and the message did not arrive."""
+
+
+class WorkKind(StrEnum):
+    CHECK = "check"
+    """A node judges the proposals, and signs its opinion."""
+    SYNC = "sync"
+    """A node waits for its disk."""
+
+
+class RoundWork(msgspec.Struct, frozen=True):
+    kind: WorkKind
+    start_ns: int
+    end_ns: int
+
+
+class Quorum(msgspec.Struct, frozen=True):
+    """The arrival of the message that gave `node` enough messages of one kind."""
+
+    kind: MessageKind
+    node: int
+    at_ns: int
+    completed_by: int
+
+
+class LaneState(StrEnum):
+    MEASURED = "measured"
+    NO_RECORD = "no record"
+    """The node responds to the monitor, but did not see the round begin, or has restarted since."""
+    UNREACHABLE = "unreachable"
+    UNKNOWN = "unknown"
+    """The node runs a release that measures no rounds, or its record is malformed."""
+
+
+class Lane(msgspec.Struct, frozen=True):
+    """One node's part in a round. Unless it is `MEASURED`, only what the other nodes saw of it is known."""
+
+    node: int
+    state: LaneState
+    work: tuple[RoundWork, ...] = ()
+    committed_ns: int | None = None
+    """When the node had applied the entry or, in an election, knew the new leader; None if that was not seen."""
+    clock_error_ns: int | None = None
+    """How far the lane's times may be off, in either direction: 0 on the leader's clock, None if not measured."""
+    vetoes: int | None = None
+    """How many proposals the node vetoed; None if no opinion of it was seen, as for the leader."""
+    veto_codes: tuple[int, ...] = ()
+    """The distinct `core.model.proposals.Veto` codes of these vetoes, the most frequent first."""
+    has_equivocated: bool = False
+    """Whether the node sent contradictory votes in this round."""
+
+
+class Round(msgspec.Struct, frozen=True, kw_only=True):
+    """The decision on one batch of proposals, from the request for opinions to the commit, or one election."""
+
+    is_election: bool = False
+    leader: int
+    """The node that proposed, or that won the election."""
+    term: int
+    toggles: Toggles
+    condition: Condition = Condition.NONE
+    started_unix_ns: int
+    length_ns: int | None
+    """When the leader had both the commit and a quorum of opinions, or had won; None if that was not seen. Commit
+    notices and the messages of slow nodes come later."""
+    delays: int | None
+    """The number of messages that are `is_on_path`; None if the round did not end, or the chain has a gap."""
+    lanes: tuple[Lane, ...]
+    """The voters and any other node that took part, by id."""
+    messages: tuple[RoundMessage, ...]
+    """The messages in order of time, without heartbeats, gossip and the messages of concurrent rounds."""
+    quorums: tuple[Quorum, ...] = ()
+    step: int | None = None
+    """The market step; None in an election."""
+    proposals: int = 0
+    orders: int = 0
+    """How many of the proposals were to buy or sell."""
+    vetoed: int = 0
+    """How many proposals had enough vetoes to be denied."""
+    is_cut: bool = False
+    """Whether the leader's sample was full before the round ended, so that its outcome is unknown."""
+
+    @property
+    def mode(self) -> Consensus:
+        return self.toggles.consensus
+
+
+class Absence(StrEnum):
+    """Why there is no round to show. The value is the explanation for the user."""
+
+    NOT_YET = "no vote has been measured yet"
+    UNREACHABLE = "no node responds"
+    UNKNOWN = "unknown: some nodes run a release that measures no votes"
+    NOT_RECORDED = "not recorded"
+
+
+class MeasuredRounds(msgspec.Struct, frozen=True):
+    """The latest sampled rounds of a swarm. Each may be old, as between long bars or during a halt."""
+
+    latest: Round | None = None
+    previous: Round | None = None
+    """The last round in another consensus mode than that of `latest`."""
+    election: Round | None = None
+    """The last election that a node has won."""
+    absence: Absence = Absence.NOT_YET
+    """Why `latest` is None; meaningless otherwise."""
