@@ -1,4 +1,4 @@
-"""`tradetui help [COMMAND ...]` and `tradetui help settings`."""
+"""`tradetui help [COMMAND ...]`, `tradetui help commands` and `tradetui help settings`."""
 
 from __future__ import annotations
 
@@ -10,24 +10,39 @@ from rich.console import Console
 
 from core.commands.arguments import Commands
 from core.commands.settings_flags import add_settings_flags
-from core.commands.usage.overview import help_row
+from core.commands.usage.overview import GROUPS, help_row
 from core.commands.usage.setting_groups import grouped_settings
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, Settings
 
 
 def add_help_command(commands: Commands, whole: argparse.ArgumentParser) -> None:
     """Add `tradetui help`, which explains the commands of the parser `whole`."""
-    parser = commands.add_parser("help", help="explain a command, or all settings")
-    parser.add_argument("topic", nargs="*", metavar="TOPIC", help="a command such as `bench quic`, or `settings`")
-    parser.set_defaults(run=partial(_help, whole))
+    parser = commands.add_parser("help", help="explain a command, or list all commands or settings")
+    parser.add_argument(
+        "topic", nargs="*", metavar="TOPIC", help="a command such as `bench quic`, or `commands` or `settings`"
+    )
+    parser.set_defaults(run=partial(_help, whole, commands))
 
 
-def _help(whole: argparse.ArgumentParser, arguments: argparse.Namespace, console: Console) -> int:
+def _help(whole: argparse.ArgumentParser, commands: Commands, arguments: argparse.Namespace, console: Console) -> int:
     if get_close_matches(" ".join(arguments.topic), ["settings"], cutoff=0.8):
         console.out(_settings_help(), highlight=False)
         return 0
+    if get_close_matches(" ".join(arguments.topic), ["commands"], cutoff=0.8):
+        console.out(_commands_help(commands), highlight=False)
+        return 0
     whole.parse_args([*arguments.topic, "--help"])  # prints and exits, unless the command takes the flag as a value
     raise ConfigError(f"there is no help on {' '.join(arguments.topic)!r}; try `tradetui help {arguments.topic[0]}`")
+
+
+def _commands_help(commands: Commands) -> str:
+    # argparse's help texts are format strings.
+    texts = {action.dest: str(action.help).replace("%%", "%") for action in commands._get_subactions()}
+    lines = [help_row("", "`tradetui help COMMAND` explains a command and its options.", 0)]
+    for heading, names in GROUPS.items():
+        lines += ["", f"{heading}:"]
+        lines += [help_row(name, texts[name], 14) for name in names]
+    return "\n".join(lines)
 
 
 def _settings_help() -> str:

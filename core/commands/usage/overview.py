@@ -6,8 +6,6 @@ import shutil
 import textwrap
 from typing import Final
 
-from core.commands.settings_flags import SETTINGS_FLAGS, flags_of
-
 USAGE: Final = "tradetui [options] [COMMAND ...]"
 DESCRIPTION = "A terminal monitor for a swarm of trading nodes that agree on every order."
 COMMON: Final = {
@@ -23,6 +21,7 @@ COMMON: Final = {
     "--toggles TOGGLES": "`baseline`, `optimised` or `batching,consensus=raft`",
     "--data DATA": "`us-stocks`, `futures-ticks`, or your file or folder",
     "--strategy FILE": "trade your own strategy",
+    "--version": "show the version",
 }
 """The commands and flags that `tradetui --help` explains. Each text fits one line of 80 columns."""
 GROUPS: Final = {
@@ -40,24 +39,25 @@ GROUPS: Final = {
         *("service", "permit", "exchange", "keys", "completion", "help"),
     ),
 }
-"""Commands by heading, in the order of `--help` and docs/commands.md."""
+"""Commands by heading, in the order of `tradetui help commands` and docs/commands.md."""
 COMMANDS: Final = frozenset(name for names in GROUPS.values() for name in names)
-_OPTIONS: Final = ("-h", "--help", "--version", "--session", "--live", "--trust", "--watch", "--config")
+_MORE_HELP: Final = {
+    "help commands": f"list all {len(COMMANDS)} commands, and what each does",
+    "help COMMAND": "explain a command and its options, as `--help` does",
+    "help monitor": "explain the options of plain `tradetui`",
+    "help settings": "explain every setting and its flag",
+}
 
 
 def overview() -> str:
-    """Return about one screen of help: the common commands and flags, and the names of the others."""
-    shown = {name.split()[0] for name in COMMON}
+    """Return about one screen of help: the common commands and flags, and where the others are explained."""
     lines = [f"usage: {USAGE}", "", help_row("", DESCRIPTION, 0)]
     for heading, are_flags in (("common commands:", False), ("common options:", True)):
         rows = [help_row(name, text) for name, text in COMMON.items() if name.startswith("-") == are_flags]
         lines += ["", heading, *rows]
-    lines += ["", "other commands: see `tradetui help COMMAND`"]
-    for heading, names in GROUPS.items():
-        lines.append(help_row(heading, " ".join(name for name in names if name not in shown)))
-    flags = [*_OPTIONS, *(flag for name in SETTINGS_FLAGS for flag in flags_of(name))]
-    lines += ["", "other options: see `tradetui help monitor` and `tradetui help settings`"]
-    return "\n".join([*lines, help_row("", " ".join(flag for flag in flags if flag not in shown), 2), ""])
+    lines += ["", "more help:"]
+    lines += [help_row(name, text) for name, text in _MORE_HELP.items()]
+    return "\n".join([*lines, ""])
 
 
 def help_row(name: str, text: str, column: int = 24) -> str:

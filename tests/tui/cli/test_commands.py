@@ -56,15 +56,15 @@ def test_help_shows_commands_in_groups_and_loads_nothing_large() -> None:
     program = (
         "import sys, atexit\n"
         f"atexit.register(lambda: print([name for name in {heavy} if name in sys.modules], file=sys.stderr))\n"
-        "sys.argv = ['tradetui', '--help']\n"
+        "sys.argv = ['tradetui', 'help', 'commands']\n"
         "from tui.cli.commands import main\n"
         "main()\n"
     )
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8")
     assert (ran.returncode, ran.stderr) == (0, "[]\n")
-    places = [ran.stdout.index(f"\n  {heading}  ") for heading in GROUPS]
+    places = [ran.stdout.index(f"\n{heading}:") for heading in GROUPS]
     assert places == sorted(places)
-    assert places[1] < ran.stdout.index(" verify ") < places[2]
+    assert places[1] < ran.stdout.index("\n  verify ") < places[2]
 
 
 @pytest.mark.parametrize(

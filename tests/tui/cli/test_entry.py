@@ -43,9 +43,10 @@ def test_a_command_does_not_import_what_it_does_not_need(words, unwanted):
     assert imported & set(unwanted.split()) == set()
 
 
-def test_the_overview_names_exactly_the_flags_of_the_parser():
+def test_the_overview_and_the_help_of_the_monitor_name_exactly_the_flags_of_the_parser():
     named = {word for word in overview().split() if word.startswith("-")}
-    assert named == set(commands.build_parser()._option_string_actions)
+    parser = commands.build_parser()
+    assert named | set(parser._children()["monitor"]._option_string_actions) == set(parser._option_string_actions)
 
 
 @pytest.mark.slow

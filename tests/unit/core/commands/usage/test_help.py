@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 import pytest
@@ -18,19 +19,28 @@ def tradetui(capsys, monkeypatch):
     return partial(said, capsys, monkeypatch)
 
 
-def test_the_overview_fits_a_screen_and_names_every_command(tradetui):
+def test_the_overview_fits_a_screen_and_explains_each_word_that_it_lists(tradetui):
     code, out, _ = tradetui("--help")
     assert code == 0
-    assert len(out.splitlines()) <= 40
+    assert len(out.splitlines()) <= 30
     assert max(map(len, out.splitlines())) <= 80
-    assert {name for names in GROUPS.values() for name in names} <= set(out.split())
+    rows = [line for line in out.splitlines() if line.startswith(" ")]
+    assert all(re.fullmatch(r"  \S+( \S+)?  +\S.+", row) for row in rows)
+    assert "help commands" in out
+
+
+def test_every_command_is_listed_with_what_it_does(tradetui):
+    code, out, _ = tradetui("help", "commands")
+    assert code == 0
+    assert max(map(len, out.splitlines())) <= 80
+    assert re.findall(r"^  (\w+)  +\S+ \S+", out, re.M) == [name for names in GROUPS.values() for name in names]
 
 
 def test_every_help_names_all_flags_of_its_command(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
     whole = build_parser()
     commands = next(action.choices for action in whole._actions if action.dest == "command")
-    for parser in (whole, *commands.values()):
+    for parser in commands.values():
         assert set(parser._option_string_actions) <= set(parser.format_help().replace(",", " ").split()), parser.prog
 
 
