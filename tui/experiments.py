@@ -62,6 +62,11 @@ def project(view: View, keys: tuple[str, ...]) -> Projection:
     return what_if(view.table, toggles, toggle_design(toggles, keys).keys, batch, in_flight, cycles=cycles)
 
 
+def is_projected(design: Design, current: Toggles, keys: tuple[str, ...]) -> bool:
+    """Return whether `project` applies to `design`: it assumes one press of each key."""
+    return design.cells == toggle_design(current, keys).cells
+
+
 def plan_words(view: View, keys: tuple[str, ...]) -> str:
     """Describe the experiment that `keys` would start on a program: its blocks, its duration and its effect."""
     cycles = view.snapshot.cycles
@@ -95,14 +100,20 @@ class Experiments:
 
     def start(self, view: View, keys: tuple[str, ...], now_ns: int) -> Started:
         """Create an experiment on `keys` and make it the running one. Raises ValueError if a key is not a toggle."""
-        design = toggle_design(view.snapshot.toggles, keys)
+        return self.start_design(view, toggle_design(view.snapshot.toggles, keys), keys, now_ns)
+
+    def start_design(self, view: View, design: Design, keys: tuple[str, ...], now_ns: int) -> Started:
+        """Create an experiment with a `design` for the chosen `keys`, and make it the running one."""
+        projection = Projection(nan, "")
+        if is_projected(design, view.snapshot.toggles, keys):
+            projection = project(view, keys)
         cycles = view.snapshot.cycles
         plan = swarm_plan(cycles) if view.snapshot.loop.is_swarm else plan_for(cycles)
-        return self._start(view, design, plan, projection=project(view, keys), now_ns=now_ns)
+        return self._start(view, design, plan, projection=projection, now_ns=now_ns)
 
     def start_settling(self, view: View, before: Toggles, now_ns: int) -> Started:
-        """Create a short experiment that compares the current toggles with `before`, and make it the running one."""
-        design = pair_design(view.snapshot.toggles, before)
+        """Create a short experiment that compares `before` with the current toggles, and make it the running one."""
+        design = replace(pair_design(before, view.snapshot.toggles), original=view.snapshot.toggles)
         plan = settling_plan(view.snapshot.cycles, design.cells)
         return self._start(view, design, plan, projection=Projection(nan, ""), now_ns=now_ns)
 

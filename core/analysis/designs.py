@@ -7,7 +7,7 @@ aliased with each other, as their names then show. Nine toggles need 32 combinat
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, product
 
@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.before_after import changed_keys
-from core.model.toggles import ANY_FIELD_OF_KEY, FIELD_OF_KEY, Toggles, pressed
+from core.model.toggles import ANY_FIELD_OF_KEY, BASELINE, FIELD_OF_KEY, Toggles, pressed
 
 FULL_FACTORS_MAX = 3
 
@@ -47,11 +47,13 @@ class Contrast:
 
 @dataclass(frozen=True, slots=True)
 class Design:
-    """An experiment: the toggle settings to run (`cells`, the original first) and the effects to estimate."""
+    """An experiment: the toggle settings to run (`cells`) and the effects to estimate."""
 
     keys: tuple[str, ...]
     cells: tuple[Toggles, ...]
     contrasts: tuple[Contrast, ...]
+    original: Toggles | None = None
+    """The toggles to restore after the experiment; None if they are the first cell."""
 
     def visits(self, random: np.random.Generator) -> tuple[int, ...]:
         """Return the cell order of one replicate: a random permutation, then its reverse, so that linear drift cancels.
@@ -88,6 +90,47 @@ def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
     signs = _signs(len(ordered))
     cells = tuple(_cell(base, ordered, row) for row in signs)
     return Design(ordered, cells, _contrasts(ordered, signs))
+
+
+def default_sides(current: Toggles, key: str) -> tuple[Toggles, Toggles]:
+    """Return the two settings to compare for one toggle, unless the user chooses others.
+
+    A toggle with several values that has left its baseline value is compared with that value, not with its next one.
+    """
+    baseline = _with_value(current, key, BASELINE)
+    if has_several_values(key) and baseline != current:
+        return baseline, current
+    return current, pressed(current, key)
+
+
+def has_several_values(key: str) -> bool:
+    """Return whether `key` belongs to a toggle with more than two values."""
+    return key in FIELD_OF_KEY and not isinstance(getattr(BASELINE, FIELD_OF_KEY[key]), bool)
+
+
+def chosen_design(current: Toggles, keys: Sequence[str], sides: Mapping[str, tuple[Toggles, Toggles]]) -> Design:
+    """Return `toggle_design`, but with a toggle's two values taken from its pair of settings in `sides`, if any."""
+    design = toggle_design(current, keys)
+    cells = []
+    for cell in design.cells:
+        chosen = cell
+        for key in sides.keys() & keys:
+            first, second = sides[key]
+            chosen = _with_value(chosen, key, second if key in changed_keys(current, cell) else first)
+        cells.append(chosen)
+    return replace(design, cells=tuple(cells), original=current)
+
+
+def sides_of(cells: Sequence[Toggles], key: str) -> tuple[Toggles, Toggles]:
+    """Return a design's first setting, and that setting with only `key` changed to its other value in the design."""
+    first = cells[0]
+    other = next((cell for cell in cells if key in changed_keys(first, cell)), first)
+    return first, _with_value(first, key, other)
+
+
+def _with_value(toggles: Toggles, key: str, source: Toggles) -> Toggles:
+    field = ANY_FIELD_OF_KEY[key]
+    return replace(toggles, **{field: getattr(source, field)})
 
 
 def _signs(factors: int) -> NDArray[np.int64]:

@@ -107,7 +107,7 @@ def _turned(result: Result) -> Result:
 
 def _turned_use(use: ProcessorUse) -> ProcessorUse:
     ratio = None if use.cpu_ratio is None else inverse(use.cpu_ratio)
-    return ProcessorUse(use.cpu_ms[::-1], ratio, use.waiting_share[::-1], use.is_overloaded)
+    return replace(use, cpu_ms=use.cpu_ms[::-1], cpu_ratio=ratio, waiting_share=use.waiting_share[::-1])
 
 
 def _turned_span(span: SpanResult) -> SpanResult:

@@ -236,7 +236,7 @@ def from_dict(values: Mapping[str, Any]) -> ExperimentState:
         keys = tuple(values["keys"])
         design = pair_design(*toggles) if len(toggles) == 2 else toggle_design(toggles[0], keys)
         result = Result(
-            design,
+            replace(design, cells=tuple(toggles)),  # the user may have chosen other values than the next ones
             tuple(map(_contrast_from, design.contrasts, values["contrasts"])),
             tuple(map(_span_from, values["spans"])),
             tuple(compared_ms(cell, "cycle_ms") for cell in cells),
@@ -362,13 +362,23 @@ def _processor(use: ProcessorUse) -> dict[str, Any]:
         **_ratio(use.cpu_ratio),
         "run_queue_share": list(use.waiting_share),
         "overloaded": use.is_overloaded,
+        "other_programs_cores": use.other_cores,
+        "competes_with_itself": use.competes_with_itself,
     }
 
 
 def _processor_from(values: Mapping[str, Any]) -> ProcessorUse:
     cpu_ms = tuple(map(float, values.get("cpu_ms_mean", values["cpu_ms_p50"])))
     shares = tuple(map(float, values["run_queue_share"]))
-    return ProcessorUse(cpu_ms, _ratio_from(values), shares, values["overloaded"])
+    other_cores = values.get("other_programs_cores")
+    return ProcessorUse(
+        cpu_ms=cpu_ms,
+        cpu_ratio=_ratio_from(values),
+        waiting_share=shares,
+        is_overloaded=values["overloaded"],
+        other_cores=None if other_cores is None else float(other_cores),
+        competes_with_itself=bool(shares and values.get("competes_with_itself")),
+    )
 
 
 def _ratio(ratio: PairedRatio | None) -> dict[str, float | None]:

@@ -28,7 +28,7 @@ from core.analysis.bootstrap import PairedRatio, p99_ratio
 from core.analysis.designs import Contrast, Design
 from core.analysis.experiments.fills import FillEffect, FillLog
 from core.analysis.experiments.means import Estimator, occurs_often_enough
-from core.analysis.overload import ProcessorLog, ProcessorUse
+from core.analysis.overload import OtherLoad, ProcessorLog, ProcessorUse
 from core.analysis.statistics import OWN_PARENT, own_span_names, own_span_times, span_columns, tree_of
 from core.model.conditions import Condition
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
@@ -312,7 +312,7 @@ class InterleavedExperiment:
     @property
     def toggles_after(self) -> Toggles:
         """The toggles to set after the experiment: the accepted setting, otherwise the original one."""
-        return self.accepted or self.design.cells[0]
+        return self.accepted or self.design.original or self.design.cells[0]
 
     def observe(self, record: CycleRecord) -> None:
         """Process the next cycle, ignoring a record that was already seen."""
@@ -356,6 +356,11 @@ class InterleavedExperiment:
         block.records.append(record)
         if len(block.records) == self.plan.block_cycles:
             self._finish_block()
+
+    def observe_load(self, load: OtherLoad) -> None:
+        """Store the load that other programs have caused since the experiment began."""
+        self._times.processor.observe_load(load)
+        self._medians.processor.observe_load(load)
 
     def answered(self, answer: str) -> None:
         """Store the swarm's response to the last toggle request, which may explain why the toggles did not change."""

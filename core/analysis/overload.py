@@ -2,6 +2,9 @@
 
 Interleaving cancels load that drifts, but not load that affects the settings differently. On a busy machine a short
 cycle often fits into one time slice while a longer one is preempted, so wall time exaggerates their ratio.
+
+A swarm with more processes than cores also waits for itself. That wait is part of what the experiment measures, so it
+is reported, but only a wait that other programs may have caused makes the result unreliable.
 """
 
 from __future__ import annotations
@@ -35,10 +38,25 @@ class LoadLimits:
 PROGRAM_LIMITS: Final = LoadLimits(0.35, 1.15)
 SWARM_LIMITS: Final = LoadLimits(0.45, 1.35)
 """On two otherwise idle cores, the swarm's own processes make the leader wait for up to a third of its time."""
+OTHER_SHARE_MAX: Final = 0.1
+"""Largest share of the cores that other programs, such as the terminal, may use on a machine that counts as idle."""
 OVERLOAD_CAPTION: Final = CaptionKind.OVERLOAD.value
 """The start of the caption that marks a result as unreliable."""
 _LEAST_MS: Final = 1e-6
 """Keeps logarithms finite where a coarse clock reports 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class OtherLoad:
+    """The CPU use of everything but the measured swarm or program and its monitor."""
+
+    used_cores: float
+    cores: int
+    """The number of cores that the measured loop may use."""
+
+    @property
+    def is_negligible(self) -> bool:
+        return self.used_cores <= OTHER_SHARE_MAX * self.cores
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +71,30 @@ class ProcessorUse:
     """Share of wall time spent in the run queue; empty if the system does not report it."""
     is_overloaded: bool | None
     """None if the run-queue wait is unknown."""
+    other_cores: float | None = None
+    """The mean number of cores that other programs used; None if it was not measured."""
+    competes_with_itself: bool = False
+    """True if the wait exceeded its limits although other programs were nearly idle."""
 
     @property
     def warning(self) -> str:
         """Return why the result is not to be trusted, or an empty string."""
         if not self.is_overloaded:
             return ""
-        waited = f"cycles waited {100 * max(self.waiting_share):.0f} % of their time for a CPU"
-        return f"{OVERLOAD_CAPTION} ({waited}; do not trust this result, repeat it with less load)"
+        if self.other_cores is None:
+            return f"{OVERLOAD_CAPTION} ({self._waited}; if other programs caused that, repeat it with less load)"
+        cause = f"other programs used {self.other_cores:.1f} cores"
+        return f"{OVERLOAD_CAPTION} ({self._waited}, and {cause}; do not trust this result, repeat it with less load)"
+
+    def own_load_note(self, noun: str) -> str:
+        """Return a sentence on the wait that the `swarm` or `program` caused itself; empty if it was small."""
+        if not self.competes_with_itself:
+            return ""
+        return f"The {noun} itself fills the cores ({self._waited}), so more cores may give another result."
+
+    @property
+    def _waited(self) -> str:
+        return f"cycles waited {100 * max(self.waiting_share):.0f} % of their time for a CPU"
 
 
 class ProcessorLog:
@@ -74,6 +108,10 @@ class ProcessorLog:
         """Per replicate, a row per setting: the logs of processor time, and of wall time minus run-queue wait."""
         self._total_ms = np.zeros((len(design.cells), 2))
         """Per setting: the sums of run-queue wait and of wall time."""
+        self._other_load: OtherLoad | None = None
+
+    def observe_load(self, load: OtherLoad) -> None:
+        self._other_load = load
 
     def add(self, blocks: Sequence[tuple[int, Sequence[CycleRecord]]]) -> None:
         """Add one replicate. Each of `blocks` is a pair: the index of its toggle setting, and its cycles."""
@@ -114,11 +152,20 @@ class ProcessorLog:
         shares = np.minimum(self._total_ms[:, 0] / np.maximum(self._total_ms[:, 1], _LEAST_MS), 1.0)
         corrected = np.exp(unhindered @ weights).tolist()
         limits = self._limits
-        is_overloaded = bool(shares.max() > limits.waiting_share_max) or any(
+        is_contended = bool(shares.max() > limits.waiting_share_max) or any(
             not wall.low <= other <= wall.high and abs(log(wall.ratio / other)) > log(limits.distortion_max)
             for wall, other in zip(wall_ratios, corrected, strict=True)
         )
-        return ProcessorUse(cpu_ms, cpu_ratio, tuple(shares.tolist()), is_overloaded)
+        others = self._other_load
+        is_alone = others is not None and others.is_negligible
+        return ProcessorUse(
+            cpu_ms=cpu_ms,
+            cpu_ratio=cpu_ratio,
+            waiting_share=tuple(shares.tolist()),
+            is_overloaded=is_contended and not is_alone,
+            other_cores=None if others is None else others.used_cores,
+            competes_with_itself=is_contended and is_alone,
+        )
 
 
 def processor_totals(cycles: Sequence[CycleRecord]) -> dict[str, float | None]:

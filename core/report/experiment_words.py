@@ -9,13 +9,14 @@ from typing import Any
 from core.analysis.advice import condition_to_try
 from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
+from core.analysis.designs import sides_of
 from core.analysis.direction import goes_back
 from core.analysis.experiment_log import ExperimentState, fills_from
 from core.analysis.experiments.fills import FillEffect, OrderTotals
 from core.analysis.interleaved import ContrastResult, SpeedVerdict
 from core.analysis.overload import ProcessorUse
 from core.model.records import SwarmSnapshot
-from core.model.toggles import BASELINE, OPTIMISED, OwnSwitch, Toggles, pressed, with_preset, word_of
+from core.model.toggles import BASELINE, OPTIMISED, OwnSwitch, Toggles, with_preset, word_of
 from core.runtime.plain_text import age, duration, is_plain_ms
 
 SEPARATED = 1.5
@@ -160,7 +161,7 @@ def condition_hint(state: ExperimentState, snapshot: SwarmSnapshot) -> str:
         key = each.contrast.name
         if key not in state.keys:
             continue
-        turned_off = len(state.cells) > 2 and goes_back(state.cells[0], pressed(state.cells[0], key))
+        turned_off = len(state.cells) > 2 and goes_back(*sides_of(state.cells, key))
         gain = SpeedVerdict.SLOWER if turned_off else SpeedVerdict.FASTER
         if each.verdict is not gain and (hint := condition_to_try(key, snapshot)):
             hints.append(hint if len(state.keys) == 1 else f"{key}: {hint}")

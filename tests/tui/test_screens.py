@@ -21,7 +21,7 @@ from core.analysis.interleaved import InterleavedExperiment
 from core.analysis.what_if import Projection
 from core.model.node_status import abstaining
 from core.model.records import InControl
-from core.model.toggles import BASELINE, Consensus, Toggles, pressed
+from core.model.toggles import BASELINE, Consensus, Toggles, name_of, pressed
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, is_as_stored, play, screen_text, settle, utc
 from tui.app import MonitorApp
@@ -133,8 +133,8 @@ def test_an_experiment_is_chosen_run_shown_kept_and_leaves_the_toggles_as_they_w
             await pilot.press("p", "b", "p")
             await pilot.pause()
             text = screen_text(app)
-            assert "A/B" in text
-            assert "quic_coordination ÷20" in text
+            assert "Alternates 2 settings" in text
+            assert re.search(r"At best, cycles become 4\.\d+× faster", text)
             await pilot.press("enter")
             text = await settle(app, pilot)
             assert "experiment…" in text
@@ -179,7 +179,7 @@ def test_a_running_experiment_is_as_it_was_looked_at(size):
 
     first, later = asyncio.run(session())
     assert "no interval yet" in first
-    assert "◀" in first
+    assert "no clear difference yet" in first
     assert "enter  keep on" not in first
     assert "enter  keep on" in later
     is_as_stored("compare-running", size, later)
@@ -347,6 +347,8 @@ def test_an_experiment_is_told_whole_where_there_is_little_room(size, keys):
             app._experiments.end(client.session.now_ns)
             said.append(await settle(app, pilot))
             play(app, client, keys)
+            assert "…" not in first_panel(await settle(app, pilot))
+            await pilot.press("U")
             said.append(await settle(app, pilot))
             return said
 
@@ -665,9 +667,9 @@ def test_a_factorial_result_tells_its_main_effects_and_a_fault_that_is_over():
             return experiment.result, await settle(app, pilot)
 
     result, text = asyncio.run(session())
-    [row] = [line for line in text.split("\n") if "b × p  ! b" in line]
+    [row] = [line for line in text.split("\n") if " ! batching on" in line]
     for effect in result.main_effects:
-        assert f"{effect.contrast.name} {effect.ratio.ratio:.2f}×" in row
+        assert f"{name_of(effect.contrast.name)} on {effect.ratio.ratio:.2f}× faster" in row
     assert "fault: node 2 sends 20 ms late" in text
 
 

@@ -4,25 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from textual import work
 from textual.worker import Worker, WorkerError
 
 from core.analysis.before_after import Change
+from core.analysis.designs import chosen_design
 from core.analysis.experiment_log import ExperimentState, to_dict
 from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
-from core.analysis.interleaved import ContrastResult
+from core.client.other_load import measuring_other_load
 from core.model.program import ProgramState
-from core.model.toggles import Toggles
-from core.report.experiment_words import condition_hint, fill_clause, harm_of_keeping, ratio_words
+from core.model.toggles import DtwKernel, Toggles
+from core.report.experiment_words import condition_hint, harm_of_keeping
 from tui.dialogs.experiment import ExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_switching_to
 from tui.experiments import Started, plan_words, project
-from tui.figures import with_mode_names
 from tui.messages import ExperimentEnded
 from tui.monitor_base import MonitorBase, said_of
+from tui.widgets.compare.words import ExperimentWords
 from tui.widgets.toggles import preset_of
 
 SETTLE_S = 30.0
@@ -47,9 +48,18 @@ class ExperimentActions(MonitorBase):
                 chosen = chosen or loop.keys[:1]
             describe = None if loop.is_swarm else partial(plan_words, live)
             dialog = ExperimentDialog(live.snapshot.toggles, chosen, partial(project, live), loop.switches, describe)
-            self.push_screen(
-                dialog, lambda keys: after_warning(self, keys or (), partial(self._start_experiment, keys))
-            )
+            self.push_screen(dialog, partial(self._confirm_experiment, dialog))
+
+    def _confirm_experiment(self, dialog: ExperimentDialog, keys: tuple[str, ...] | None) -> None:
+        """Start the experiment that `dialog` chose, after a warning if it would run slow or unchecked code."""
+        if not keys:
+            return
+        start = partial(self._start_experiment, keys, dialog.sides)
+        slow = [side for side in dialog.sides["d"] if side.dtw_kernel is DtwKernel.PYTHON]
+        if "d" in keys and slow:
+            before_switching_to(self, slow[0], start)
+        else:
+            after_warning(self, set(keys) - {"d"}, start)
 
     def action_settle(self) -> None:
         """Start an experiment that alternates the settings before and after the last toggle change."""
@@ -90,13 +100,12 @@ class ExperimentActions(MonitorBase):
         else:
             self._launch_experiment(self._experiments.start_settling(self._live, before, self._clock_ns()))
 
-    def _start_experiment(self, keys: tuple[str, ...] | None) -> None:
-        if not keys:
-            return
+    def _start_experiment(self, keys: tuple[str, ...], sides: Mapping[str, tuple[Toggles, Toggles]]) -> None:
         if obstacle := self._experiment_obstacle("a"):  # the palette can open over the dialog and change toggles
             self._say(obstacle)
         else:
-            self._launch_experiment(self._experiments.start(self._live, keys, self._clock_ns()))
+            design = chosen_design(self._live.snapshot.toggles, keys, sides)
+            self._launch_experiment(self._experiments.start_design(self._live, design, keys, self._clock_ns()))
 
     def _launch_experiment(self, started: Started) -> None:
         self._experiment_work = self._experiment(started)
@@ -106,7 +115,8 @@ class ExperimentActions(MonitorBase):
     async def _experiment(self, started: Started) -> None:
         reason = ""
         try:
-            await run_experiment(self._client, started.experiment, self._warn_toggles_not_restored)
+            with measuring_other_load(self._client, started.experiment):
+                await run_experiment(self._client, started.experiment, self._warn_toggles_not_restored)
         except asyncio.CancelledError:
             if started.experiment.failure == STOPPED_BY_HAND and not started.is_stopped_by_hand:
                 started.experiment.give_up("the monitor was closed")
@@ -179,7 +189,8 @@ class ExperimentActions(MonitorBase):
         if message.reason:
             self.notify(message.reason, title="experiment ended early", severity="warning", timeout=15, markup=False)
         elif state.result is not None:
-            text = "\n".join(map(_sentence, state.result.main_effects))
+            words = ExperimentWords(state, self._live.snapshot.loop)
+            text = "".join(part.text for part in words.sentence())
             if hint := condition_hint(state, self._live.snapshot):
                 text += f"\n{hint}"
             if state.overload_warning:
@@ -188,7 +199,7 @@ class ExperimentActions(MonitorBase):
                 loop = self._live.snapshot.loop
                 kept = loop.in_words(state.accepted)
                 text += f"\nended early with a significant result; the {loop.noun} continues with {kept}"
-            self.notify(text, title=with_mode_names(state.label), timeout=15, markup=False)
+            self.notify(text, title=words.title, timeout=15, markup=False)
         self.redraw()
 
     @property
@@ -227,7 +238,3 @@ def _suggested(change: Change | None) -> tuple[str, ...]:
 async def _end(worker: Worker[None]) -> None:
     with contextlib.suppress(WorkerError):
         await worker.wait()
-
-
-def _sentence(each: ContrastResult) -> str:
-    return " ".join((f"{each.contrast.name}:", *ratio_words(each))) + fill_clause(each.verdict, each.fills)

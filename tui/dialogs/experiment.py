@@ -12,18 +12,18 @@ from textual.binding import Binding, BindingType
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from core.analysis.designs import FACTORS_MAX, toggle_design
+from core.analysis.designs import FACTORS_MAX, chosen_design, default_sides, has_several_values
 from core.analysis.direction import goes_back
-from core.analysis.interleaved import BLOCK_CYCLES, REPLICATES_MAX, REPLICATES_MIN
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed
 from tui.dialogs.new_code import NewCodeDialog
+from tui.experiments import is_projected
 from tui.widgets.panel import titled_box
 from tui.widgets.program.words import label
 from tui.widgets.toggles import NAME_OF_KEY, value_name
 
 NAME_CELLS = 44
-PRESETS = {"0": "all to the baseline", "9": "all to the optimised preset"}
+PRESETS = {"0": "the current settings against all off", "9": "the current settings against all on"}
 
 
 class WorseFillsDialog(NewCodeDialog):
@@ -43,6 +43,8 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
 
     BINDINGS: ClassVar[list[BindingType]] = [
         *(Binding(key, f"mark('{key}')", f"choose {key}") for key in (*ANY_FIELD_OF_KEY, *PRESETS)),
+        Binding("left", "next_value(0)", "change the first value"),
+        Binding("right", "next_value(1)", "change the second value"),
         Binding("enter", "start", "start"),
         Binding("escape,q,a", "cancel", "cancel"),
     ]
@@ -67,9 +69,11 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         self._is_suggested = True
         self._project = project
         self._describe = describe
+        self.sides = {key: default_sides(toggles, key) for key in ANY_FIELD_OF_KEY if has_several_values(key)}
+        """The two settings to compare, for each toggle that has more than two values."""
 
     def compose(self) -> ComposeResult:
-        with titled_box("Interleaved experiment", "keys choose · enter starts · escape closes"):
+        with titled_box("Experiment: what to compare?", "keys choose · enter starts · escape closes"):
             yield Static(self._page())
 
     def _page(self) -> Text:
@@ -83,33 +87,45 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
             self._line(page, key, words)
         page.append("\n")
         if not self._chosen:
-            return page.append("choose one toggle, or several for a factorial design")
-        design = toggle_design(self._toggles, self._chosen)
-        projection = self._project(self._chosen)
-        cells = len(design.cells)
-        kind = "A/B" if cells == 2 else f"factorial, {cells} settings"
-        page.append(f"{kind}: blocks of {BLOCK_CYCLES}+ cycles, alternating, ")
-        page.append(f"{REPLICATES_MIN} to {REPLICATES_MAX} times\n")
-        if cells == 2 and goes_back(*design.cells):
-            return page.append("already on: the effect is reported from off to on")
-        how = projection.assumption if len(design.keys) == 1 else "by Amdahl's law"
-        return page.append(f"what-if: at most {projection.ratio:.2f}× ({how})")
+            return page.append("Press a toggle's key, or several to test them together.")
+        if edited := self._edited_key():
+            page.append(" ← ", "reverse").append(f" changes the first value of {edited}, ")
+            page.append(" → ", "reverse").append(" the second\n")
+        return page.append(self._plan())
+
+    def _plan(self) -> str:
+        design = chosen_design(self._toggles, self._chosen, self.sides)
+        if not design.keys:
+            return "Both settings are the same, so this measures only noise."
+        plan = f"Alternates {len(design.cells)} settings, then restores the current one."
+        if len(design.cells) == 2 and goes_back(*design.cells):
+            return f"{plan}\nThe result describes the opposite change, as in off → on."
+        if is_projected(design, self._toggles, self._chosen):
+            return plan + self._limit()
+        return plan
+
+    def _limit(self) -> str:
+        ratio = self._project(self._chosen).ratio
+        return f"\nAt best, cycles become {ratio:.2f}× faster." if isfinite(ratio) else ""
 
     def _program_page(self, describe: Callable[[tuple[str, ...]], str]) -> Text:
         page = Text()
         for each in self._switches:
             self._line(page, each.key, f"{label(each.name, NAME_CELLS)}  {self._change(each.key)}")
         if not self._chosen:
-            return page.append("\nchoose one switch, or several for a factorial design")
-        page.append(f"\n{describe(self._chosen)}")
-        limit = self._project(self._chosen)
-        if isfinite(limit.ratio):
-            page.append(f"\nwhat-if: at most {limit.ratio:.2f}×, {limit.assumption}")
-        return page
+            return page.append("\nPress a switch's key, or several to test them together.")
+        return page.append(f"\n{describe(self._chosen)}{self._limit()}")
 
     def _change(self, key: str) -> str:
-        settings = (self._toggles, pressed(self._toggles, key))
-        return " → ".join(value_name(each, key, self._switches) for each in settings)
+        settings = self.sides.get(key) or default_sides(self._toggles, key)
+        names = [value_name(each, key, self._switches) for each in settings]
+        if key == self._edited_key():
+            names = [f"[{name}]" for name in names]
+        return " → ".join(names)
+
+    def _edited_key(self) -> str:
+        """Return the toggle whose values the arrow keys change: the last chosen one with more than two, if any."""
+        return next((key for key in reversed(self._chosen) if key in self.sides), "")
 
     def _line(self, page: Text, key: str, words: str) -> None:
         marked = key in self._chosen
@@ -128,6 +144,18 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
             others = tuple(each for each in self._chosen if each not in PRESETS)
             added = (*others, key)[:FACTORS_MAX]
             self._chosen = tuple(each for each in others if each != key) if key in others else added
+        self.query_one(Static).update(self._page())
+
+    def action_next_value(self, side: int) -> None:
+        """Advance the first (0) or second (1) value of the edited toggle, skipping the other side's value."""
+        if not (key := self._edited_key()):
+            return
+        pair = list(self.sides[key])
+        pair[side] = pressed(pair[side], key)
+        if pair[0] == pair[1]:
+            pair[side] = pressed(pair[side], key)
+        self.sides[key] = (pair[0], pair[1])
+        self._is_suggested = False
         self.query_one(Static).update(self._page())
 
     def action_start(self) -> None:

@@ -19,5 +19,6 @@ class CompareScreen(PanelScreen):
     BINDINGS: ClassVar = [Binding("enter", "app.accept_experiment", "keep the faster setting", show=False)]
 
     def panels(self) -> Iterable[Widget]:
-        yield Vertical(ExperimentPanel(), ResultsPanel(), id="experiments")
+        yield ExperimentPanel()
         yield Vertical(SpanRatiosPanel(), FunctionsPanel(), id="spans")
+        yield ResultsPanel()

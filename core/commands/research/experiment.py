@@ -23,6 +23,7 @@ from core.analysis.rhythm import BLOCK_CYCLES_MAX, swarm_plan, trading_period
 from core.analysis.statistics import span_table, under
 from core.analysis.what_if import batch_of, what_if
 from core.client.client import SwarmClient
+from core.client.other_load import measuring_other_load
 from core.launch.start import new_session, start_swarm
 from core.model.conditions import Condition
 from core.model.node_status import own_switches
@@ -188,9 +189,12 @@ async def _one(client: SwarmClient, settings: Settings, keys: str, plan: Plan, c
     not_back: list[str] = []
     work = asyncio.create_task(run_experiment(client, experiment, not_back.append))
     try:
-        with Progress(
-            TextColumn("{task.description}", markup=False), BarColumn(), console=remarks(console), transient=True
-        ) as progress:
+        with (
+            measuring_other_load(client, experiment),
+            Progress(
+                TextColumn("{task.description}", markup=False), BarColumn(), console=remarks(console), transient=True
+            ) as progress,
+        ):
             task = progress.add_task(keys, total=1.0)
             while not work.done():
                 state = state_of(experiment, projection, captions, started_ns, switches=switches)
@@ -245,6 +249,8 @@ def lines_of(state: ExperimentState) -> list[str]:
         lines.append(f"  p99: {p99.ratio:.3f}× ({p99.low:.3f}–{p99.high:.3f})  {times} ms")
     if state.result.processor is not None:
         lines.append("  " + "  ".join(processor_words(state.result.processor)))
+        if note := state.result.processor.own_load_note("swarm"):
+            lines.append(f"  {note}")
     if state.overload_warning:
         lines.append(f"  warning: {state.overload_warning}")
     if state.failure:

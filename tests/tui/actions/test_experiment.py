@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.toggles import BASELINE, DtwKernel, pressed
+from core.model.toggles import BASELINE, OPTIMISED, DtwKernel, pressed
 from tests.support.sessions.interleaved import BATCHED, ended, with_late_fills
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.dialogs.new_code import PlainPythonDialog
@@ -21,8 +21,8 @@ def test_settling_alternates_before_and_after_until_the_monitor_closes():
         client.session.advance(20)
         await settle(app, pilot)
         await pilot.press("A")
-        assert "Byzantine→Raft" in await settle(app, pilot)
-        assert app._experiments.running.experiment.design.cells == (pressed(BASELINE, "m"), BASELINE)
+        assert "Byzantine → Raft" in await settle(app, pilot)
+        assert app._experiments.running.experiment.design.cells == (BASELINE, pressed(BASELINE, "m"))
         await pilot.press("A")
         assert "already running" in await settle(app, pilot)
         await app.settle()
@@ -77,3 +77,46 @@ def test_enter_also_asks_while_the_experiment_runs():
         assert experiment.accepted == BATCHED
 
     drive(SIZES[1], body)
+
+
+def test_settling_two_opposite_keys_reads_from_before_to_after():
+    async def body(app, client, pilot):
+        after = pressed(BASELINE, "p")
+        for toggles in (BATCHED, after):
+            client.session.toggles = toggles
+            client.session.advance(20)
+            await settle(app, pilot)
+        await pilot.press("A")
+        assert "batching on → off, parallel orders off → on" in await settle(app, pilot)
+        await app.settle()
+        assert client.session.toggles == after
+
+    drive(SIZES[0], body)
+
+
+def test_both_values_can_be_chosen_and_the_third_is_restored():
+    async def body(app, client, pilot):
+        client.session.toggles = OPTIMISED
+        client.session.advance(20)
+        await settle(app, pilot)
+        await pilot.press("a", "s")
+        assert "[MessagePack] → [Cap'n Proto]" in await settle(app, pilot)
+        await pilot.press("left")
+        assert "[MessagePack columns] → [Cap'n Proto]" in await settle(app, pilot)
+        await pilot.press("right", "enter")
+        await settle(app, pilot)
+        cells = app._experiments.running.experiment.design.cells
+        assert [cell.serialization for cell in cells] == ["msgpack-columns", "msgpack"]
+        assert client.session.toggles in cells
+        await app.settle()
+        assert client.session.toggles == OPTIMISED
+
+    drive(SIZES[0], body)
+
+
+def test_choosing_the_plain_python_kernel_asks_first():
+    async def body(app, client, pilot):
+        await pilot.press("a", "d", "right", "right", "enter")
+        assert isinstance(app.screen, PlainPythonDialog)
+
+    drive(SIZES[0], body)

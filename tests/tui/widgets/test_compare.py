@@ -1,4 +1,4 @@
-"""Screen 2 draws a result as two bars, and keeps every span under its parents."""
+"""Screen 2 draws a result as a sentence, two bars and the changed stages; unfolded, every span is under its parents."""
 
 from __future__ import annotations
 
@@ -7,11 +7,17 @@ from dataclasses import replace
 
 import pytest
 
-from core.analysis.experiment_log import to_dict
+from core.analysis.designs import chosen_design, default_sides
+from core.analysis.experiment_log import from_dict, to_dict
+from core.analysis.interleaved import InterleavedExperiment
+from core.model.loop import swarm_loop
 from core.model.spans import NAMES, PARENT, ROOT
+from core.model.toggles import OPTIMISED
+from tests.support.sessions.interleaved import DESIGN, ended, record
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
 from tui.widgets.compare import ExperimentPanel
+from tui.widgets.compare.words import ExperimentWords
 
 
 @pytest.mark.slow
@@ -21,13 +27,18 @@ def test_a_result_is_two_bars_on_one_scale_above_the_indented_spans(size):
         await pilot.press(KEY_OF_SCREEN["compare"])
         first_ms, second_ms = play(app, client, ("m",)).result.cell_ms
         text = await settle(app, pilot)
-        first, second = (len(re.search(f"{name} +(▇+) [\\d.]+ ms", text)[1]) for name in ("A Byzantine", "B Raft"))
+        first, second = (len(re.search(f"{name} +(▇+) [\\d.]+ ms", text)[1]) for name in ("Byzantine", "Raft"))
         assert second == round(first * second_ms / first_ms)
         assert "bft" not in text
+        assert "Changing consensus from Byzantine to Raft makes cycles" in text
+        assert re.findall(r"│ (.+)  [\d.]+ .s (?:less|more) ", text) == ["consensus"]
+        assert not any(word in text for word in (*NAMES, "replicate", "what-if", "alone"))
+        await pilot.press("U")
+        text = await settle(app, pilot)
         indents = {name: len(indent) for indent, name in re.findall(r"^│( +)(\w+) ", text, re.M) if name in NAMES}
         assert "quic_consensus" in indents
         assert all(indents[PARENT[name]] < indents[name] for name in indents.keys() - {ROOT})
-        assert ("spans hidden" in text) is (size != SIZES[2])
+        assert (" hidden" in text) is (size != SIZES[2])
 
     drive(size, body)
 
@@ -40,7 +51,7 @@ def test_the_screen_says_byzantine_and_the_stored_label_does_not_change():
         assert to_dict(state)["label"] == "m consensus bft→raft"
         await pilot.press("2")
         text = await settle(app, pilot)
-        assert "Byzantine→Raft" in text
+        assert "Byzantine → Raft" in text
         assert "bft" not in text
 
     drive(SIZES[0], body)
@@ -56,6 +67,29 @@ def test_a_long_warning_and_the_keys_stay_in_a_small_terminal():
         state = replace(panel._view.experiment, captions=("fault: " + "long " * 20 + "end",))
         rows = panel.rows(replace(panel._view, experiment=state), *panel.content_size)
         text = "".join(part.text for row in rows[: panel.content_size.height] for part in row)
-        assert all(words in text for words in ("B Raft", "long end", "keep Raft"))
+        assert all(words in text for words in ("Raft      ▇", "long end", "keep Raft"))
 
     drive(SIZES[0], body)
+
+
+def sentence(state):
+    return "".join(part.text for part in ExperimentWords(state, swarm_loop()).sentence())
+
+
+@pytest.mark.parametrize(
+    ("on_ms", "effect"),
+    [(5.0, "cycles 2.00× faster"), (12.5, "cycles 1.25× slower"), (10.0, "no difference to the cycle")],
+)
+def test_the_sentence_gives_the_direction_in_words(on_ms, effect):
+    state = ended(InterleavedExperiment(DESIGN), lambda n, each: record(n, on_ms if each.batching else 10.0, each))
+    assert sentence(state) == f"Turning batching on makes {effect}."
+
+
+def test_a_stored_factorial_result_names_the_chosen_values():
+    design = chosen_design(OPTIMISED, ("b", "m"), {"m": default_sides(OPTIMISED, "m")})
+    state = ended(
+        InterleavedExperiment(design), lambda n, each: record(n, 9.0 if each.consensus == "bft" else 3.0, each)
+    )
+    stored = from_dict(to_dict(state))
+    assert stored.result.design.cells == design.cells
+    assert "consensus from Byzantine to auto makes cycles 3.00× faster" in sentence(stored)

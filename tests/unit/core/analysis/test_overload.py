@@ -10,7 +10,7 @@ from core.analysis.designs import pair_design, toggle_design
 from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import from_dict, state_of, to_dict
 from core.analysis.interleaved import InterleavedExperiment, Plan
-from core.analysis.overload import processor_totals
+from core.analysis.overload import OtherLoad, processor_totals
 from core.analysis.what_if import Projection
 from core.commands.research.experiment import lines_of
 from core.model.loop import SWARM_SPANS, Span, SpanTree
@@ -21,9 +21,11 @@ GAIN = 1.56
 PROGRAM_SPANS = SpanTree((Span("loop", ""), *(Span(f"stage {n}", "loop") for n in range(1, len(SWARM_SPANS)))))
 
 
-def finished(waited, design=DESIGN, reports_cpu=True, is_program=False):
+def finished(waited, design=DESIGN, reports_cpu=True, is_program=False, load=None):
     """Run an experiment in which batching saves processor time; `waited` maps that time to the run-queue wait."""
     experiment = InterleavedExperiment(design, Plan(replicates_max=12, by_means=True))
+    if load is not None:
+        experiment.observe_load(load)
     for cycle, work_ms in enumerate(noise(3, 0.02)):
         toggles = experiment.wanted
         cpu_ms = float(work_ms) / (GAIN if toggles.batching else 1.0)
@@ -108,3 +110,18 @@ def test_a_factorial_design_is_judged_too():
     state = finished(preempted, toggle_design(BASELINE, ("b", "p")))
     assert state.overload_warning
     assert "run queue up to 61 %" in "\n".join(lines_of(state))
+
+
+@pytest.mark.parametrize("is_program", [False, True])
+def test_only_other_programs_make_a_result_untrusted(is_program):
+    alone = finished(preempted, is_program=is_program, load=OtherLoad(0.05, 2))
+    assert not alone.overload_warning
+    assert "itself fills the cores (cycles waited 61 %" in "\n".join(lines_of(alone))
+    assert from_dict(json.loads(json.dumps(to_dict(alone)))).result.processor == alone.result.processor
+    disturbed = finished(preempted, is_program=is_program, load=OtherLoad(0.8, 2))
+    assert "other programs used 0.8 cores; do not trust" in disturbed.overload_warning
+    assert "if other programs caused that" in finished(preempted, is_program=is_program).overload_warning
+
+
+def test_other_programs_that_delay_no_cycle_cause_no_warning():
+    assert not finished(lambda cpu_ms: 0.0, load=OtherLoad(4.0, 16)).overload_warning
