@@ -32,8 +32,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "faster. A block lasts from one heavy cycle to the next if there are any. The experiment stops when the 95 % "
          "interval is within ±2.5 %, or within 15 % of a large effect. Once the interval excludes 1, enter ends it and "
          "keeps the faster setting."),
-        ("Spans", "This table shows the effect on each stage. “Alone” is the speed-up of the loop if only that "
-         "stage's own time had changed; a stage that overlaps others has none."),
+        ("Stages that changed", "A stage is listed if its change is too large for chance and matters to the cycle. U "
+         "unfolds the statistics and all stages. “Alone” is the speed-up of the loop if only that stage's own time had "
+         "changed; a stage that overlaps others has none."),
     ),
     "profile": (
         ("Ranking", "This table ranks the stages by their own share of the total time. “Running” includes nested "

@@ -258,9 +258,12 @@ SCREENS: Final[dict[str, Rows]] = {
          "the ratio of mean cycle times, A / B; above 1, B is faster. The "
          "effect is always reported from off to on, even if the toggle was on at the start. The experiment stops when "
          "the 95 % interval is within ±2.5 %, or, for a large effect, within 15 % of that effect. If the interval is "
-         "still wider after 300 replicates, the result is “cannot tell”. “What-if” is the upper bound that Amdahl's "
-         "law gives before the run. Bars A and B show the cycle time under each setting. Beside the ratio, ● is the "
-         "estimate, ├─┤ its 95 % interval and ┊ no change."),
+         "still wider after 300 replicates, the result is “cannot tell”. The bars show the cycle time under each "
+         "setting. U unfolds the statistics: “what-if” is the upper bound that Amdahl's law gives before the run, ● is "
+         "the estimate, ├─┤ its 95 % interval and ┊ no change."),
+        ("Choosing values", "The toggles s, m and d have more than two values. The dialog proposes the baseline value "
+         "against the current one, or against the next one if they are the same. ← changes the first value and → the "
+         "second. The current value is restored afterwards, even if it was not compared."),
         ("Time to the fill", "The mean time from a cycle's start until its orders are filled is compared in the same "
          "way. Expired and waiting orders count with at least their lifetime, and “≥” marks such a time. If the faster "
          "setting delays or loses fills, the verdict says so, and enter asks before keeping it."),
@@ -274,10 +277,10 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Several toggles", "Selecting several toggles for an experiment runs a factorial design with main effects "
          "and interactions. With four or more toggles only a fraction of the combinations runs, so some "
          "interactions cannot be told apart: they are joined by “=” and share one estimate."),
-        ("Spans", ("This table shows an experiment's effect on each span of the cycle. “Alone” is the speed-up of the "
-        "whole cycle if only that span's own time had changed (Amdahl's law). Of 30 confidence intervals, "
-        "expect one or two to miss the true value by chance. If not all spans fit, those that changed least are hidden "
-        "and the title counts them; sort or filter the table to reach them.")),
+        ("Stages that changed", "A stage is listed if its change is too large for chance, given the number of spans, "
+         "and matters to the cycle. U unfolds a table of all spans, in which only such changes are coloured. “Alone” "
+         "is the speed-up of the whole cycle if only that span's own time had changed (Amdahl's law). If not all spans "
+         "fit, those that changed least are hidden and the title counts them; sort or filter the table to reach them."),
     ),
     "swarm": (
         ("Nodes", "Each node has a bar that shows where its log ends, and a symbol: ● leader, ○ follower, × "
