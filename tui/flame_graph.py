@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from core.tracing.sampled_stages import SampledStage
 from core.tracing.stacks import FlameFrame
-from tui.figures import percent
+from tui.figures import percent, plain
 from tui.view import ProfileShown
 
 EVENT_LOOP = "run runners.py:"
@@ -17,6 +18,22 @@ EVENT_LOOP = "run runners.py:"
 WRAPPER_SHARE = 0.95
 """A callee that has this share of a box's time is folded into the box."""
 SAMPLE_US = 1000
+_STAGE_NAMES = frozenset[str](SampledStage)
+
+
+def split_frame(name: str) -> tuple[str, str]:
+    """Split a frame's name into its function and its `FILE:LINE`, which is empty for built-in and generated code."""
+    function, _, place = plain(name).partition(" ")
+    return (function, place) if ":" in place else (plain(name), "")
+
+
+def qualified_name(name: str) -> str:
+    """Return a frame's function as `Class.method` or `module.function`."""
+    function, place = split_frame(name)
+    module = place.rpartition(".py:")[0]
+    if "." in function or module in ("", "__init__"):
+        return function
+    return f"{module}.{function}"
 
 
 @dataclass(eq=False, slots=True)
@@ -56,6 +73,11 @@ class FlameGraph(ProfileShown):
     functions: list[HotFunction]
     """Sorted by self time, the largest first; for an A/B pair, by the larger of the two self times."""
 
+    @property
+    def stages(self) -> list[Box]:
+        """The box of each stage, the largest first; empty unless the samples are grouped by stage."""
+        return [box for box in self.unfolded.below if box.names[0] in _STAGE_NAMES]
+
     def share(self, us: int) -> str:
         """Return a time as a percentage of the busy time."""
         return percent(us / max(1, self.folded.total_us))
@@ -78,7 +100,8 @@ def flame_graph(profile: ProfileShown, folder: Path | None = None, first: FlameF
     root, first = _at_work(profile.flame), first and _at_work(first)
     (own, total), (first_own, _) = _by_function(root), _by_function(first)
     weight = profile.pair.second_decisions / profile.pair.first_decisions if profile.pair else 0.0
-    functions = [HotFunction(name, own[name], total[name], first_own[name]) for name in total | first_own]
+    names = (name for name in total | first_own if name not in _STAGE_NAMES)
+    functions = [HotFunction(name, own[name], total[name], first_own[name]) for name in names]
     functions.sort(key=lambda each: (-max(each.self_us, each.first_self_us * weight), -each.total_us))
     folded, unfolded = (_box(root, first, None, 0, fold) for fold in (True, False))
     return FlameGraph(
@@ -89,7 +112,7 @@ def flame_graph(profile: ProfileShown, folder: Path | None = None, first: FlameF
 def _at_work(frame: FlameFrame) -> FlameFrame:
     """Remove the time in which the event loop waits: in a paced swarm it would take most of the width."""
     below = sorted((each for each in map(_at_work, frame.below) if each.total_us), key=lambda each: -each.total_us)
-    self_us = 0 if frame.name.startswith(EVENT_LOOP) else frame.self_us
+    self_us = 0 if frame.name.removeprefix("Runner.").startswith(EVENT_LOOP) else frame.self_us
     return FlameFrame(frame.name, self_us + sum(each.total_us for each in below), self_us, tuple(below))
 
 
@@ -105,11 +128,18 @@ def _by_function(root: FlameFrame | None) -> tuple[Counter[str], Counter[str]]:
     return own, total
 
 
+def _is_wrapper_of(box: Box, callee: FlameFrame) -> bool:
+    """Return whether `callee` is folded into `box`. A stage always keeps a box of its own."""
+    if box.names[-1] in _STAGE_NAMES or callee.name in _STAGE_NAMES:
+        return False
+    return callee.total_us >= WRAPPER_SHARE * box.total_us
+
+
 def _box(frame: FlameFrame, first: FlameFrame | None, parent: Box | None, start_us: int, fold: bool) -> Box:
     depth = parent.depth + 1 if parent else 0
     box = Box([], frame.total_us, first.total_us if first else 0, parent, depth, start_us)
     callees = [(frame, first)]
-    while not box.names or (fold and callees and callees[0][0].total_us >= WRAPPER_SHARE * box.total_us):
+    while not box.names or (fold and callees and _is_wrapper_of(box, callees[0][0])):
         frame, first = callees.pop(0)
         box.names.append(frame.name)
         before = {each.name: each for each in first.below} if first else {}

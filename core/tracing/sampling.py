@@ -18,7 +18,7 @@ from pyinstrument.renderers import ConsoleRenderer, HTMLRenderer, SpeedscopeRend
 from pyinstrument.session import Session as ProfileSession
 
 from core.own_packages import NAMES
-from core.tracing.stacks import ATTRIBUTES, SEPARATOR, fold
+from core.tracing.stacks import ATTRIBUTES, SEPARATOR, fold, frame_file, package_roots
 
 INTERVAL_S = 0.001
 SECONDS_MAX = 60.0
@@ -93,22 +93,20 @@ def _merged(loop: list[_Sample], others: list[_Sample]) -> list[_Sample]:
 
 
 def _is_idle(stack: list[str]) -> bool:
-    files = (_file(frame) for frame in reversed(stack) if SEPARATOR in frame)
+    files = (frame_file(frame) for frame in reversed(stack) if SEPARATOR in frame)
     return next((file for file in files if not file.startswith("<")), "").endswith(_IDLE_FILES)
-
-
-def _file(frame: str) -> str:
-    return frame.partition(SEPARATOR)[2].partition(SEPARATOR)[0]
 
 
 def _without_wrappers(session: ProfileSession) -> ProfileSession:
     """Return a copy of the profile without the frames above the event loop and those of `threading`."""
     start = [frame.partition(ATTRIBUTES)[0] for frame in session.start_call_stack]
-    loop = max((depth for depth, frame in enumerate(start) if _file(frame).endswith("asyncio/runners.py")), default=0)
+    loop = max(
+        (depth for depth, frame in enumerate(start) if frame_file(frame).endswith("asyncio/runners.py")), default=0
+    )
 
     def trimmed(stack: list[str]) -> list[str]:
         depth = loop if loop and len(stack) > loop and stack[loop].partition(ATTRIBUTES)[0] == start[loop] else 1
-        while depth < len(stack) - 1 and _file(stack[depth]).endswith("/threading.py"):
+        while depth < len(stack) - 1 and frame_file(stack[depth]).endswith("/threading.py"):
             depth += 1
         return stack[:1] + stack[depth:]
 
@@ -124,9 +122,8 @@ def _library_files(session: ProfileSession) -> list[str]:
     By default it collapses all installed code, which may include tradetui and the package of the user's strategy. Those
     two are recognised from the stacks, because the profile may come from a host with other paths.
     """
-    calls = {call for stack, _ in session.frame_records for call in pairwise(map(_file, ["", *stack]))}
-    samplers = (frame for frame in session.start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))
-    roots = [_file(frame).rpartition("core/")[0] for frame in samplers]
+    calls = {call for stack, _ in session.frame_records for call in pairwise(map(frame_file, ["", *stack]))}
+    roots = package_roots(session.start_call_stack)
     own = [f"{root}{package}/" for root in roots for package in NAMES]
     strategy = tuple(f"{root}core/strategy/" for root in roots)
     own += {found[0] for caller, file in calls if caller.startswith(strategy) and (found := _PACKAGE.match(file))}

@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import PurePath
 
 FRAMES_MAX = 200
 SEPARATOR = "\x00"
 ATTRIBUTES = "\x01"
+_CLASS_ATTRIBUTE = "c"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,9 +28,24 @@ class FlameFrame:
     """The callees, largest total time first."""
 
 
+def frame_file(identifier: str) -> str:
+    """Return the path in a pyinstrument frame identifier."""
+    return identifier.partition(SEPARATOR)[2].partition(SEPARATOR)[0]
+
+
+def package_roots(start_call_stack: Sequence[str]) -> list[str]:
+    """Return the folder of tradetui's packages on the sampled host; an empty list for another program's profile."""
+    samplers = (frame for frame in start_call_stack if frame.startswith(f"profile_loop{SEPARATOR}"))
+    return [frame_file(frame).rpartition("core/")[0] for frame in samplers]
+
+
 def frame_name(identifier: str) -> str:
-    """Shorten a pyinstrument frame identifier (function, path and line) to the form `judge trader.py:120`."""
-    function, file, line = (*identifier.partition(ATTRIBUTES)[0].split(SEPARATOR), "", "")[:3]
+    """Shorten a pyinstrument frame identifier (function, path, line and class) to `Trader.judge trader.py:120`."""
+    location, *attributes = identifier.split(ATTRIBUTES)
+    function, file, line = (*location.split(SEPARATOR), "", "")[:3]
+    for attribute in attributes:
+        if attribute.startswith(_CLASS_ATTRIBUTE):
+            function = f"{attribute.removeprefix(_CLASS_ATTRIBUTE)}.{function}"
     place = f"{PurePath(file).name}:{line}" if file and not file.startswith("<") else ""
     return f"{function} {place}".strip().replace(";", ",")
 
@@ -36,8 +53,9 @@ def frame_name(identifier: str) -> str:
 def fold(records: Sequence[tuple[Sequence[str], float]]) -> bytes:
     """Convert pyinstrument's `frame_records` (frame identifiers, outermost first, and seconds) to folded stacks."""
     counts: Counter[str] = Counter()
+    name_of = cache(frame_name)
     for stack, seconds in records:
-        counts[";".join(frame_name(frame) for frame in stack[:FRAMES_MAX])] += round(seconds * 1e6)
+        counts[";".join(name_of(frame) for frame in stack[:FRAMES_MAX])] += round(seconds * 1e6)
     return "".join(f"{stack} {us}\n" for stack, us in sorted(counts.items()) if us > 0).encode()
 
 

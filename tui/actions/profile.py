@@ -15,7 +15,8 @@ from core.client.profile_snapshot import INDEX_FILE, PairDiff
 from core.client.slow_cycle_trace import SLOW_CYCLES_FILE
 from core.model.toggles import OwnSwitch, Toggles, in_words
 from core.runtime.session import SessionError
-from core.tracing.stacks import flame
+from core.tracing.sampled_stages import flame_by_stage
+from core.tracing.stacks import FlameFrame, flame
 from tui.dialogs.cycle import CycleDialog
 from tui.flame_graph import flame_graph
 from tui.messages import ProfileFailed, ProfileWritten
@@ -139,5 +140,13 @@ def profile_shown(
     setting = f"A {in_words(pair.first, own)} → B {in_words(pair.second, own)}" if pair else in_words(toggles, own)
     at = time.strftime("%H:%M:%S", time.localtime(file.stat().st_mtime))
     title = f"the leader at {at}, {setting}" if is_swarm else f"the program at {at}"
-    first = None if pair is None else flame((folder / "a/profile.folded").read_bytes())
-    return flame_graph(ProfileShown(title, flame(file.read_bytes()), pair), folder, first)
+    first = None if pair is None else _read_flame(folder / "a", is_swarm)
+    return flame_graph(ProfileShown(title, _read_flame(file.parent, is_swarm), pair), folder, first)
+
+
+def _read_flame(folder: Path, is_swarm: bool) -> FlameFrame:
+    """Read the samples in `folder`. A leader's are grouped by stage, which needs the paths that folded stacks lack."""
+    session = folder / "profile.pyisession"
+    if is_swarm and session.exists():
+        return flame_by_stage(session.read_bytes())
+    return flame((folder / "profile.folded").read_bytes())

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
+from itertools import cycle
 from math import isinf
 from typing import ClassVar
 
@@ -12,17 +13,23 @@ from textual.binding import Binding, BindingType
 from textual.geometry import Offset
 
 from core.client.profile_snapshot import FunctionCost
+from core.model.loop import function_of
+from core.tracing.sampled_stages import SampledStage
 from tui.figures import plain
 from tui.flame_graph import EVENT_LOOP as EVENT_LOOP
-from tui.flame_graph import Box, FlameGraph, HotFunction, flame_graph
+from tui.flame_graph import Box, FlameGraph, HotFunction, flame_graph, qualified_name, split_frame
 from tui.view import ProfileShown, View
-from tui.widgets.panel import EMPTY, Panel, Part, Row, row_of
+from tui.widgets.panel import EMPTY, Panel, Part, Row, first_fitting, row_of
+from tui.widgets.profile.box_labels import one_line_label, two_line_label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 NARROWEST_CELLS = 2
 """Narrower boxes are drawn as dots, without their callees."""
 STYLES = ("flame-even", "flame-odd")
+"""Unused: boxes have the colour of their stage. Kept for programs written for release 0.2."""
+TALL_LINES_MIN = 18
+"""From this many lines for the graph, a box is two lines high, with its class above its function."""
 _CHANGES = {-1: ("▼", "flame-less"), 0: ("│", "flame-same"), 1: ("▲", "flame-more")}
 _KEYS = (("/", "search", "screen.search", "screen.search"), (".", "folding", "hide_small", "fold"))
 """Key hints: the default key, its label, the rebindable action that has this key, and the action in this panel."""
@@ -35,7 +42,10 @@ _CURSOR_KEYS = (
 class FlamePanel(Panel):
     """One row per call depth, the outermost on top. A box is as wide as its share of the samples."""
 
-    COMPONENT_CLASSES: ClassVar[set[str]] = {f"line--flame-{name}" for name in ("cursor", "less", "more", "same")}
+    COMPONENT_CLASSES: ClassVar[set[str]] = {
+        f"line--flame-{name}"
+        for name in ("cursor", "less", "more", "same", *SampledStage, *(f"{each}-pale" for each in SampledStage))
+    }
     # The ids are those of the table and history keys, so that a user's own keys apply here too.
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("down,j", "descend", "largest callee", show=False, id="next_row"),
@@ -57,6 +67,8 @@ class FlamePanel(Panel):
         """The box that fills the width."""
         self._folds = True
         self._marked: Collection[str] = ()
+        self._colours: Mapping[str, str] = {}
+        """The colour of each frame at which a stage begins, by the frame's name."""
         self._scrolled = 0
         self._drawn: dict[int, list[tuple[int, int, Box]]] = {}
         """The drawn boxes by panel line, each as (left edge, right edge, box)."""
@@ -67,6 +79,7 @@ class FlamePanel(Panel):
             self._profile = profile = view.profile
             self._graph = profile if profile is None or isinstance(profile, FlameGraph) else flame_graph(profile)
             self.cursor, self._top, self._scrolled, self._drawn = None, self._root, 0, {}
+            self._colours = _stage_colours(self._graph, view) if self._graph else {}
         return self._graph
 
     @property
@@ -83,17 +96,21 @@ class FlamePanel(Panel):
             text = " samples the " + ("leader's loop" if is_swarm else "program") + " and shows it here"
             note = "profiling slows the leader; statistics exclude those cycles" * is_swarm
             return [(Part(" e ", "key", "app.export"), Part(text, "muted")), (Part(note, "muted"),)]
-        head: list[Row] = []
+        head = [_summary(graph, width)]
         if graph.folder is not None:
             head.append((Part("Saved in ", "muted"), Part(_tail(plain(str(graph.folder)), width - 9), "strong")))
         if top.parent is not None:
             head.append((Part(_tail(f"zoomed in: {_path(top.parent)} ›", width), "accent"),))
-        levels, room = self._levels(top, width), max(1, height - len(head) - 2)
+        levels = self._levels(top, width)
+        room = max(1, height - len(head) - 2)
+        box_lines = 2 if room >= TALL_LINES_MIN else 1
+        depths = room // box_lines
         at = self.cursor.depth - top.depth if self.cursor else 0
-        self._scrolled = min(max(self._scrolled, at - room + 2), at, max(0, len(levels) - room))
-        self._drawn = dict(enumerate(levels[self._scrolled : self._scrolled + room], len(head)))
-        lines = [self._line(graph, level) for level in self._drawn.values()]
-        hidden = (("↑", self._scrolled), ("↓", len(levels) - self._scrolled - len(lines)))
+        self._scrolled = min(max(self._scrolled, at - depths + 2), at, max(0, len(levels) - depths))
+        visible = levels[self._scrolled : self._scrolled + depths]
+        self._drawn = dict(enumerate((level for level in visible for _ in range(box_lines)), len(head)))
+        lines = [line for level in visible for line in self._lines(graph, level, box_lines)]
+        hidden = (("↑", self._scrolled), ("↓", len(levels) - self._scrolled - len(visible)))
         more = Part("".join(f" {arrow}{count} more" for arrow, count in hidden if count), "muted")
         padding = [EMPTY] * (room - len(lines))
         return [*head, *lines, *padding, self._details(graph, width), row_of(self._keys(), (more,), width)]
@@ -114,10 +131,14 @@ class FlamePanel(Panel):
             boxes = [callee for box in wide for callee in box.below]
         return levels
 
-    def _line(self, graph: FlameGraph, level: list[tuple[int, int, Box]]) -> Row:
-        parts, at = list[Part](), 0
-        for k, (left, right, box) in enumerate(level):
-            edge, style, figure = "│", STYLES[(box.depth + k) % 2], graph.share(box.total_us)
+    def _lines(self, graph: FlameGraph, level: list[tuple[int, int, Box]], box_lines: int) -> list[Row]:
+        """Draw the boxes of one call depth on one or two lines."""
+        lines: list[list[Part]] = [[] for _ in range(box_lines)]
+        at = 0
+        for left, right, box in level:
+            edge = "│"
+            style = self._stage_style(box)
+            figure = graph.share(box.total_us)
             if graph.pair is not None:
                 change = graph.change(box)
                 edge, style = _CHANGES[0 if not change else 1 if change > 0 else -1]
@@ -127,18 +148,41 @@ class FlamePanel(Panel):
             elif any(name in self._marked for name in box.names):
                 edge, style = "●", "caution"
             elif right - left < NARROWEST_CELLS:
-                edge, style = "·", "muted"
-            label = set_cell_size(edge + _label(box, figure, right - left - 1), right - left)
-            parts += [Part(" " * (left - at)), Part(label, style)]
+                edge = "·"
+            cells = right - left
+            labels = (
+                [one_line_label(box, figure, cells - 1)] if box_lines == 1 else two_line_label(box, figure, cells - 1)
+            )
+            for line, label in zip(lines, labels, strict=True):
+                line.append(Part(" " * (left - at)))
+                line.append(Part(set_cell_size(edge + label, cells), style))
+                edge = "│" if cells >= NARROWEST_CELLS else " "
             at = right
-        return tuple(parts)
+        return [tuple(line) for line in lines]
+
+    def _stage_style(self, box: Box) -> str:
+        """Return the style of the innermost stage that contains `box`. The shade alternates with the depth."""
+        names = (name for each in reversed(_callers(box)) for name in reversed(each.names))
+        colour = next((self._colours[name] for name in names if name in self._colours), SampledStage.OTHER)
+        return f"flame-{colour}" if box.depth % 2 else f"flame-{colour}-pale"
 
     def _details(self, graph: FlameGraph, width: int) -> Row:
         box, busy_us, pair = self.cursor, graph.folded.total_us, graph.pair
         if box is None:
             idle = f" busy of {graph.flame.total_us / 1e6:.1f} s" if busy_us < graph.flame.total_us else " sampled"
-            legend = "per decision, A → B: ▼ less ▲ more ~ too few samples" if pair else "width is time"
-            return (Part(f"{busy_us / 1e6:.1f} s{idle}; {legend}", "muted"),)
+            legend = "width is time, callees are below"
+            colours: Row = ()
+            if pair is not None:
+                legend = "per decision, A → B: ▼ less ▲ more ~ too few samples"
+            elif graph.stages:
+                names = (each.names[0] for each in graph.stages)
+                colours = tuple(Part(f" {name} ", f"flame-{name}") for name in names)
+            elif self._colours:
+                legend += ", colour is the stage"
+            total = f"{busy_us / 1e6:.1f} s{idle}"
+            return first_fitting(
+                width, (Part(f"{total}; {legend} ", "muted"), *colours), (Part(f"{total} ", "muted"), *colours)
+            )
         figures = f"{box.total_us / 1e3:,.0f} ms, {graph.share(box.total_us)} of all"
         if pair is not None:
             first, second = box.first_us / pair.first_decisions, box.total_us / pair.second_decisions
@@ -215,15 +259,49 @@ def _callers(box: Box | None) -> list[Box]:
     return [*_callers(box.parent), box] if box else []
 
 
-def _function(name: str) -> str:
-    """Return a frame's name without its file and line."""
-    function, _, place = plain(name).rpartition(" ")
-    return function if function and ":" in place else plain(name)
+def _stage_colours(graph: FlameGraph, view: View) -> dict[str, str]:
+    """Return a colour for each frame that begins a stage. A program's timed functions take the colours in turn."""
+    if view.snapshot.program is None:
+        return {box.names[0]: box.names[0] for box in graph.stages}
+    timed = {(function_of(span.name), span.file.rpartition("/")[2]) for span in view.snapshot.loop.spans.spans[1:]}
+    palette = cycle(stage for stage in SampledStage if stage is not SampledStage.OTHER)
+    colours: dict[str, str] = {}
+    for name in dict.fromkeys(box.names[0] for box in graph.unfolded.walk()):
+        function, place = split_frame(name)
+        if (function, place.rpartition(":")[0]) in timed:
+            colours[name] = next(palette)
+    return colours
+
+
+def _summary(graph: FlameGraph, width: int) -> Row:
+    """Return the sentence above the graph: the busiest stage and the hottest function, or the change from A to B."""
+    root = graph.folded
+    if not root.total_us:
+        return (Part("No work was sampled: the loop was waiting all the time.", "strong"),)
+    if graph.pair is not None:
+        first_us = root.first_us / graph.pair.first_decisions
+        second_us = root.total_us / graph.pair.second_decisions
+        return (
+            Part(f"Per decision, the leader works {first_us:,.0f} µs in A and {second_us:,.0f} µs in B.", "strong"),
+        )
+    hottest = ""
+    if graph.functions:
+        function = graph.functions[0]
+        hottest = f"Hottest function: {qualified_name(function.name)}, {graph.share(function.self_us)}."
+    stage = next((box for box in graph.stages if box.names[0] != SampledStage.OTHER), None)
+    if stage is None:
+        return (Part(hottest, "strong"),)
+    busiest = Part(f"Busiest stage, without waiting: {stage.names[0]}, {graph.share(stage.total_us)}. ", "strong")
+    return first_fitting(width, (busiest, Part(hottest)), (busiest,))
+
+
+def _function_cell(name: str) -> Row:
+    return Part(qualified_name(name)), Part(f" {split_frame(name)[1]}", "muted")
 
 
 def _path(box: Box) -> str:
     *callers, name = (name for each in _callers(box) for name in each.names)
-    return " › ".join((*map(_function, callers), plain(name)))
+    return " › ".join((*map(qualified_name, callers), plain(name)))
 
 
 def _tail(text: str, width: int) -> str:
@@ -232,16 +310,6 @@ def _tail(text: str, width: int) -> str:
 
 def _change_words(change: float | None) -> str:
     return "~" if change is None else "new" if isinf(change) else f"{change:+.0%}"
-
-
-def _label(box: Box, figure: str, width: int) -> str:
-    """Return the most detailed label for `box` that fits in `width` cells. A box that merges a chain of wrappers is
-    named after the innermost function."""
-    name, function, folded = plain(box.names[-1]), _function(box.names[-1]), len(box.names) - 1
-    chain = f"{_function(box.names[0])} › " * (folded > 0) + f"{folded - 1} more › " * (folded > 1)
-    short = "›" * (folded > 0) + function
-    labels = (f"{chain}{name} {figure}", f"{chain}{function} {figure}", f"{short} {figure}", short, function)
-    return next((label for label in labels if len(label) <= width), f"{function[: width - 1]}…" * (width > 3))
 
 
 class HottestPanel(TablePanel):
@@ -258,7 +326,7 @@ class HottestPanel(TablePanel):
         return Table(
             lambda each: RowKey("function", each.name),
             (
-                Column("function", lambda each: each.name),
+                Column("function", lambda each: "".join(part.text for part in _function_cell(each.name)).rstrip()),
                 # A search looks only at the names.
                 Column("own ms", lambda each: each.self_us / 1e3, 99),
                 Column("total ms", lambda each: each.total_us / 1e3, 99),
@@ -284,7 +352,7 @@ class HottestPanel(TablePanel):
         for each in table.show(graph.functions, 1, height - 1):
             figures = "".join(f"{column.value(each):>10,.1f}" for column in columns)
             share = Part(f"{graph.share(each.self_us):>5}", "strong")
-            rows.append(row_of((Part(plain(each.name)),), (Part(figures), share), width))
+            rows.append(row_of(_function_cell(each.name), (Part(figures), share), width))
         chosen = table.cursor and {table.cursor.name}
         self._flame.mark({each.name for each in table.rows} if table.words else chosen or ())
         return rows if table.rows else [*rows, (Part("no function matches", "muted"),)]

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from core.client.profile_snapshot import LeaderProfile, difference, write_pair
 from core.model.toggles import BASELINE, OPTIMISED
-from core.tracing.stacks import flame
-from tests.support.tui.fixtures import FOLDED_A, FOLDED_B
+from core.tracing.stacks import flame, fold
+from tests.support.program import WMA, FakeProgram
+from tests.support.tui.fixtures import FOLDED_A, FOLDED_B, FakeSession
 from tests.support.tui.pilot import monitor, settle
 from tui.actions.profile import profile_shown
 from tui.dialogs.help import HelpScreen
 from tui.flame_graph import flame_graph
 from tui.keys import parse_keys, shown_keys
 from tui.messages import ProfileWritten
-from tui.view import ProfileShown
+from tui.view import ProfileShown, ViewBuilder
 from tui.widgets.profile.flame import FlamePanel
 
 pytestmark = pytest.mark.slow
@@ -69,7 +73,7 @@ def test_an_open_dialog_stays_open():
 
 def test_the_cursor_moves_and_zooms_and_then_returns_the_arrows_to_the_history():
     async def body(app, press, pilot):
-        assert "▶_judge" in await press("down", "down", "down", "right")
+        assert "▶trader._judge" in await press("down", "down", "down", "right")
         assert app._frozen is None
         text = await press("enter")
         assert "zoomed in" in text
@@ -84,9 +88,9 @@ def test_the_cursor_moves_and_zooms_and_then_returns_the_arrows_to_the_history()
 
 def test_a_click_selects_and_a_double_click_zooms():
     async def body(app, press, pilot):
-        await pilot.click(FlamePanel, offset=(4, 4))
-        assert "▶_coordinate" in await press()
-        await pilot.double_click(FlamePanel, offset=(4, 4))
+        await pilot.click(FlamePanel, offset=(4, 5))
+        assert "▶cycle._coordinate" in await press()
+        await pilot.double_click(FlamePanel, offset=(4, 5))
         assert "zoomed in" in await press()
 
     explore(body)
@@ -94,10 +98,10 @@ def test_a_click_selects_and_a_double_click_zooms():
 
 def test_a_search_marks_boxes_and_leads_to_a_function_too_small_to_draw():
     async def body(app, press, pilot):
-        assert "●_judge" in await press("slash", *"judge")
+        assert "●trader._judge" in await press("slash", *"judge")
         assert "no function matches" in await press("x")
         await press("escape", "slash", *"tiny", "enter")
-        assert "▶tiny a.py:1" in await press("enter", "enter")
+        assert "▶a.tiny" in await press("enter", "enter")
 
     explore(body, FOLDED_B + b"run_forever base_events.py:600;tiny a.py:1 10\n")
 
@@ -105,7 +109,7 @@ def test_a_search_marks_boxes_and_leads_to_a_function_too_small_to_draw():
 def test_a_deep_stack_unfolds_and_scrolls_with_the_cursor():
     async def body(app, press, pilot):
         assert "all › 29 more › f29 100%" in await press()
-        assert "↓21 more" in await press("full_stop")
+        assert "↓22 more" in await press("full_stop")
         assert "▶f29" in await press(*["down"] * 31)
 
     explore(body, ";".join(f"f{k}" for k in range(30)).encode() + b" 1000\n")
@@ -138,8 +142,50 @@ def test_a_pair_gives_the_change_in_text(tmp_path):
 
     async def body(app, press, pilot):
         text = await press()
-        assert "▼_coordinate cycle.py:140 -57%" in text
-        assert "│_judge trader.py:120 ~" in text
+        assert "▼cycle._coordinate -57%" in text
+        assert "│trader._judge ~" in text
         assert "1,921.9 → 828.1 µs per decision" in await press("down", "down", "down")
 
     explore(body, shown=profile_shown(tmp_path, difference(*sides), OPTIMISED))
+
+
+def styles_by_label(snapshot, profile) -> dict[str, str]:
+    view = replace(ViewBuilder().update(snapshot, snapshot.taken_ns), profile=profile)
+    rows = FlamePanel().rows(view, 116, 12)
+    return {part.text.strip("│ "): part.style.removesuffix("-pale") for row in rows for part in row}
+
+
+def test_a_leaders_graph_starts_with_stages_that_colour_their_qualified_functions(tmp_path):
+    records = [
+        (["_drain\x00net/consensus/replica/shell.py\x001\x01cReplica"], 0.6),
+        (["_batch\x00kernels/dtw_batch.py\x001"], 0.4),
+        (["run\x00asyncio/runners.py\x001\x01cRunner"], 1.0),
+    ]
+    (tmp_path / "profile.folded").write_bytes(fold(records))
+    (tmp_path / "profile.pyisession").write_text(
+        json.dumps({"frame_records": records, "start_call_stack": []}), "utf-8"
+    )
+    profile = profile_shown(tmp_path, None, BASELINE)
+    styles = styles_by_label(FakeSession(cycles=1).snapshot(), profile)
+    assert next(iter(styles)) == "Busiest stage, without waiting: consensus, 60%."
+    assert styles["consensus 60%"] == styles["Replica._drain 60%"] == "flame-consensus"
+    assert styles["analysis 40%"] == styles["dtw_batch._batch 40%"] == "flame-analysis"
+    assert [each.name for each in profile.functions] == ["Replica._drain shell.py:1", "_batch dtw_batch.py:1"]
+
+
+def test_a_programs_timed_stage_colours_its_callees():
+    snapshot = FakeProgram().advance(20).snapshot()
+    file = Path(snapshot.loop.spans[WMA].file)
+    stage = f"weighted_average {file.name}:12"
+    folded = f"{stage} 300\n{stage};dot maths.py:1 300\nlog bot.py:1 400\n".encode()
+    styles = styles_by_label(snapshot, ProfileShown("x", flame(folded)))
+    assert styles[f"{file.stem}.weighted_average 60%"] == styles["maths.dot 30%"] != styles["bot.log 40%"]
+
+
+def test_a_tall_graph_writes_the_class_above_the_function_and_both_lines_select():
+    async def body(app, press, pilot):
+        assert re.search(r"│NodeEndpoint .*\n.*│\._readable 15%", await press())
+        await pilot.click(FlamePanel, offset=(110, 6))
+        assert "▶NodeEndpoint" in await press()
+
+    explore(body, b"main a.py:1 850\nNodeEndpoint._readable endpoint.py:1 150\n", size=(120, 40))
