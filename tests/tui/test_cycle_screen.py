@@ -10,6 +10,7 @@ from itertools import groupby
 import pytest
 from msgspec.structs import replace as replace_trace
 
+from core.model.spans import NAMES
 from core.model.traced_cycles import CycleCause, Segment, StageCall, slowest
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import drive, settle
@@ -95,7 +96,7 @@ def test_a_cycle_without_a_trace_says_why_and_shows_its_record():
         assert number(text) == slow - 2
         assert "it was not slow" in text
         assert "leader node 2  rounds 20" in text
-        assert re.search(r"quic_consensus +[\d.]+ ms ━", text)
+        assert re.search(r"voting +[\d.]+ ms ━", text)
         session.tracer.kept = None
         assert "earlier releases record none" in await press("escape")
         assert "earlier releases record none" in await press("1")
@@ -158,7 +159,8 @@ def test_skipped_cycles_threads_and_a_strategys_parts_are_shown_as_plain_text():
             stages=(StageCall("mine", 1, 0, end_ns), StageCall("mine/[red]part", 2, 0, end_ns // 2)),
         )
         session.tracer.kept = (*session.tracer.kept, odd)
-        text = await press()
+        assert "feed" not in await press(), "a thread that is off the critical path is a detail"
+        text = await press("U")
         for expected in ("at least 7 more not traced", " [/b]?[2Jfeed", "  [red]part"):
             assert expected in text
 
@@ -167,12 +169,24 @@ def test_skipped_cycles_threads_and_a_strategys_parts_are_shown_as_plain_text():
 
 def test_rows_that_do_not_fit_are_counted_and_reachable():
     async def body(app, session, press):
-        text = await press()
+        text = await press("U")
         assert "more rows" in text
         assert "order_validation" not in text
         assert "order_validation" in await press("down", "end")
 
     on_screen(body, size=(80, 24))
+
+
+def test_screens_5_and_6_lead_with_a_sentence_and_show_identifiers_only_unfolded():
+    async def body(app, session, press):
+        for key, answer in (("6", "Cycle "), ("5", "Largest part: ")):
+            text = await press(key)
+            assert text.split("\n")[2].startswith(f"│ {answer}")
+            assert [name for name in NAMES if name in text] == []
+            assert "pattern_matching_dtw" in await press("U")
+            await press("U")
+
+    on_screen(body)
 
 
 def test_a_slowdown_under_overload_names_no_stage():
@@ -224,9 +238,11 @@ def plant(session, *path: tuple[int, CycleCause, str, str]) -> None:
     session.tracer.kept = (*session.tracer.kept, replace_trace(last, cycle=session.cycle, **changed))
 
 
-def test_a_small_legend_explains_the_largest_causes_and_counts_the_rest():
+def test_a_small_legend_explains_the_largest_causes_and_counts_the_rest(monkeypatch):
+    monkeypatch.setenv("NO_COLOR", "1")
+
     async def body(app, session, press):
-        large = {CycleCause.GIL: 900, CycleCause.LOCK_OR_SLEEP: 600, CycleCause.CPU_QUEUE: 400}
+        large = {CycleCause.GIL: 290, CycleCause.LOCK_OR_SLEEP: 230, CycleCause.CPU_QUEUE: 170}
         plant(session, *((large.get(cause, 100), cause, "gateway", "") for cause in CycleCause))
         legend = (await press()).partition("on/off path:")[2]
         assert legend.startswith("  Tt another thread  Ll lock or sleep  Qq waiting for a CPU")
@@ -270,7 +286,7 @@ def test_sorting_keeps_lanes_apart_from_stages():
             assert f"sorted by {column}" in await press("greater_than_sign")
             groups = groupby(each.key.kind.replace("thread", "node") for each in table.rows)
             assert [kind for kind, _ in groups] == ["path", "node", "span"]
-        assert "│ quic_consensus" in await press(), "a sorted stage is not indented under another"
+        assert "│ voting" in await press(), "a sorted stage is not indented under another"
         stages_ms = [each.busy_ms for each in table.rows if each.key.kind == "span"]
         assert stages_ms == sorted(stages_ms, reverse=True)
 

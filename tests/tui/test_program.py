@@ -179,9 +179,13 @@ def test_help_and_tour_mention_nothing_of_the_swarm():
 
 
 def test_a_rare_stage_ranks_first_and_only_a_sequential_one_has_a_gain():
-    lines = text_of(StageRankingPanel().rows(view_of(FakeProgram().advance(120)), 116, 9)).split("\n")
-    assert re.fullmatch(rf"{WMA} +66% .* – +4\d\d ms +8% 1.49× start here", lines[1])
-    assert re.search(r"Exchange.fetch .* – overlaps$", lines[3])
+    view = view_of(FakeProgram().advance(120))
+    lines = text_of(StageRankingPanel().rows(view, 116, 9)).split("\n")
+    assert lines[0].startswith("Largest part: weighted_average, 66% of the cycle.")
+    assert re.fullmatch(rf"{WMA} +66% +[\d.]+ ms +8% +1.49× start here", lines[2])
+    assert re.search(r"Exchange.fetch .* – overlaps$", lines[4])
+    unfolded = text_of(StageRankingPanel().rows(replace(view, is_unfolded=True), 116, 9)).split("\n")
+    assert re.fullmatch(rf"{WMA} +[\d.]+ ms +– +4\d\d ms +8%", unfolded[2])
 
 
 def test_a_long_chain_of_callers_is_folded_and_hides_no_large_stage():

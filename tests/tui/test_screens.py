@@ -591,7 +591,7 @@ def test_a_profile_in_a_and_b_is_shown_by_function_and_as_a_flame(size, tmp_path
             client.export_gate.set()
             while "Flame view of the leader at" not in await settle(app, pilot):
                 await pilot.pause(0.02)
-            assert "▼_coordinate cycle.py:140 -57%" in await settle(app, pilot)
+            assert re.search(r"▼cycle\._coordinate( | .*\n│ │)-57%", await settle(app, pilot))
             await pilot.press("2")
             text = await settle(app, pilot)
             assert "_transmit quic.py:260" in text
@@ -635,10 +635,10 @@ def test_the_latency_of_one_span_after_another_over_time(size):
             await settle(app, pilot)
             await pilot.press("5")
             text = await settle(app, pilot)
-            assert "trading_cycle_total over time" in text
+            assert "“whole cycle” over time" in text
             assert "█" in text
             await pilot.press("]")
-            assert "market_data_ingestion over time" in await settle(app, pilot)
+            assert "“market data” over time" in await settle(app, pilot)
             if size != SIZES[2]:
                 await pilot.press("tab")
                 text = await settle(app, pilot)

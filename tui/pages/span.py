@@ -6,12 +6,14 @@ from collections.abc import Sequence
 from math import isfinite
 from statistics import median
 
+from core.analysis.stages import plain_name
 from core.analysis.statistics import SpanTable, in_condition, span_table, under
 from core.analysis.what_if import acts_on, family, shares
 from core.model.node_status import own_switches
 from core.model.records import CycleRecord
 from core.model.spans import MEANING, NAMES, PARENT, ROOT
 from core.model.toggles import FIELD_OF_KEY, OwnSwitch, Toggles, in_words, name_of, pressed
+from core.runtime.plain_text import duration
 from tui.experiments import project
 from tui.figures import milliseconds, percent, plain
 from tui.trackers import WINDOW_CYCLES
@@ -28,7 +30,8 @@ SPARK_LINES = 3
 def span_rows(view: View, width: int, name: str) -> list[Row]:
     """Return the details page of span `name`, which may also be `untimed` or a span of the user's strategy."""
     return [
-        *_meaning(name, width),
+        *_cost(view.table, name),
+        *_meaning(view, name, width),
         *_times(view.snapshot.cycles, name, width),
         *_settings(view, name),
         *_toggles(view, name, width),
@@ -41,15 +44,29 @@ def toggle_to_measure(view: View, name: str) -> str:
     return max(keys, key=lambda key: project(view, (key,)).ratio, default="")
 
 
-def _meaning(name: str, width: int) -> list[Row]:
+def span_title(view: View, name: str) -> str:
+    """Return the plain name of a span, or its identifier while the user has unfolded the spans."""
+    return plain(name if view.is_unfolded else plain_name(name))
+
+
+def _cost(table: SpanTable, name: str) -> list[Row]:
+    """Return the sentence that says how long the span takes now; no row if it has not run under these toggles."""
+    span = next((row for row in table.rows if row.name == name), None)
+    if span is None or not span.inclusive_ms:
+        return []
+    share = "" if name == ROOT else f", {percent(shares(table).get(name, span.exclusive_share))} of the cycle"
+    return [(Part(f"Takes {duration(span.inclusive_ms / table.cycles)} on average{share}.", "strong"),)]
+
+
+def _meaning(view: View, name: str, width: int) -> list[Row]:
     if name == "untimed":
         text = "the part of a cycle that no span covers"
     else:
         text = MEANING.get(name, "a part of your own strategy")
-    inside = [child for child in NAMES if PARENT.get(child) == name]
+    inside = [span_title(view, child) for child in NAMES if PARENT.get(child) == name]
     rows = fold((Part(f"{text[0].upper()}{text[1:]}."),), width)
     if inside and name != ROOT:
-        rows += fold((Part("Contains ", "muted"), Part(", ".join(inside), "muted")), width)
+        rows += fold((Part("Its parts: ", "muted"), Part(", ".join(inside), "muted")), width)
     return [*rows, ()]
 
 
@@ -59,8 +76,8 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
         return []
     groups = span_times_by_column(cycles, name, width)
     columns, each = [median(group) for group in groups], len(groups[-1])
-    several = f", a column is the median of {each}" if each > 1 else ""
-    head = f"The last {len(cycles):,} cycles, up to {milliseconds(max(columns))} ms{several}"
+    several = f"; median of {each} per column" if each > 1 else ""
+    head = f"The last {len(cycles):,} cycles, any toggles, up to {milliseconds(max(columns))} ms{several}"
     return [(Part(head, "muted"),), *curve_rows(columns, width, SPARK_LINES, "time"), ()]
 
 
@@ -77,7 +94,7 @@ def _settings(view: View, name: str) -> list[Row]:
             rows.append((*row, Part(in_words(toggles, own), "strong" if toggles == present else "muted")))
     if not rows:
         return [(Part("It has not run yet.", "muted"),), ()]
-    head = " p50 ms  p99 ms   own +nested  cycles  toggles"
+    head = " p50 ms  p99 ms share  without parts  cycles  toggles"
     return [(Part(head, "muted"),), *rows, ()]
 
 
@@ -88,7 +105,7 @@ def _setting(table: SpanTable, name: str) -> Row | None:
     whole = shares(table).get(name, span.exclusive_share)
     return (
         Part(f"{milliseconds(span.p50_ms):>7} {milliseconds(span.p99_ms):>7}"),
-        Part(f"{percent(span.exclusive_share):>6}{percent(whole):>8}"),
+        Part(f"{percent(whole):>6}{percent(span.exclusive_share):>15}"),
         Part(f"{table.cycles:>8,}  ", "muted"),
     )
 
@@ -116,13 +133,12 @@ def _keys(view: View, name: str) -> list[str]:
 
 
 def _toggle(toggles: Toggles, key: str, own: Sequence[OwnSwitch]) -> Row:
-    now, then = value_name(toggles, key, own), value_name(pressed(toggles, key), key, own)
+    now = value_name(toggles, key, own)
     action = f"app.press('{key}')"
     return (
         Part(f" {key} ", "key", action),
         Part(f"  {plain(name_of(key, own))} ", "strong", action),
         Part(plain(now), "muted" if now == "off" else "accent", action),
-        Part(f" → {plain(then)}", "muted", action),
     )
 
 
@@ -148,5 +164,6 @@ def _brought(view: View, key: str, name: str, own: Sequence[OwnSwitch]) -> Row:
     limit = project(view, (key,)).ratio
     if limit <= 1.0:
         return (Part("in use; effect not measured yet", "muted"),)
-    most = f"; it could make a cycle {limit:.2f}× as fast at most" if isfinite(limit) else ""
+    then = plain(value_name(pressed(view.snapshot.toggles, key), key, own))
+    most = f"; “{then}” could make a cycle {limit:.2f}× as fast at most" if isfinite(limit) else ""
     return (Part(f"not measured yet{most}", "muted"),)

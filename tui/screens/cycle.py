@@ -32,7 +32,7 @@ class CycleScreen(PanelScreen):
         self.selection = self._timeline.selection
 
     def panels(self) -> Iterable[Widget]:
-        yield from (StripPanel(self.selection), ExplanationPanel(self.selection), self._timeline)
+        yield from (ExplanationPanel(self.selection), StripPanel(self.selection), self._timeline)
 
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
         self.selection.update(shown.snapshot)

@@ -8,6 +8,8 @@ from textual.containers import Container
 from textual.widget import Widget
 
 from tui.panel_screen import PanelScreen
+from tui.view import View
+from tui.widgets.chrome import Mode
 from tui.widgets.filter_line import FilterLine
 from tui.widgets.profile.flame import FlamePanel, HottestPanel
 from tui.widgets.profile.heat import HeatPanel
@@ -29,6 +31,10 @@ class ProfileScreen(PanelScreen):
         self.action_show_all()
         self.set_class(tab == "flame", "-flame")
         self.set_focus(self.query_one(FlamePanel if tab == "flame" else RankingPanel), scroll_visible=False)
+
+    def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
+        self.set_class(shown.is_unfolded, "-unfolded")
+        super().draw(live, shown, mode, at_once)
 
     def action_search(self) -> None:
         """Search the flame graph by filtering its list of functions."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from itertools import count
+from itertools import accumulate, count
 from math import ceil, floor, log10
 from typing import ClassVar, Final, NamedTuple
 
@@ -12,7 +13,7 @@ from textual import events
 
 from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES
-from core.analysis.stages import STAGES
+from core.analysis.stages import plain_name, stage_of_span
 from core.analysis.statistics import span_table
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.traced_cycles import CycleCause, Segment, StageCall, TracedCycle
@@ -20,7 +21,8 @@ from core.runtime.plain_text import duration
 from tui.figures import plain
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
-from tui.widgets.cycle.causes import STYLE_CLASSES, cause_lane, packed, symbol
+from tui.widgets.cycle.causes import packed
+from tui.widgets.cycle.lanes import STYLE_CLASSES, cause_lane, needs_letters, symbol
 from tui.widgets.cycle.selection import CycleSelection, ShownCycle
 from tui.widgets.order_path import path_bar, path_legend
 from tui.widgets.panel import EMPTY, Part, Row, fit, fold
@@ -32,6 +34,8 @@ TIME_CELLS: Final = 9
 TICK_CELLS_MIN: Final = 9
 STAGE_ROWS_MIN: Final = 3
 """Rows that processes and threads leave to the stages if not everything fits."""
+DETAIL_SHARE_MIN: Final = 0.05
+"""A swarm's threads, tasks and nested spans below this share of the cycle are hidden until the user asks for them."""
 _THIN: Final = str.maketrans("█▌·", "━╍ ")
 
 Intervals = list[tuple[int, int]]
@@ -66,6 +70,8 @@ class Lane(NamedTuple):
     style: str
     path: Sequence[Segment] = ()
     live: OrderPath | None = None
+    is_detail: bool = False
+    """True for a thread, a task or a nested span."""
 
     @property
     def busy_ms(self) -> float:
@@ -104,7 +110,7 @@ class WaterfallPanel(TablePanel):
         super().__init__(id=id, classes=classes)
         self.selection = CycleSelection()
         self._built_for: object = None
-        """The cycle, time range and size for which `_lanes`, `_drawn` and `_legend` were built."""
+        """The cycle, time range, size and form for which `_lanes`, `_drawn` and `_legend` were built."""
         self._lanes: list[Lane] = []
         self._drawn: dict[RowKey, Row] = {}
         self._legend: list[Row] = []
@@ -125,7 +131,9 @@ class WaterfallPanel(TablePanel):
         title = "Timeline" if shown is None or shown.trace else "Time per stage, without start times"
         if shown is not None and shown.trace and shown.path:
             title += " from the bar's close"
-        return title if zoomed is None else f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
+        if zoomed is not None:
+            return f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
+        return f"{title}, short pieces merged" if shown is not None and shown.trace else title
 
     def remark(self) -> str:
         keys = "↓" if self.table.cursor is None else "↑ ↓"
@@ -138,15 +146,19 @@ class WaterfallPanel(TablePanel):
         self._axis_x, window = name + TIME_CELLS + 1, self.selection.window
         room, zero_ns = max(8, width - self._axis_x), self.selection.whole[0]
         ticks = axis((window[0] - zero_ns, window[1] - zero_ns), room)
-        key = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None, window, width, height)
+        has_letters = needs_letters(self)
+        cycle = (view.snapshot.session, shown.number, shown.trace is None, shown.usual is None)
+        key = (cycle, window, width, height, has_letters, view.is_unfolded)
         if key != self._built_for:
             self._built_for = key
-            self._build(shown, view.snapshot, room)
-            self._legend = _legend(self._drawn.values(), width, lines_max=height // 4)
+            self._build(shown, view, room)
+            self._legend = _legend(self._drawn.values(), width, lines_max=height // 4, has_letters=has_letters)
             if (path := shown.path) is not None:
                 self._legend.insert(0, path_legend(path))
         lanes, height = self._lanes, height - len(self._legend)
         if not self.table.is_arranged:
+            if view.snapshot.program is None and not view.is_unfolded:
+                lanes = _without_small_details(lanes)
             lanes = longest = _longest(lanes, height - 1)
             if self.table.cursor is not None:  # hidden threads must not push a longer one out of view
                 lanes = sorted(self._lanes, key=lambda each: 2 if each.key.kind == "span" else each not in longest)
@@ -166,13 +178,16 @@ class WaterfallPanel(TablePanel):
         self._hidden = len(self.all_rows()) - (len(rows) - 1)
         return [*rows, *[EMPTY] * (height - len(rows)), *self._legend]
 
-    def _build(self, shown: ShownCycle, snapshot: SwarmSnapshot, room: int) -> None:
+    def _build(self, shown: ShownCycle, view: View, room: int) -> None:
         """Build the lanes of `shown`, and draw each on `room` cells."""
         self._lanes, self._drawn, window = [], {}, self.selection.window
+        snapshot = view.snapshot
 
         def add(key: RowKey, label: str, style: str, path: Sequence[Segment], others: Sequence[Segment] = ()) -> None:
-            self._lanes.append(Lane(key, label, [(each.start_ns, each.end_ns) for each in path], style, path))
-            self._drawn[key] = cause_lane(path, others, window, room)
+            intervals = [(each.start_ns, each.end_ns) for each in path]
+            is_thread = key.kind == "thread" and any(each.thread for each in (*path, *others))
+            self._lanes.append(Lane(key, label, intervals, style, path, is_detail=is_thread))
+            self._drawn[key] = cause_lane(path, others, window, room, has_letters=needs_letters(self))
 
         if (live := shown.path) is not None:
             key, label = RowKey("path", "live"), f"close to {'order' if live.is_acknowledged else 'decision'}"
@@ -196,9 +211,10 @@ class WaterfallPanel(TablePanel):
                 key = RowKey("node", process[5:]) if is_node else RowKey("thread", f"{process} {thread}")
                 add(key, label, "plain", path, others)
         calls = trace.stages if trace is not None else _totals(shown.record)
-        for each in stage_lanes(calls, is_swarm=snapshot.program is None):
+        for each in stage_lanes(calls, is_swarm=snapshot.program is None, is_unfolded=view.is_unfolded):
+            colour = stage_of_span(each.key.name).group if snapshot.program is None else "inside"
             self._lanes.append(each)
-            self._drawn[each.key] = (Part(lane(each.intervals, *window, room).translate(_THIN), "inside"),)
+            self._drawn[each.key] = (Part(lane(each.intervals, *window, room).translate(_THIN), colour),)
 
     async def on_click(self, event: events.Click) -> None:
         """Zoom in on the time at which the user clicks the axis."""
@@ -239,22 +255,41 @@ def _totals(record: CycleRecord | None) -> list[StageCall]:
     return [StageCall(row.name, row.depth, 0, round(row.inclusive_ms * 1e6)) for row in rows if row.inclusive_ms > 0]
 
 
-def stage_lanes(calls: Sequence[StageCall], *, is_swarm: bool) -> list[Lane]:
-    """Return one lane per stage, each below its caller. Siblings are in the order of their first calls."""
+def stage_lanes(calls: Sequence[StageCall], *, is_swarm: bool, is_unfolded: bool = False) -> list[Lane]:
+    """Return one lane per stage, each below its caller. Siblings are in the order in which they do their main work."""
     lanes: dict[str, Lane] = {}
-    places: dict[str, tuple[int, ...]] = {}
+    chains: dict[str, tuple[str, ...]] = {}
     for at, call in enumerate(calls):
         if call.name not in lanes:
             callers = (each for each in reversed(calls[:at]) if each.depth < call.depth and each.end_ns >= call.end_ns)
             caller = next(callers, None)
-            places[call.name] = (*(places[caller.name] if caller else ()), at)
+            above = chains[caller.name] if caller else ()
+            chains[call.name] = (*above, call.name)
             name = call.name
-            if is_swarm:  # a part of the user's strategy is named STRATEGY/PART
-                name = STAGES[name].name if name in STAGES else name.rpartition("/")[2]
-            label = " " * (len(places[call.name]) - 1) + name
-            lanes[call.name] = Lane(RowKey("span", call.name), label, [], "muted" if caller else "plain")
+            if is_swarm and ("/" in name or is_unfolded):  # a part of the user's strategy is named STRATEGY/PART
+                name = name.rpartition("/")[2]
+            elif is_swarm:
+                name = plain_name(name)
+            label = " " * len(above) + name
+            style = "muted" if caller else "plain"
+            lanes[call.name] = Lane(RowKey("span", call.name), label, [], style, is_detail=caller is not None)
         lanes[call.name].intervals.append((call.start_ns, call.end_ns))
-    return [lanes[name] for name in sorted(lanes, key=places.__getitem__)]
+    order = {name: (_main_start_ns(each.intervals), at) for at, (name, each) in enumerate(lanes.items())}
+    return sorted(lanes.values(), key=lambda each: [order[name] for name in chains[each.key.name]])
+
+
+def _main_start_ns(calls: Intervals) -> int:
+    """Return the start of the call in which a stage reaches half of its time.
+
+    The first call would mislead: the strategy computes its indicators before pattern matching, and the rest after it.
+    """
+    totals_ns = list(accumulate(end_ns - start_ns for start_ns, end_ns in calls))
+    return calls[bisect_left(totals_ns, totals_ns[-1] / 2)][0]
+
+
+def _without_small_details(lanes: list[Lane]) -> list[Lane]:
+    cycle_ms = max((each.busy_ms for each in lanes if each.live is None), default=0.0)
+    return [each for each in lanes if not each.is_detail or each.busy_ms >= DETAIL_SHARE_MIN * cycle_ms]
 
 
 def _longest(lanes: list[Lane], room: int) -> list[Lane]:
@@ -269,13 +304,18 @@ def _longest(lanes: list[Lane], room: int) -> list[Lane]:
     return [each for each in lanes if each.key in kept]
 
 
-def _legend(drawn: Iterable[Row], width: int, lines_max: int) -> list[Row]:
+def _legend(drawn: Iterable[Row], width: int, *, lines_max: int, has_letters: bool) -> list[Row]:
     """Explain the causes in the `drawn` lanes, the one with the most cells first, and count those that do not fit."""
     cells = Counter(part.style.removesuffix("-path") for row in drawn for part in row for _ in part.text)
     causes = sorted((cause for cause in CycleCause if cells[cause]), key=lambda cause: -cells[cause])
-    items = [(symbol(each), symbol(each, is_on_path=False), Part(f" {CAUSE_NAMES[each]}", "muted")) for each in causes]
+    items: list[Row] = []
+    for cause in causes:
+        marks = (symbol(cause, has_letters=has_letters, is_on_path=is_on_path) for is_on_path in (True, False))
+        items.append((*marks, Part(f" {CAUSE_NAMES[cause]}", "muted")))
+    shapes = (Part("▇ on the critical path: the cycle had to wait for it  ▂ off the path  · idle", "muted"),)
     for kept in range(len(items), 0, -1):
-        cut = [(Part(f"+{len(items) - kept} more (?)", "muted"),)] * (kept < len(items))
-        if len(lines := packed([(Part("on/off path:", "muted"),), *items[:kept], *cut], width)) <= lines_max:
-            return lines
+        cut = [(Part(f"+{len(items) - kept} more (?)", "muted"),)] if kept < len(items) else []
+        lines = packed([(Part("on/off path:", "muted"),), *items[:kept], *cut], width)
+        if len(lines) <= lines_max:
+            return [*lines, shapes] if len(lines) + 1 < lines_max else lines
     return []

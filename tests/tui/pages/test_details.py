@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from core.analysis.stages import plain_name
 from core.model.orders.history import DeniedDecision
 from core.model.records import EventRow, OrderState, Severity
 from tests.support.tui.fixtures import HISTORY
@@ -39,11 +40,12 @@ def test_a_span_says_what_it_measures_how_long_it_took_and_which_toggle_was_meas
         app.tick()
         text = await opened(app, pilot, "span", "quic_network_send")
         assert "Handing datagrams to QUIC and the kernel on the leader." in text
-        assert "p50 ms p99 ms own +nested" in text
+        assert "p50 ms p99 ms share without parts" in text
+        assert text.startswith("Takes ")
         assert "all off but parallel orders on" in text
-        assert "b batching off → on" in text
+        assert "b batching off measured, off → on" in text
         assert f"{experiment.result.main.ratio.ratio:.2f}× faster" in text
-        assert "x stream multiplexing off → on not measured yet; it could make a cycle" in text
+        assert "x stream multiplexing off not measured yet; “on” could make a cycle" in text
         assert "DTW" not in text, "which saves nothing here"
 
     drive(size, body)
@@ -80,7 +82,7 @@ def test_a_toggle_is_switched_from_the_page_that_names_it():
 def test_the_whole_cycle_what_is_untimed_and_what_never_ran_have_a_page(name):
     async def body(app, client, pilot):
         await opened(app, pilot, "span", name)
-        assert name in screen_text(app)
+        assert f"─ {plain_name(name)} ─" in screen_text(app)
 
     drive(SIZES[0], body)
 

@@ -1,71 +1,18 @@
-"""Draws causes of time: their symbols, a lane of the timeline, and the panel that explains one cycle."""
+"""The panel that explains one cycle by the causes of its time."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from itertools import groupby
-from typing import Final
+from collections.abc import Iterable
 
 from core.analysis.slow_cycles import CAUSE_NAMES, sentence, untraced_sentence
-from core.model.traced_cycles import CycleCause, Segment
+from core.model.traced_cycles import CycleCause
 from core.runtime.plain_text import duration
 from tui.figures import clock
 from tui.view import View
+from tui.widgets.cycle.lanes import STYLE_CLASSES, needs_letters, symbol
 from tui.widgets.cycle.selection import CycleSelection
 from tui.widgets.panel import Panel, Part, Row, row_cells
 from tui.widgets.program.words import wrapped
-
-SYMBOLS: Final = {
-    CycleCause.COMPUTING: "▇▂",
-    CycleCause.GARBAGE_COLLECTION: "Gg",
-    CycleCause.GIL: "Tt",
-    CycleCause.EVENT_LOOP: "Ee",
-    CycleCause.CPU_QUEUE: "Qq",
-    CycleCause.DISK: "Dd",
-    CycleCause.NETWORK: "Nn",
-    CycleCause.LOCK_OR_SLEEP: "Ll",
-    CycleCause.STOPPED: "Ff",
-    CycleCause.UNKNOWN: "Uu",
-}
-"""Each cause's character on the critical path, and off it."""
-STYLE_CLASSES: Final = {f"line--{cause}{form}" for cause in CycleCause for form in ("", "-path")}
-PATH_SHARE_MIN: Final = 0.25
-"""A cell is drawn as part of the critical path if the path covers this share of it."""
-
-
-def symbol(cause: CycleCause, cells: int = 1, *, is_on_path: bool = True) -> Part:
-    return Part(SYMBOLS[cause][not is_on_path] * cells, f"{cause}-path" if is_on_path else str(cause))
-
-
-def _shares(segments: Iterable[Segment], window: tuple[int, int], width: int) -> list[dict[CycleCause, float]]:
-    """Return, for each of `width` cells across `window`, the share of the cell that each cause covers."""
-    cells: list[dict[CycleCause, float]] = [defaultdict(float) for _ in range(width)]
-    scale = width / (window[1] - window[0])
-    for each in segments:
-        low, high = max(0.0, (each.start_ns - window[0]) * scale), min(width, (each.end_ns - window[0]) * scale)
-        for x in range(int(low), min(width, int(high) + 1)):
-            if (share := min(high, x + 1) - max(low, x)) > 1e-9:
-                cells[x][each.cause] += share
-    return cells
-
-
-def cause_lane(path: Sequence[Segment], others: Sequence[Segment], window: tuple[int, int], width: int) -> Row:
-    """Draw segments on and off the critical path on `width` cells. Each cell shows its largest cause, and a long run
-    of waiting on the path is labelled."""
-    cells: list[tuple[CycleCause | None, bool]] = []
-    for on, off in zip(_shares(path, window, width), _shares(others, window, width), strict=True):
-        is_on_path = sum(on.values()) >= PATH_SHARE_MIN or bool(on and not off)
-        shares = on if is_on_path else off
-        cells.append((max(shares, key=shares.__getitem__, default=None), is_on_path))
-    parts = []
-    for (cause, is_on_path), run in groupby(cells):
-        length = len(list(run))
-        part = Part("·" * length, "time-below") if cause is None else symbol(cause, length, is_on_path=is_on_path)
-        if is_on_path and cause not in (None, CycleCause.COMPUTING) and length >= len(CAUSE_NAMES[cause]) + 4:
-            part = part._replace(text=f"{part.text[0]}{CAUSE_NAMES[cause].center(length - 2)}{part.text[0]}")
-        parts.append(part)
-    return tuple(parts)
 
 
 def packed(items: Iterable[Row], width: int) -> list[Row]:
@@ -111,7 +58,9 @@ class ExplanationPanel(Panel):
             for cause, ms in sorted(trace.parts_ms.items(), key=lambda each: -each[1]):
                 more = f" (+{duration(excess_ms[cause])})" if excess_ms.get(cause, 0.0) >= 0.05 * trace.ms else ""
                 name = Part(f" {CAUSE_NAMES[cause]} {duration(ms)}")
-                figures.append((symbol(cause), name, Part(more * (width >= 100), "warning")))
+                figures.append(
+                    (symbol(cause, has_letters=needs_letters(self)), name, Part(more * (width >= 100), "warning"))
+                )
         else:
             record = shown.record
             assert record is not None

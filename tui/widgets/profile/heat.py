@@ -5,9 +5,10 @@ from __future__ import annotations
 import numpy as np
 
 from core.analysis.percentiles import BUCKETS, SpanHeat, bucket_ms
+from core.analysis.stages import plain_name
 from tui.figures import milliseconds
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, row_of
+from tui.widgets.panel import EMPTY, Panel, Part, Row, row_of
 
 SHADES = " ░▒▓█"
 """Shades for the share of one second's cycles: none, up to 10 %, 25 %, 50 %, more. Readable without colour."""
@@ -19,21 +20,28 @@ class HeatPanel(Panel):
     """The latency heat map of one span. `[` and `]` select the previous and next span."""
 
     def heading(self, view: View) -> str:
-        heat = view.heat
-        name = heat.span if heat is not None else "latency"
-        return f"{name} over time, ms: ░ ▒ ▓ █ to 10, 25, 50, 100 % of cycles"
+        span = view.chosen_span if view.heat is None else view.heat.span
+        name = span if view.is_unfolded else f"“{plain_name(span)}”"
+        return f"Duration of {name} over time"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        keys = (Part(" [ ", "key", "app.choose(-1)"), Part(" ] ", "key", "app.choose(1)"), Part(" span", "muted"))
+        keys = (
+            Part(" [ ", "key", "app.choose(-1)"),
+            Part(" ] ", "key", "app.choose(1)"),
+            Part(" other part  ", "muted"),
+        )
         heat = view.heat
         seconds = max(0, width - LABEL_CELLS)
         if heat is None or not heat.counts[-seconds:].any():
-            return [keys, (Part("this span has not run yet", "muted"),)]
+            return [keys, (Part("this part has not run yet", "muted"),)]
         lines = heat_lines(heat, seconds, max(1, height - 2))
-        room = LABEL_CELLS - 1
-        out: list[Row] = [(Part(f"{label:>{room}} ", "muted"), Part(cells, "time")) for label, cells in lines]
+        out = [EMPTY] * (height - 2 - len(lines))
+        for label, cells in lines:
+            out.append((Part(f"{label} ms ".rjust(LABEL_CELLS), "muted"), Part(cells, "time")))
         shown = min(seconds, heat.counts.shape[0])
-        return [*out, row_of((*keys, Part(f"  the last {shown} seconds", "muted")), (Part("now", "muted"),), width)]
+        oldest = Part(" " * (width - shown) + f"{shown} s ago", "muted")
+        legend = Part("░ ▒ ▓ █ up to 10, 25, 50, 100% of a second's cycles", "muted")
+        return [*out, row_of((oldest,), (Part("now", "muted"),), width), (*keys, legend)]
 
 
 def heat_lines(heat: SpanHeat, seconds: int, height: int) -> list[tuple[str, str]]:

@@ -1,19 +1,24 @@
-"""Ranks spans by cost, with their percentiles, the gain from halving each, and a toggle to try."""
+"""Says which part of the cycle to optimise first, and ranks the parts.
+
+Folded, the table has plain names and own times of the latest cycles. Unfolded, it has identifiers and percentiles of
+inclusive times over the whole session. The two kinds of figures cannot be compared, so they never share a row.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from math import inf, isfinite
 
 from core.analysis.adviser.next_key import is_off
 from core.analysis.percentiles import Percentiles
-from core.analysis.statistics import SpanRow
-from core.analysis.what_if import amdahl, shortened_spans
+from core.analysis.stages import CONSENSUS, plain_name, stage_of_span
+from core.analysis.statistics import SpanRow, SpanTable
+from core.analysis.what_if import amdahl, is_sequential, shortened_spans
 from core.model.toggles import Toggles, pressed
-from tui.figures import milliseconds, percent, shortened
+from tui.figures import milliseconds, percent, plain
 from tui.view import View
-from tui.widgets.columns import DrawnColumn, drawn_only, figures, table_rows
-from tui.widgets.panel import Part, Row
+from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
+from tui.widgets.panel import EMPTY, NO_KEY, Part, Row, first_fitting, fit, key_part, row_of
 from tui.widgets.spans import HIDDEN_SHARE
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
@@ -26,6 +31,7 @@ WORTH_TRYING = "bmspcod"
 """The default keys of `remedy`, for released programs. The screen passes the keys of `View.advice`."""
 LONG_TAIL = 5.0
 """Ratio of p99 to p50 above which a span is reported as stalling."""
+_PERCENTILES = {"p50": "p50_ms", "p90": "p90_ms", "p99": "p99_ms", "p99.9": "p999_ms", "max": "max_ms"}
 
 
 def verdict(row: SpanRow, largest: bool, tail: float) -> tuple[str, str]:
@@ -69,76 +75,158 @@ def _key_to_try(name: str, view: View) -> str:
     return ""
 
 
-def overload_rows(view: View, width: int) -> list[Row]:
-    """Return the line that replaces the verdicts on an overloaded machine; an empty list under normal load."""
-    return [] if view.overload_share is None else [overload_line(view.overload_share, width)]
+def own_time_name(row: SpanRow, table: SpanTable) -> str:
+    """Return a plain name for the time of a span without its nested spans."""
+    if row.name == CONSENSUS.span:
+        return "waiting for opinions"
+    has_parts = table.tree.children.get(row.name) or any(each.name.startswith(f"{row.name}/") for each in table.rows)
+    name = plain(plain_name(row.name))
+    return f"rest of {name}" if has_parts else name
+
+
+def largest_part(view: View, ranked: Sequence[SpanRow]) -> SpanRow | None:
+    """Return the part to optimise first; None before the first cycle, and on an overloaded machine."""
+    return ranked[0] if ranked[0].exclusive_ms > 0.0 and view.overload_share is None else None
+
+
+def answer_line(view: View, row: SpanRow, name: str, width: int) -> Row:
+    """Return the sentence that names the largest part `row` as `name`, or that says why no part is to blame."""
+    if view.overload_share is not None:
+        return overload_line(view.overload_share, width)
+    if not row.exclusive_ms:
+        return (Part("Waiting for the first cycle with these settings…", "muted"),)
+    found = Part(f"Largest part: {name}, {percent(row.exclusive_share)} of the cycle.", "strong")
+    if not is_sequential(view.table.tree, row.name):
+        return (found,)
+    gain = Part(f" Halving it would make cycles {_gain(amdahl(row.exclusive_share, 2.0))} as fast.")
+    return first_fitting(width, (found, gain), (found,))
 
 
 class RankingPanel(TablePanel):
-    """Spans by exclusive time, the largest first."""
+    """Spans by exclusive time, the largest first; unfolded, by inclusive time and with percentiles."""
 
     def new_table(self) -> Table[SpanRow]:
         return Table(lambda row: RowKey("span", row.name), (), is_small=lambda row: row.exclusive_share < HIDDEN_SHARE)
 
     def heading(self, view: View) -> str:
-        if not view.histogram_cycles:
+        if view.is_unfolded and not view.histogram_cycles:
+            return "No percentiles were computed for this moment"
+        if view.is_unfolded:
+            return f"Percentiles in ms, nested spans included, of all {view.histogram_cycles:,} cycles"
+        if not view.table.cycles:
             return "Where to start"
-        own, all_of_them = view.table.cycles, view.histogram_cycles
-        return f"Where to start: own time of the last {own} cycles, percentiles of all {all_of_them:,}"
+        cycles = "cycle" if view.table.cycles == 1 else f"{view.table.cycles:,} cycles"
+        return f"Where to start: own time of each part, last {cycles}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        table, wide, idle = view.table, width >= 110, view.table.idle
-        name = min(33, width - 85) if wide else 24
-        bar = width - name - (85 if wide else 50)
-        ranked = sorted((row for row in table.rows[1:] if row.name not in idle), key=lambda row: -row.exclusive_ms)
-        warning = overload_rows(view, width)
-        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 and not warning else None
+        idle = view.table.idle
+        spans = [row for row in view.table.rows if row.name not in idle]
+        ranked = sorted(spans[1:], key=lambda row: -row.exclusive_ms)
+        largest = largest_part(view, ranked)
+        above = [answer_line(view, ranked[0], own_time_name(ranked[0], view.table), width)]
+        if view.is_unfolded:
+            columns = _percentile_columns(view, width)
+            ranked = sorted(spans, key=lambda row: -row.inclusive_ms)
+        else:
+            columns = _own_time_columns(view, width, largest)
+            above.append(_next_key_line(view))
+        rows = table_rows(self.table, columns, ranked, height - 1, above)
+        return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 
-        def style(row: SpanRow) -> str:
-            return "largest" if row is largest else "plain"
+    def _last_line(self, view: View, listed: int, width: int) -> Row:
+        """Return the line that accounts for the rows beyond the `listed` ones, with the key that folds or unfolds."""
+        rest = self.table.rows[listed:]
+        has_cursor = self.table.cursor is not None
+        text = f"{len(rest)} more ({'↑ ↓' if has_cursor else '↓'})" if rest else ""
+        if rest and not (view.is_unfolded or has_cursor):
+            text += f", together {percent(sum(row.exclusive_share for row in rest))}"
+        hint: Row = ()
+        if self.own_keys.get("app.unfold") != NO_KEY:
+            label = " fold" if view.is_unfolded else " unfold: percentiles"
+            hint = (key_part("U", "app.unfold"), Part(label, "muted", "app.unfold"))
+        return row_of((Part(text, "muted"),), hint, width)
 
-        def label(row: SpanRow) -> Row:
-            return (Part(f"{shortened(row.name, name - 1)} ", style(row)),)
 
-        def percentile(title: str, field: str, is_shown: bool) -> DrawnColumn[SpanRow]:
-            def value(row: SpanRow) -> float | None:
-                return getattr(view.percentiles.get(row.name), field, None)
+def _next_key_line(view: View) -> Row:
+    """Return the sentence that names the advised key; an empty line, which keeps the rows in place, without advice."""
+    if not view.advice or view.overload_share is not None:
+        return EMPTY
+    step = view.advice[0]
+    return Part("Next to try: "), key_part(step.key, f"app.press('{step.key}')"), Part(f" to {step.purpose}.")
 
-            unknown = "" if wide else "–"
-            return figures(title, value, 7 * is_shown, lambda ms: unknown if ms is None else milliseconds(ms), "muted")
 
-        columns: list[DrawnColumn[SpanRow]] = [
-            DrawnColumn("span", lambda row: row.name, "span".ljust(name), label),
-            figures("own ms", lambda row: row.exclusive_ms / max(1, table.cycles), 7, milliseconds),
-            figures("share", lambda row: row.exclusive_share, 6, percent, style),
-            percentile("p50", "p50_ms", wide),
-            percentile("p90", "p90_ms", wide),
-            percentile("p99", "p99_ms", wide),
-            percentile("p99.9", "p999_ms", True),
-            percentile("max", "max_ms", wide),
-            figures("", lambda row: amdahl(row.exclusive_share, 2.0), 6 + wide, _gain, title="÷2"),
-            figures("", lambda row: amdahl(row.exclusive_share, inf), 7 * wide, _gain, title="gone"),
-            drawn_only("  verdict     try", lambda row: () if warning else _advice(row, view, bar, row is largest)),
-        ]
-        return table_rows(self.table, columns, ranked, height, warning)
+def _saved_columns(view: View) -> list[DrawnColumn[SpanRow]]:
+    """Return the columns of a saved table, which are the same whether it is folded or not."""
+    return [
+        saved_only("span", lambda row: row.name),
+        saved_only("own ms", lambda row: row.exclusive_ms / max(1, view.table.cycles)),
+        saved_only("share", lambda row: row.exclusive_share),
+        *(_percentile_column(view, title, 0) for title in _PERCENTILES),
+        saved_only("part", lambda row: own_time_name(row, view.table)),
+    ]
+
+
+def _percentile_column(view: View, title: str, cells: int) -> DrawnColumn[SpanRow]:
+    def value(row: SpanRow) -> float | None:
+        return getattr(view.percentiles.get(row.name), _PERCENTILES[title], None)
+
+    return figures(title, value, cells, lambda ms: "–" if ms is None else milliseconds(ms))
+
+
+def _percentile_columns(view: View, width: int) -> list[DrawnColumn[SpanRow]]:
+    name_cells = min(40, width - 8 * len(_PERCENTILES))
+
+    def label(row: SpanRow) -> Row:
+        return fit((Part(plain(row.name)),), name_cells)
+
+    return [
+        *_saved_columns(view),
+        DrawnColumn("span", lambda row: row.name, "span".ljust(name_cells), label),
+        *(_percentile_column(view, title, 8) for title in _PERCENTILES),
+    ]
+
+
+def _own_time_columns(view: View, width: int, largest: SpanRow | None) -> list[DrawnColumn[SpanRow]]:
+    table = view.table
+    is_wide = width >= 110
+    name_cells = max(25, width // 4)
+    bar_cells = width - name_cells - (62 if is_wide else 50)
+
+    def style(row: SpanRow) -> str:
+        return "largest" if row is largest else "plain"
+
+    def label(row: SpanRow) -> Row:
+        return fit((Part(own_time_name(row, table), style(row)),), name_cells)
+
+    def share_bar(row: SpanRow) -> Row:
+        solid = "▇" * round(row.exclusive_share * (bar_cells - 1))
+        rest = "·" * (bar_cells - 1 - len(solid))
+        return Part(f" {solid}", stage_of_span(row.name).group), Part(rest, "time-below")
+
+    return [
+        *_saved_columns(view),
+        DrawnColumn("part", lambda row: own_time_name(row, table), "part".ljust(name_cells), label),
+        figures("own ms", lambda row: row.exclusive_ms / max(1, table.cycles), 8, milliseconds),
+        figures("share", lambda row: row.exclusive_share, 6, percent, style),
+        drawn_only(" " * bar_cells if bar_cells >= 8 else "", share_bar),
+        figures("", lambda row: amdahl(row.exclusive_share, 2.0), 11, _gain, title="if halved"),
+        figures("", lambda row: amdahl(row.exclusive_share, inf), 12 if is_wide else 0, _gain, title="if removed"),
+        drawn_only("  verdict     try", lambda row: () if largest is None else _advice(row, view, row is largest)),
+    ]
 
 
 def _gain(ratio: float) -> str:
     return f"{ratio:.2f}×" if isfinite(ratio) else "∞"
 
 
-def _advice(row: SpanRow, view: View, bar: int, is_largest: bool) -> list[Part]:
-    """Return the verdict, the key to try, and the span's share as a bar of up to `bar` cells."""
+def _advice(row: SpanRow, view: View, is_largest: bool) -> Row:
+    """Return the verdict and the key to try."""
     tail = _tail(row, view.percentiles.get(row.name), view.percentiles.get(view.table.root.name))
     word, style = verdict(row, is_largest, tail)
-    parts = [Part(f"  {word:<11} ", style)]
+    judged = Part(f"  {word:<11} ", style)
     advice = _key_to_try(row.name, view) if row.exclusive_share >= SMALL_SHARE else ""
     if not advice and is_largest and view.advice:
         advice = f"{view.advice[0].key} first"
     if not advice and (is_largest or row.exclusive_share >= LARGE_SHARE):  # No toggle is left to try.
-        parts += [Part("e", "key", "app.export"), Part(" profile")]
-    else:
-        parts.append(Part(f"{advice:<9}"))
-    if bar >= 8:
-        parts.append(Part(" " + "█" * round(row.exclusive_share * (bar - 1)), "own"))
-    return parts
+        return judged, Part("e", "key", "app.export"), Part(" profile")
+    return judged, Part(advice)

@@ -88,7 +88,8 @@ def curve(cycles: Sequence[CycleRecord], name: str, width: int, height: int) -> 
     groups = span_times_by_column(cycles, name, width)
     columns, each = [max(group) for group in groups], len(groups[-1])
     several = f"; slowest of {each} per column" if each > 1 else ""
-    caption = f"{len(cycles):,} timed cycles, up to {duration(max(columns))}{several}"
+    period_ms = (cycles[-1].started_ns - cycles[0].started_ns) / 1e6 + cycles[-1].wall_ms
+    caption = f"last {duration(period_ms)}, up to {duration(max(columns))}{several}"
     return curve_rows(columns, width, height, "time"), caption
 
 

@@ -5,21 +5,21 @@ Medians would hide a stage that runs in one cycle of twelve, so every bar and ra
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property
 from typing import Final
 
 from core.analysis.statistics import SpanRow, SpanTable
 from core.analysis.what_if import amdahl, is_sequential, shares
-from core.model.loop import UNTIMED
+from core.model.loop import UNTIMED, function_of
 from core.runtime.plain_text import duration
 from tui.figures import percent
 from tui.view import View
 from tui.widgets.columns import DrawnColumn, drawn_only, figures, saved_only, table_rows
 from tui.widgets.panel import Part, Row
-from tui.widgets.profile.ranking import RankingPanel, overload_rows, verdict
-from tui.widgets.program.words import name_cell, running_for
+from tui.widgets.profile.ranking import RankingPanel, answer_line, largest_part, verdict
+from tui.widgets.program.words import label, name_cell, running_for
 from tui.widgets.spans import HIDDEN_SHARE, ShownSpan, SpansPanel, bar
 from tui.widgets.table import Item
 from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend
@@ -105,7 +105,7 @@ class StagesPanel(SpansPanel):
         whole, running, cycles = shares(table), running_for(view.snapshot), max(1, table.cycles)
         waiting = self._waiting.shares(view.snapshot)
 
-        def label(span: ShownSpan) -> list[Part]:
+        def name_of(span: ShownSpan) -> list[Part]:
             row = span.span
             style = "strong" if span is largest or not row.depth else "plain"
             indent = 0 if self.table.sorted_by else row.depth
@@ -134,7 +134,7 @@ class StagesPanel(SpansPanel):
             return parts
 
         columns: list[DrawnColumn[ShownSpan]] = [
-            DrawnColumn("stage", lambda span: span.span.name, "stage".ljust(name), label),
+            DrawnColumn("stage", lambda span: span.span.name, "stage".ljust(name), name_of),
             DrawnColumn("calls", lambda span: span.span.count / cycles, "  calls" * has_calls, calls),
             _times("mean", lambda span: span.span.inclusive_ms / cycles),
             _times("max", lambda span: span.span.max_ms, "muted"),
@@ -145,40 +145,55 @@ class StagesPanel(SpansPanel):
 
 
 class StageRankingPanel(RankingPanel):
-    """Ranks stages by exclusive time, with the gain from halving each stage if Amdahl's law applies to it."""
+    """Ranks stages by exclusive time, with the gain from halving each stage if Amdahl's law applies to it. Unfolded, it
+    shows their inclusive times instead."""
 
     def heading(self, view: View) -> str:
-        return f"Where to start: mean times of {_cycles_words(view)}" if view.table.cycles else "Where to start"
+        if not view.table.cycles:
+            return "Where to start"
+        title = "Time with nested stages" if view.is_unfolded else "Where to start: mean own time"
+        return f"{title} in {_cycles_words(view)}"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        table, wide = view.table, width >= 104
-        name = min(NAME_CELLS_MAX, width - 41 - 26 * wide)
-        ranked, cycles = sorted(table.rows[1:], key=lambda row: -row.exclusive_ms), max(1, table.cycles)
+        ranked = sorted(view.table.rows[1:], key=lambda row: -row.exclusive_ms)
         ranked = [row for row in ranked if _is_current(row, view)] or ranked
-        warning = overload_rows(view, width)
-        largest = ranked[0] if ranked[0].exclusive_ms > 0.0 and not warning else None
-
-        def style(row: SpanRow) -> str:
-            return "largest" if row is largest else "plain"
-
-        def label(row: SpanRow) -> list[Part]:
-            return name_cell(row.name, name, style(row))
-
-        columns: list[DrawnColumn[SpanRow]] = [
-            DrawnColumn("stage", lambda row: row.name, "stage".ljust(name), label),
-            figures("share", lambda row: row.exclusive_share, 6, percent, style),
-            _times("own", lambda row: row.exclusive_ms / cycles),
-            _times("running", lambda row: row.inclusive_ms / cycles, "muted"),
-            saved_only("share of cycles", lambda row: row.cycles_run / cycles),
-            _times("p50", lambda row: row.p50_ms, "muted", wide),
-            _times("max", lambda row: row.max_ms, "muted", wide),
-            figures("share of cycles", lambda row: row.cycles_run / cycles, 8 * wide, percent, "muted", "runs in"),
-            drawn_only("    ÷2 verdict", lambda row: () if warning else _advice(table, row, row is largest)),
-        ]
-        return table_rows(self.table, columns, ranked, height, warning)
+        first = ranked[0]
+        name = "code outside the timed stages" if first.name == UNTIMED else label(function_of(first.name), width - 36)
+        above = [answer_line(view, first, name, width)]
+        columns = _ranking_columns(view, width, largest_part(view, ranked))
+        rows = table_rows(self.table, columns, ranked, height - 1, above)
+        return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 
 
-def _advice(table: SpanTable, row: SpanRow, is_largest: bool) -> Sequence[Part]:
-    if not is_sequential(table.tree, row.name):
-        return Part("     – ", "muted"), Part("overlaps", "warning")
-    return Part(f"{amdahl(row.exclusive_share, 2.0):>5.2f}× "), Part(*verdict(row, is_largest, 0.0))
+def _ranking_columns(view: View, width: int, largest: SpanRow | None) -> list[DrawnColumn[SpanRow]]:
+    cycles = max(1, view.table.cycles)
+    is_folded = not view.is_unfolded
+    runs_cells = 8 if width >= 104 or view.is_unfolded else 0
+    name_cells = min(NAME_CELLS_MAX, width - runs_cells - (38 if is_folded else 3 * TIME_CELLS))
+
+    def style(row: SpanRow) -> str:
+        return "largest" if row is largest else "plain"
+
+    def name_of(row: SpanRow) -> list[Part]:
+        return name_cell(row.name, name_cells, style(row))
+
+    def advice(row: SpanRow) -> Row:
+        if largest is None:
+            return ()
+        if not is_sequential(view.table.tree, row.name):
+            return Part(f"{'–':>11} ", "muted"), Part("overlaps", "warning")
+        return Part(f"{amdahl(row.exclusive_share, 2.0):>10.2f}× "), Part(*verdict(row, row is largest, 0.0))
+
+    return [
+        DrawnColumn("stage", lambda row: row.name, "stage".ljust(name_cells), name_of),
+        figures("share", lambda row: row.exclusive_share, 6 if is_folded else 0, percent, style),
+        _times("own", lambda row: row.exclusive_ms / cycles, is_shown=is_folded),
+        figures(
+            "running ms", lambda row: row.inclusive_ms / cycles, 0 if is_folded else TIME_CELLS, duration, title="mean"
+        ),
+        saved_only("share of cycles", lambda row: row.cycles_run / cycles),
+        _times("p50", lambda row: row.p50_ms, is_shown=view.is_unfolded),
+        _times("max", lambda row: row.max_ms, is_shown=view.is_unfolded),
+        figures("share of cycles", lambda row: row.cycles_run / cycles, runs_cells, percent, "muted", "runs in"),
+        drawn_only("  if halved verdict" if is_folded else "", advice),
+    ]

@@ -1,13 +1,19 @@
-"""The verdicts of the ranking of spans."""
+"""The ranking of spans: its verdicts, and which figures it shows together."""
 
 from __future__ import annotations
+
+import re
+from dataclasses import replace
 
 import pytest
 
 from core.analysis.percentiles import Percentiles
 from core.analysis.statistics import SpanRow
 from core.model.toggles import BASELINE, OPTIMISED, pressed
-from tui.widgets.profile.ranking import _tail, remedy, verdict
+from tests.support.tui.fixtures import FakeSession
+from tui.figures import percent
+from tui.view import ViewBuilder
+from tui.widgets.profile.ranking import RankingPanel, _tail, remedy, verdict
 
 CYCLE = Percentiles(100.0, 150.0, 400.0, 900.0, 900.0)
 
@@ -32,3 +38,35 @@ def test_only_a_toggle_that_is_off_is_suggested():
     assert remedy("quic_consensus", BASELINE) == "b → on"
     assert remedy("quic_consensus", pressed(BASELINE, "b")) == "m → Raft"
     assert remedy("quic_consensus", OPTIMISED) == ""
+
+
+@pytest.fixture(scope="module")
+def view():
+    snapshot = FakeSession(cycles=230).snapshot()
+    return ViewBuilder().update(snapshot, snapshot.taken_ns, with_percentiles=True)
+
+
+def lines_of(panel, view) -> list[str]:
+    return [" ".join("".join(part.text for part in row).split()) for row in panel.rows(view, 116, 14)]
+
+
+@pytest.mark.parametrize(
+    ("is_unfolded", "cycles", "header"),
+    [(False, "200", "part own ms share if halved if removed verdict try"), (True, "230", "span p50 p90 p99 p99.9 max")],
+)
+def test_a_table_has_one_kind_of_time_and_one_count_of_cycles(view, is_unfolded, cycles, header):
+    view = replace(view, is_unfolded=is_unfolded)
+    panel = RankingPanel()
+    assert header in lines_of(panel, view)
+    assert re.findall(r"\d+", panel.heading(view)) == [cycles]
+    saved = [column.name for column in panel.table.columns]
+    assert saved == ["span", "own ms", "share", "p50", "p90", "p99", "p99.9", "max", "part"]
+
+
+def test_small_parts_are_summed_up_and_can_be_found_by_their_plain_names(view):
+    panel = RankingPanel()
+    shares = sorted((row.exclusive_share for row in view.table.rows), reverse=True)
+    assert lines_of(panel, view)[-1].startswith(f"19 more (↓), together {percent(sum(shares[10:]))}")
+    panel.table.words = "rest of memory"
+    lines_of(panel, view)
+    assert [row.name for row in panel.table.rows] == ["reasoningbank_query"]
