@@ -37,15 +37,15 @@ SCREENS: Final[dict[str, Rows]] = {
          "changed; a stage that overlaps others has none."),
     ),
     "profile": (
-        ("Ranking", "This table ranks the stages by their own share of the total time. “Running” includes nested "
-         "stages, and “runs in” is the share of cycles in which the stage ran. “÷2” is the speed-up of the loop if the "
-         "stage's own time were halved (Amdahl's law). That law does not hold for a stage that runs concurrently with "
-         "others, so such a stage is marked “overlaps” instead."),
+        ("Ranking", "This table ranks the stages by their own share of the total time; U shows their times with "
+         "nested stages instead. “Runs in” is the share of cycles in which the stage ran. “If halved” is the "
+         "speed-up of the loop if the stage's own time were halved (Amdahl's law). That law does not hold for a "
+         "stage that runs concurrently with others, so such a stage is marked “overlaps” instead."),
         ("Whole run", "These rows add up to the time since Python started. Samples divide the time between cycles "
          "among the functions that ran then. A task or thread that ran during a cycle is listed with that time as "
          "“parallel”, and as a thin line."),
         ("Per cycle", "This curve shows one stage's time in each cycle; [ and ] choose the stage."),
-        ("Flame view", help_texts.FLAME_VIEW),
+        ("Flame view", f"{help_texts.FLAME_VIEW} A timed stage and its callees share one of four colours."),
         help_texts.HOTTEST,
     ),
     "cycle": help_texts.CYCLE,

@@ -195,12 +195,15 @@ CYCLE: Final[Rows] = (
      "code. Below is the time by cause on the critical path, which is the chain of work and waiting that determined "
      "the cycle's length; + is the time beyond a usual cycle. For a cycle without a trace, the panel says why it has "
      "none. If a measured process lacks Linux's /proc, the last lines name the causes that cannot be detected."),
-    ("Timeline", "The critical path and a usual cycle share one scale. Each process, thread or task has a lane, and "
-     "the stages follow. ▇ and capital letters are on the critical path, ▂ and small letters off it, and · is idle or "
-     "not measured. ▇ computing, G garbage collection, T another thread held the interpreter lock, E another task "
-     "blocked the event loop, Q waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. "
-     "T and E are drawn in the culprit's lane. + or a click on the axis zooms in, and ← → then pan. ↓ reaches rows "
-     "that do not fit."),
+    ("Timeline", "The critical path and a usual cycle share one scale. Each process has a lane, and the stages "
+     "follow in the order of their main work. ▇ is on the critical path, ▂ off it, and · is idle or not measured. "
+     "The colour is the cause. A piece under three cells is merged with a neighbour and drawn as the larger cause; "
+     "enter lists a lane's exact times. + or a click on the axis zooms in, and ← → then pan. ↓ reaches hidden rows, "
+     "and U shows short threads and spans with their identifiers."),
+    ("Letters", "With NO_COLOR or a theme of 16 colours, letters mark the causes, in capitals on the critical path: "
+     "G garbage collection, T another thread held the interpreter lock, E another task blocked the event loop, Q "
+     "waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. Another thread or task is "
+     "drawn in the culprit's lane."),
 )  # fmt: skip
 
 SCREENS: Final[dict[str, Rows]] = {
@@ -317,18 +320,21 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (
-        ("Ranking", "This table ranks the cycle's spans by own time, which excludes nested spans. Percentiles come "
-         "from HDR histograms of all cycles under the current toggles since this monitor opened, whichever node was "
-         "leader. “÷2” and “gone” give the speed-up of the whole cycle if the span took half its time, or no time "
-         "(Amdahl's law). “Try” has the key that the first screen advises, and other useful keys after “then”. "
-         "“Worth it” marks 10 % of the cycle or more. A span “stalls” if its p99 is over five times "
-         "its p50 and it accounts for most of the delay of slow cycles. On an overloaded machine no span gets a "
-         "verdict."),
+        ("Ranking", "This table ranks the parts of the cycle by own time, which excludes nested parts; “rest of "
+         "orders” is the time of that stage outside its parts. “If halved” and “if removed” give the speed-up of the "
+         "whole cycle if the part took half its time, or no time (Amdahl's law). “Try” has the key that the first "
+         "screen advises, and other useful keys after “then”. “Worth it” marks 10 % of the cycle or more. A part "
+         "“stalls” if its p99 is over five times its p50 and it accounts for most of the delay of slow cycles. On an "
+         "overloaded machine no part gets a verdict."),
+        ("Percentiles", "U replaces the ranking with every span's identifier and percentiles, which include nested "
+         "spans. They come from HDR histograms of all cycles under the current toggles since this monitor opened, "
+         "whichever node was leader."),
         ("Over time", "This heat map shows the latency of one stage of the trading cycle. Each column is a second and "
-         "each row a latency range; the darker a cell, the more trading cycles had that latency."),
+         "each row a latency range; the fuller a cell, the more trading cycles had that latency."),
         ("Flame view", f"{FLAME_VIEW} The leader's idle time is excluded. After an A/B profile the graph shows B: ▼ is "
          "less time per decision than in A, ▲ more, and ~ too few samples to tell; changes in the machine's load are "
-         "not accounted for."),
+         "not accounted for. The second row divides the samples into stages by their source files, and each box has "
+         "the colour of its stage. “Network” is QUIC, for votes, orders and monitors alike."),
         HOTTEST,
     ),
     "cycle": CYCLE,

@@ -19,7 +19,7 @@ from tui.figures import milliseconds, percent, plain
 from tui.trackers import WINDOW_CYCLES
 from tui.view import View
 from tui.widgets.compare import verdict_parts
-from tui.widgets.panel import Part, Row, fold
+from tui.widgets.panel import Part, Row, fold, row_cells
 from tui.widgets.throughput import curve_rows, span_times_by_column
 from tui.widgets.toggles import value_name
 
@@ -33,7 +33,7 @@ def span_rows(view: View, width: int, name: str) -> list[Row]:
         *_cost(view.table, name),
         *_meaning(view, name, width),
         *_times(view.snapshot.cycles, name, width),
-        *_settings(view, name),
+        *_settings(view, name, width),
         *_toggles(view, name, width),
     ]
 
@@ -81,7 +81,7 @@ def _times(cycles: Sequence[CycleRecord], name: str, width: int) -> list[Row]:
     return [(Part(head, "muted"),), *curve_rows(columns, width, SPARK_LINES, "time"), ()]
 
 
-def _settings(view: View, name: str) -> list[Row]:
+def _settings(view: View, name: str, width: int) -> list[Row]:
     """Return a table of the timings of span `name`, with one row for each recently used combination of toggles."""
     cycles = in_condition(view.snapshot.cycles, view.snapshot.condition)
     present = view.snapshot.toggles
@@ -91,10 +91,14 @@ def _settings(view: View, name: str) -> list[Row]:
     for toggles in latest:
         table = view.table if toggles == present else span_table(under(cycles, toggles, WINDOW_CYCLES))
         if (row := _setting(table, name)) is not None:
-            rows.append((*row, Part(in_words(toggles, own), "strong" if toggles == present else "muted")))
+            indent = row_cells(row)
+            words = Part(in_words(toggles, own), "strong" if toggles == present else "muted")
+            first, *rest = fold((words,), width - indent, 0)
+            rows.append((*row, *first))
+            rows += [(Part(" " * indent), *line) for line in rest]
     if not rows:
         return [(Part("It has not run yet.", "muted"),), ()]
-    head = " p50 ms  p99 ms share  without parts  cycles  toggles"
+    head = " p50 ms  p99 ms share  own share  cycles  toggles"
     return [(Part(head, "muted"),), *rows, ()]
 
 
@@ -105,7 +109,7 @@ def _setting(table: SpanTable, name: str) -> Row | None:
     whole = shares(table).get(name, span.exclusive_share)
     return (
         Part(f"{milliseconds(span.p50_ms):>7} {milliseconds(span.p99_ms):>7}"),
-        Part(f"{percent(whole):>6}{percent(span.exclusive_share):>15}"),
+        Part(f"{percent(whole):>6}{percent(span.exclusive_share):>11}"),
         Part(f"{table.cycles:>8,}  ", "muted"),
     )
 

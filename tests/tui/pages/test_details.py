@@ -40,7 +40,7 @@ def test_a_span_says_what_it_measures_how_long_it_took_and_which_toggle_was_meas
         app.tick()
         text = await opened(app, pilot, "span", "quic_network_send")
         assert "Handing datagrams to QUIC and the kernel on the leader." in text
-        assert "p50 ms p99 ms share without parts" in text
+        assert "p50 ms p99 ms share own share" in text
         assert text.startswith("Takes ")
         assert "all off but parallel orders on" in text
         assert "b batching off measured, off → on" in text

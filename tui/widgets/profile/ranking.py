@@ -98,8 +98,9 @@ def answer_line(view: View, row: SpanRow, name: str, width: int) -> Row:
     found = Part(f"Largest part: {name}, {percent(row.exclusive_share)} of the cycle.", "strong")
     if not is_sequential(view.table.tree, row.name):
         return (found,)
-    gain = Part(f" Halving it would make cycles {_gain(amdahl(row.exclusive_share, 2.0))} as fast.")
-    return first_fitting(width, (found, gain), (found,))
+    gain = _gain(amdahl(row.exclusive_share, 2.0))
+    texts = (f" Halving it would make cycles {gain} as fast.", f" If halved: {gain} as fast.", "")
+    return first_fitting(width, *((found, Part(text)) for text in texts))
 
 
 class RankingPanel(TablePanel):
