@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from core.analysis.adviser.next_key import Suggestion
 from core.analysis.adviser.tracker import AdviceTracker
 from core.analysis.before_after import key_between
+from core.analysis.captions import profiled_cycles_text
 from core.analysis.fills import PaceSummary, summarise_pace
 from core.analysis.order_path import OrderPath, median_path
 from core.analysis.percentiles import LatencyHeat, Percentiles, SpanHeat, SpanHistograms
@@ -49,12 +50,14 @@ new time instead of stalling until the clock catches up."""
 MARKS_KEPT: Final = 64
 LAGS_KEPT: Final = 10
 """Number of consecutive updates with late records after which the leader's clock is taken to be behind."""
+GAP_CYCLES_MIN: Final = 2
+"""A single missing record is usually one that waits for its fills."""
 _CONSENSUS = INDEX["quic_consensus"]
 
 
 @dataclass(frozen=True, slots=True)
 class Second:
-    """One second of trading; `cycle_ms` is the median cycle time, None when no cycle began in it."""
+    """One second of trading; `cycle_ms` is the median cycle time, None when no recorded cycle began in it."""
 
     cycles: int
     cycle_ms: float | None
@@ -85,6 +88,56 @@ class Rounds(NamedTuple):
     """True if the session began before this monitor's records, so that a restarted node's rounds may be missing."""
 
 
+class Gap(NamedTuple):
+    """Consecutive cycles without records, such as those under the profiler. They count as evenly spaced."""
+
+    start_ns: int
+    end_ns: int
+    cycles: int
+
+    def cycles_between(self, start_ns: int, end_ns: int) -> int:
+        return self._cycles_until(end_ns) - self._cycles_until(start_ns)
+
+    def _cycles_until(self, time_ns: int) -> int:
+        share = (time_ns - self.start_ns) / max(1, self.end_ns - self.start_ns)
+        return round(self.cycles * min(1.0, max(0.0, share)))
+
+
+def _missing_cycles(last: CycleRecord, record: CycleRecord) -> range:
+    """Return the numbers of the cycles between two records. A change of leader is a real pause, and gives none."""
+    if not record.tree.is_swarm or record.leader != last.leader or record.cycle - last.cycle <= GAP_CYCLES_MIN:
+        return range(0)
+    return range(last.cycle + 1, record.cycle)
+
+
+class GapTracker:
+    """Finds a swarm's cycles that ran but have no record, so that its throughput includes them."""
+
+    def __init__(self) -> None:
+        self._closed: deque[Gap] = deque(maxlen=MARKS_KEPT)
+        self._open = Gap(0, 0, 0)
+        """The cycles that the nodes have counted since the latest record arrived."""
+        self._total_at_last = 0
+        self._last: CycleRecord | None = None
+
+    def update(self, snapshot: SwarmSnapshot, fresh: Sequence[CycleRecord], behind_s: int) -> tuple[Gap, ...]:
+        """Return the latest gaps on this machine's clock. The leader's clock is `behind_s` behind it."""
+        shift_ns = behind_s * 1_000_000_000
+        for record in fresh:
+            if self._last is not None and (missing := _missing_cycles(self._last, record)):
+                self._closed.append(Gap(_end_ns(self._last) + shift_ns, record.started_ns + shift_ns, len(missing)))
+            self._last = record
+        if self._last is None or snapshot.program is not None:
+            return ()
+        if fresh:
+            self._total_at_last = snapshot.cycles_total
+            self._open = Gap(snapshot.taken_ns, snapshot.taken_ns, 0)
+        counted = snapshot.cycles_total - self._total_at_last
+        if counted > self._open.cycles and counted >= GAP_CYCLES_MIN:
+            self._open = Gap(self._open.start_ns, snapshot.taken_ns, counted)
+        return (*self._closed, self._open)
+
+
 class History:
     """The number of cycles and their median time for each second of the last ten minutes.
 
@@ -101,20 +154,36 @@ class History:
         self._wall_ms: list[float] = []
         self._lags_ns: deque[int] = deque([0] * LAGS_KEPT, maxlen=LAGS_KEPT)
 
-    def update(self, fresh: Sequence[CycleRecord], now_ns: int) -> tuple[Second, ...]:
-        """Add the new records `fresh` and return all finished seconds. `now_ns` also closes seconds without cycles."""
+    @property
+    def behind_s(self) -> int:
+        """How far the leader's clock is behind this machine's, judging by records that are late every time."""
+        return max(0, min(self._lags_ns) // 1_000_000_000)
+
+    def update(self, fresh: Sequence[CycleRecord], now_ns: int, gaps: Sequence[Gap] = ()) -> tuple[Second, ...]:
+        """Add the new records `fresh`, and return all finished seconds, including the cycles of `gaps`. `now_ns` also
+        closes seconds without cycles."""
         now = now_ns // 1_000_000_000
         if now < self._running - SET_BACK_S:
             self._filling -= self._running - now + 1
             self._running = now - 1
         if fresh:
             self._lags_ns.append(now_ns - _end_ns(fresh[-1]))
-        # If records are late every time, the leader's clock is behind this machine's.
-        behind_s = max(0, min(self._lags_ns) // 1_000_000_000)
         for second, records in groupby(fresh, lambda record: record.started_ns // 1_000_000_000):
-            self._count(second + behind_s, [record.wall_ms for record in records])
+            self._count(second + self.behind_s, [record.wall_ms for record in records])
         self._advance(now)
-        return tuple(self._seconds)[:-1]
+        return self._finished(gaps)
+
+    def _finished(self, gaps: Sequence[Gap]) -> tuple[Second, ...]:
+        seconds = list(self._seconds)[:-1]
+        oldest = self._running - len(seconds)
+        for gap in gaps:
+            first = max(oldest, gap.start_ns // 1_000_000_000)
+            last = min(self._running - 1, gap.end_ns // 1_000_000_000)
+            for second in range(first, last + 1):
+                recorded = seconds[second - oldest]
+                missing = gap.cycles_between(second * 1_000_000_000, (second + 1) * 1_000_000_000)
+                seconds[second - oldest] = Second(recorded.cycles + missing, recorded.cycle_ms)
+        return tuple(seconds)
 
     def _count(self, second: int, wall_ms: list[float]) -> None:
         self._advance(second)
@@ -329,7 +398,7 @@ class RoundCounter:
 
 
 class MarkTracker:
-    """Finds the moments that the throughput chart marks: faults, and changes of toggles, condition or leader."""
+    """Finds the moments that the throughput chart marks: faults, profiles, and new toggles, conditions or leaders."""
 
     def __init__(self) -> None:
         self._marks: tuple[Mark, ...] = ()
@@ -351,6 +420,12 @@ class MarkTracker:
         self._faults, self._reachable = set(faults), reachable
         for record in fresh:
             last, self._last = self._last or record, record
+            if missing := _missing_cycles(last, record):
+                text = profiled_cycles_text(missing)
+                if any(event.text == text for event in snapshot.events):
+                    self._add(_end_ns(last), "profile", is_fault=False)
+                elif record.started_ns - _end_ns(last) >= 1_000_000_000:
+                    self._add(_end_ns(last), "averaged", is_fault=False)
             if record.toggles != last.toggles and not is_experiment:
                 self._add(record.started_ns, key_between(last.toggles, record.toggles), is_fault=False)
             if record.condition is not last.condition:

@@ -34,6 +34,7 @@ from core.tracing.stacks import FlameFrame
 from net.former_names import first_is_not, former_arguments, forward
 from tui.trackers import (
     Distributions,
+    GapTracker,
     History,
     Mark,
     MarkTracker,
@@ -183,6 +184,7 @@ class ViewBuilder:
         self._trading = ""
         self._awaits_restored_toggles = False
         """Whether the latest record may still belong to an experiment, because records arrive after their fills."""
+        self._gaps = GapTracker()
         self._links = LinkTracker()
         self._rounds, self._marks = RoundCounter(), MarkTracker()
         self._slowest: dict[Toggles, tuple[CycleRecord, ...]] = {}
@@ -244,6 +246,8 @@ class ViewBuilder:
         if drift is not None and self._overload_share is not None:
             drift = replace(drift, moved=())  # the CPU queue is to blame, and no stage
         recent, span_s = self._recent.of(snapshot.cycles, snapshot.taken_ns)
+        gaps = self._gaps.update(snapshot, fresh, self._history.behind_s)
+        unrecorded = sum(gap.cycles_between(snapshot.taken_ns - int(span_s * 1e9), snapshot.taken_ns) for gap in gaps)
         faults = tuple(CaptionKind.FAULT.among(snapshot.captions))
         is_experiment = is_own or self._is_experiment_elsewhere
         return View(
@@ -251,13 +255,13 @@ class ViewBuilder:
             now_ns=now_ns,
             table=spans.table,
             scale_ms=spans.scale_ms,
-            cycles_per_s=len(recent) / span_s if program is None else _program_rate(snapshot, program),
+            cycles_per_s=(len(recent) + unrecorded) / span_s if program is None else _program_rate(snapshot, program),
             rounds_per_s=sum(record.rounds for record in recent) / span_s,
             round_p50_ms=spans.round_ms[0],
             round_p99_ms=spans.round_ms[1],
             decisions_per_cycle=_mean([record.decisions_committed for record in recent]),
             orders_per_cycle=_mean([record.orders_sent for record in recent]),
-            seconds=self._history.update(fresh, snapshot.taken_ns) if self._last_cycle else (),
+            seconds=self._history.update(fresh, snapshot.taken_ns, gaps) if self._last_cycle else (),
             change=self._change(snapshot, faults, is_experiment),
             alerts=alerts(snapshot, now_ns, drift, self._rates.strategies_mended),
             experiment=experiments[-1] if experiments else None,

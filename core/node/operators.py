@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
+from core.analysis.captions import profiled_cycles_text
 from core.client.profile_rendering import pack_session, render_in_child
 from core.model.conditions import NEEDS_RULES, OUTSIDE_VENUE
 from core.model.messages import Claim, Control, application, epoch_to_dict, unpack
@@ -170,8 +171,7 @@ class LoopProfiler:
     def _report_excluded(self) -> None:
         if cycles := self._excluded:
             self._excluded = range(0)
-            text = f"cycles {cycles[0]} to {cycles[-1]} ran under the profiler and are excluded from statistics"
-            self._event(Severity.INFO, text)
+            self._event(Severity.INFO, profiled_cycles_text(cycles))
 
 
 def process_use() -> ProcessUse:

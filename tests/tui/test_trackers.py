@@ -9,9 +9,10 @@ from dataclasses import replace
 
 import pytest
 
-from core.model.records import CycleRecord
+from core.model.records import CycleRecord, EventRow, Severity
 from tests.support.tui.fixtures import FakeSession
 from tui.trackers import WINDOW_MAX_S, History, RecentCycles
+from tui.view import ViewBuilder
 
 START_NS = 1_000_000_000_000
 
@@ -102,3 +103,27 @@ def test_the_history_has_the_cycles_of_a_leader_whose_clock_is_behind():
     for record in records(80, 0.25):
         shown = history.update([record], record.started_ns + 300_300_000_000)
     assert [second.cycles for second in shown[-10:]] == [4] * 10
+
+
+@pytest.mark.parametrize("label", ["profile", "averaged"])
+def test_cycles_without_records_count_for_the_throughput_and_are_marked(label):
+    made = records(120, 0.1)
+    text = "cycles 61 to 90 ran under the profiler and are excluded from statistics"
+    events = (EventRow(START_NS, Severity.INFO, "node 0", text),) if label == "profile" else ()
+    snapshot = replace(FakeSession(cycles=1).snapshot(), events=events)
+    builder = ViewBuilder()
+    for done in range(60, 121, 10):
+        now_ns = START_NS + done * 100_000_000
+        known = tuple(each for each in made[:done] if not 61 <= each.cycle <= 90)
+        view = builder.update(replace(snapshot, cycles=known, cycles_total=done, taken_ns=now_ns), now_ns)
+        assert [second.cycles for second in view.seconds] == [10] * (done // 10)
+        assert view.cycles_per_s == pytest.approx(10, abs=0.3)
+    assert [(mark.second, mark.label) for mark in view.marks] == [(1_006, label)]
+
+
+def test_the_lost_records_of_a_dead_leader_do_not_hide_the_pause():
+    made = records(60, 0.1)
+    later = [replace(each, leader=each.leader + 1, cycle=each.cycle - 15) for each in made[40:]]
+    now_ns = START_NS + 6_000_000_000
+    snapshot = replace(FakeSession(cycles=1).snapshot(), cycles=(*made[:20], *later), taken_ns=now_ns)
+    assert [second.cycles for second in ViewBuilder().update(snapshot, now_ns).seconds] == [10, 10, 0, 0, 10, 10]
