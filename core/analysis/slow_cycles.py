@@ -192,14 +192,17 @@ def tail(snapshot: SwarmSnapshot) -> Tail | None:
 class StageTime(NamedTuple):
     whole_ns: int
     waiting_ns: int
-    """The part of `whole_ns` in which the critical path was not computing or collecting garbage in the cycle's own
-    process."""
+    """The part of `whole_ns` in which the cycle's own process was blocked, or the critical path was in another one.
+
+    The process's own wait for a CPU is not included. A trace knows that wait only as a sum between two readings and
+    puts it last, so the last stage before a message would get the wait of all the stages before it.
+    """
 
 
 def stage_times(traced: TracedCycle, *, is_own_time: bool = False) -> dict[str, StageTime]:
     """Return the time of each stage of a cycle, and of `UNTIMED`. With `is_own_time`, each instant counts only for the
     deepest stage that was running."""
-    work = (CycleCause.COMPUTING, CycleCause.GARBAGE_COLLECTION)
+    work = (CycleCause.COMPUTING, CycleCause.GARBAGE_COLLECTION, CycleCause.CPU_QUEUE)
     calls = [StageCall(UNTIMED, 0, 0, round(traced.ms * 1e6)), *traced.stages]
     working = (each for each in traced.path if each.process == traced.process and each.cause in work)
     calls += [StageCall("", -1, each.start_ns, each.end_ns) for each in working]  # depth -1 marks work

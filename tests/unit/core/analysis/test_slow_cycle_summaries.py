@@ -57,3 +57,15 @@ def test_a_callers_own_time_excludes_the_waiting_of_its_callee():
 def test_a_sampled_usual_cycle_stands_for_those_that_were_not_traced():
     snapshot = snapshot_of(101, {}, traced(1, 10), traced(50, 1_000, DISK), traced(101, 10))
     assert WaitingTracker().shares(snapshot) == {"stage": 0.5}
+
+
+def test_a_stage_that_only_computes_does_not_wait_on_a_busy_machine():
+    path = (
+        Segment(0, 3 * MS, WORK, "node-0"),
+        Segment(3 * MS, 5 * MS, CycleCause.CPU_QUEUE, "node-0"),
+        Segment(5 * MS, 10 * MS, CycleCause.CPU_QUEUE, "node-1"),
+    )
+    stages = (StageCall("strategy", 1, 4 * MS, 5 * MS), StageCall("vote", 1, 5 * MS, 10 * MS))
+    times = stage_times(TracedCycle(1, 0, 10, 10, "node-0", {}, path, (), stages))
+    assert times["strategy"] == (MS, 0)
+    assert times["vote"] == (5 * MS, 5 * MS)
