@@ -16,6 +16,7 @@ from tui.widgets.orders.life_cycle import LifeCyclePanel
 from tui.widgets.orders.position_bars import PositionBarsPanel
 from tui.widgets.orders.price_chart import ChartPanel
 from tui.widgets.orders.profit import ProfitPanel
+from tui.widgets.orders.summary import ProfitHeadline
 from tui.widgets.orders.trading import OrdersPanel
 
 HOLD_NS: Final = 1_500_000_000
@@ -46,6 +47,7 @@ class OrdersScreen(PanelScreen):
 
     def panels(self) -> Iterable[Widget]:
         self.show_tab(self.tab)
+        yield ProfitHeadline()
         trades = Horizontal(OrdersPanel(), LifeCyclePanel(), id="trades")
         charts = Vertical(ProfitPanel(), ChartPanel(), trades, id="charts")
         yield Horizontal(charts, Vertical(PositionBarsPanel(), LadderPanel(), id="holdings"), id="columns")

@@ -13,13 +13,15 @@ from core.model.market_time import market_time
 from core.model.records import SwarmSnapshot
 from tui.figures import bar_scale, money
 from tui.view import View
-from tui.widgets.orders.price_chart import braille_area
+from tui.widgets.orders.price_chart import braille_area, braille_line
 from tui.widgets.orders.trading import profit, sign_style, stale_count
 from tui.widgets.panel import Panel, Part, Row, fold, row_of
 
 LABEL_CELLS: Final = 9
-BENCHMARK_REACH: Final = 2.0
-"""The axis follows buy-and-hold up to this multiple of the largest profit or loss; further would flatten the profit."""
+BENCHMARK_REACH: Final = 4.0
+"""Buy-and-hold shares the axis up to this multiple of the largest profit or loss; further would flatten the profit."""
+SPLIT_LINES_MIN: Final = 5
+"""The lines that two charts need: two for buy-and-hold, and three for the profit."""
 
 
 class ProfitPanel(Panel):
@@ -46,9 +48,9 @@ class ProfitPanel(Panel):
         lines = height - len(above) - len(below) - len(axis)
         strip = 0 if np.isnan(points[2]).all() else 1 + (lines >= 12)
         chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
-        if any("↑" in part.text or "↓" in part.text for row in chart for part in row):
-            # same length as the text it replaces
-            above = fold((*head[:-1], Part(" (↑↓ off scale)", "muted")), width, 0)
+        if _needs_own_scale(points[0], points[1, 1::2], len(chart)):
+            # no longer than the text that it replaces
+            above = fold((*head[:-1], Part(" (upper chart)", "muted")), width, 0)
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
 
 
@@ -105,11 +107,35 @@ def _curve(view: View, start: float, latest: float, columns: int) -> tuple[NDArr
     return curve, axis
 
 
+def _needs_own_scale(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> bool:
+    reach = BENCHMARK_REACH * float(np.nanmax(np.abs(profits), initial=0.0))
+    return lines >= SPLIT_LINES_MIN and 0.0 < reach < float(np.nanmax(np.abs(benchmark), initial=0.0))
+
+
 def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> list[Row]:
-    """Draw `profits` as an area around a zero line, and `benchmark` as dots, or as arrows where it is off the scale.
+    """Draw `profits` as an area around a zero line, and `benchmark` as dots on it, or as a chart of its own above it.
     `profits` has two values per character column, and `benchmark` has one."""
-    reach = BENCHMARK_REACH * float(np.nanmax(np.abs(profits), initial=0.0)) or math.inf
-    shown = np.append(profits, np.clip(benchmark, -reach, reach))
+    if not _needs_own_scale(profits, benchmark, lines):
+        return _area_lines(profits, benchmark, lines)
+    upper = _benchmark_lines(benchmark, max(2, lines // 3))
+    return [*upper, *_area_lines(profits, np.full_like(benchmark, np.nan), lines - len(upper))]
+
+
+def _benchmark_lines(benchmark: NDArray[np.float64], lines: int) -> list[Row]:
+    """Draw `benchmark` as a line from its lowest to its highest value. Unknown values stay blank."""
+    is_known = ~np.isnan(benchmark)
+    values = np.interp(np.arange(len(benchmark)), np.flatnonzero(is_known), benchmark[is_known])
+    decimals = 0 if np.abs(values).max() >= 0.1 else 2
+    labels = {0: f" {values.max():+,.{decimals}%}", lines - 1: f" {values.min():+,.{decimals}%}"}
+    rows: list[Row] = []
+    for at, masks in enumerate((braille_line(values, 1, lines) * is_known).tolist()):
+        text = "".join(chr(0x2800 + mask) if mask else " " for mask in masks)
+        rows.append((Part(text + labels.get(at, ""), "own"),))
+    return rows
+
+
+def _area_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], lines: int) -> list[Row]:
+    shown = np.append(profits, benchmark)
     high, low = float(np.nanmax(shown, initial=0.0)), -float(np.nanmin(shown, initial=0.0))
     needed, up = min((max(high / up, low / (lines - 1 - up)), up) for up in range(1, lines - 1))
     per_line = bar_scale(100.0 * needed) / 100.0
@@ -123,8 +149,7 @@ def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], l
     for column, level in enumerate((benchmark / per_line).tolist()):
         if not math.isnan(level):
             line = up - int(math.copysign(math.ceil(abs(level) - 0.125), level))
-            mark = "↑" if line < 0 else "↓" if line >= lines else "•"
-            cells[min(lines - 1, max(0, line))][column] = Part(mark, "own" if mark == "•" else "muted")
+            cells[min(lines - 1, max(0, line))][column] = Part("•", "own")
     labels = {0: f" {100 * up * per_line:+,g}%", up: " 0", lines - 1: f" {-100 * down * per_line:+,g}%"}
     return [(*line, Part(labels.get(at, ""), "muted")) for at, line in enumerate(cells)]
 

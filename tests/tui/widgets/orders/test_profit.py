@@ -15,6 +15,7 @@ from tui.figures import money
 from tui.view import ViewBuilder
 from tui.widgets.orders.position_bars import PositionBarsPanel
 from tui.widgets.orders.profit import ProfitPanel, profit_lines
+from tui.widgets.orders.summary import ProfitHeadline
 from tui.widgets.orders.trading import profit
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
@@ -42,10 +43,32 @@ def test_a_gain_is_above_the_zero_line_and_a_loss_below(size, sign, style):
     assert filled == {(sign, style)}
 
 
-def test_a_far_better_benchmark_goes_off_scale_and_leaves_the_loss_visible():
-    shown = lines(profit_lines(np.full(40, -0.05), np.linspace(0.0, 40.0, 20), 9))
-    assert "↑↑↑" in shown[0]
+@pytest.mark.parametrize(("end", "labels"), [(40.0, ["+4,000%", "+0%"]), (-0.6, ["+0%", "-60%"])])
+def test_a_distant_benchmark_gets_its_own_scale_and_leaves_the_loss_visible(end, labels):
+    benchmark = np.linspace(0.0, end, 20)
+    benchmark[7] = np.nan
+    shown = lines(profit_lines(np.full(40, -0.05), benchmark, 9))
+    assert len(shown) == 9
+    assert [shown[0][21:], shown[2][21:]] == labels
+    assert [x for x in range(20) if all(line[x] == " " for line in shown[:3])] == [7]
     assert "⣿" * 20 in "".join(shown)
+
+
+def test_a_near_benchmark_shares_the_scale():
+    assert "".join(lines(profit_lines(np.full(40, -0.05), np.linspace(0.0, 0.15, 20), 9))).count("•") == 20
+
+
+def test_the_screen_leads_with_the_result():
+    positions = (PositionRow("A", 0, 1.0, 1.0, 250.0, 250.0), PositionRow("B", 5, 1.0, 1.0, -1e3, -1.5e3))
+    results = replace(results_with([[0, 0, 0]], 0.2), fees=640.0)
+    account = {"positions": positions, "equity": 98_000.0}
+    sentence = "Lost 2,000 (2.00%) after 640 in fees. Buy and hold gained 20.00%."
+    assert drawn(ProfitHeadline(), 78, results=results, **account) == [sentence]
+    assert drawn(ProfitHeadline(), results=None, **account) == [
+        "Lost 2,000 (2.00%). Best: A +500.00; worst: B -2,500.00."
+    ]
+    assert drawn(ProfitHeadline(), positions=()) == ["No profit or loss so far, and nothing is held."]
+    assert drawn(ProfitHeadline(), positions=(), equity=0.0) == ["The profit is not known yet."]
 
 
 def test_buy_and_hold_laps_and_missed_steps_are_stated():

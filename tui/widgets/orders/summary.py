@@ -1,0 +1,61 @@
+"""The sentence at the top of the orders screen: what trading has earned, and how that compares."""
+
+from __future__ import annotations
+
+from core.client.alerts import market_of
+from core.model.records import SwarmSnapshot
+from tui.figures import money, plain
+from tui.view import View
+from tui.widgets.orders.trading import profit, stale_count
+from tui.widgets.panel import Panel, Part, Row, first_fitting
+
+
+class ProfitHeadline(Panel):
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        snapshot = view.snapshot
+        total = sum(profit(snapshot))
+        start = snapshot.equity - total
+        if start <= 0.0:
+            return [(Part("The profit is not known yet.", "muted"),)]
+        if not total and not any(row.quantity for row in snapshot.positions):
+            return [(Part("No profit or loss so far, and nothing is held.", "strong"),)]
+        result = f"{_verb(total).capitalize()} {_amount(total)} ({abs(total) / start:.2%})"
+        if stale_count(snapshot):
+            result += " at partly stale prices"
+        with_fees = Part(f"{result}{_fees(snapshot)}.", "strong")
+        brief = Part(f"{result}.", "strong")
+        held = Part(_buy_and_hold(snapshot))
+        extremes = Part(_best_and_worst(snapshot), "muted")
+        return [first_fitting(width, (with_fees, held, extremes), (with_fees, held), (brief, held), (brief,))]
+
+
+def _verb(change: float) -> str:
+    return "lost" if change < 0.0 else "gained"
+
+
+def _amount(value: float) -> str:
+    decimals = 0 if abs(value) >= 100.0 else 2
+    return f"{abs(value):,.{decimals}f}"
+
+
+def _fees(snapshot: SwarmSnapshot) -> str:
+    if snapshot.results is None or snapshot.results.fees <= 0.0:
+        return ""
+    name = "fees" if market_of(snapshot) is None else "fees and rounding"
+    return f" after {_amount(snapshot.results.fees)} in {name}"
+
+
+def _buy_and_hold(snapshot: SwarmSnapshot) -> str:
+    history = None if snapshot.results is None else snapshot.results.history
+    if history is None or history.buy_and_hold is None:
+        return ""
+    return f" Buy and hold {_verb(history.buy_and_hold)} {abs(history.buy_and_hold):,.2%}."
+
+
+def _best_and_worst(snapshot: SwarmSnapshot) -> str:
+    profits = {row.instrument: row.realised + row.unrealised for row in snapshot.positions}
+    best = max(profits, key=profits.__getitem__)
+    worst = min(profits, key=profits.__getitem__)
+    if best == worst:
+        return ""
+    return f" Best: {plain(best)} {money(profits[best])}; worst: {plain(worst)} {money(profits[worst])}."
