@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from dataclasses import dataclass
 from enum import StrEnum
@@ -30,10 +31,26 @@ from net.consensus.membership import byzantine_faults, byzantine_quorum, majorit
 
 _SHARED_ACCOUNT = "shared account"
 _EXIT_FROM = "exit from "
+_REDUCING = "reducing"
+_CLOCK_SKEW = "clock skew"
+_IN_DOUBT = "orders in doubt"
+_FULL_DISK = "full disk"
+_STATE_OF_NODE = "state of node "
 STALE_AFTER_S = 3.0
 UNHEARD_S = 10.0
 """How long the leader may receive no gossip from a node before an alert is raised: twenty gossip rounds."""
 FAILED, HALTED = "failed", "halted"
+_KINDS_WITH_REMEDY = (
+    FAILED,
+    HALTED,
+    _REDUCING,
+    _SHARED_ACCOUNT,
+    _EXIT_FROM,
+    _CLOCK_SKEW,
+    _IN_DOUBT,
+    _FULL_DISK,
+    _STATE_OF_NODE,
+)
 ALL_HALTED = "all instruments halted"
 _BANNED = 418
 _SILENCE_MS = 2_000
@@ -87,7 +104,12 @@ class Alert:
     @property
     def must_be_shown_whole(self) -> bool:
         """Whether the text ends with a remedy that the monitor shows nowhere else."""
-        return self.kind == _SHARED_ACCOUNT or self.kind.startswith(_EXIT_FROM) or FOLDER_LOST in self.text
+        return self.kind.startswith(_KINDS_WITH_REMEDY)
+
+    @property
+    def remedy(self) -> str:
+        """The last clause of a text that ends with a remedy; otherwise empty."""
+        return re.split("[;:] ", self.text)[-1] if self.must_be_shown_whole else ""
 
 
 def quorum(nodes: int, consensus: Consensus) -> int:
@@ -116,7 +138,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         # Reported by the supervisor, or by the monitor if the supervisor is gone. No process will be restarted.
         found.append(Alert(Severity.ERROR, plain(snapshot.phase), FAILED))
     elif disk := FullDisk.in_phase(snapshot.phase):
-        found.append(Alert(Severity.ERROR, plain(disk.message), "full disk"))
+        found.append(Alert(Severity.ERROR, plain(disk.message), _FULL_DISK))
     if not has_started(snapshot):
         return tuple(found)
     if snapshot.run_state is RunState.STOPPED:
@@ -139,7 +161,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
             f"reducing, {snapshot.trading_reason}: only orders that reduce a position are sent; `tradetui resume` "
             "ends it"
         )
-        found.append(Alert(Severity.WARNING, text, "reducing"))
+        found.append(Alert(Severity.WARNING, text, _REDUCING))
     if snapshot.venue is VenueState.DOWN:
         text = "venue is down: trading is paused; it resumes by itself when the venue is back"
         found.append(Alert(Severity.ERROR, text, "venue"))
@@ -198,7 +220,7 @@ def _orders(snapshot: SwarmSnapshot) -> list[Alert]:
         what = "1 order is in doubt, so its instrument is"
         what = what if count == 1 else f"{count:,} orders are in doubt, so their instruments are"
         if snapshot.orders_to_resolve:
-            found.append(Alert(Severity.ERROR, f"{what} not traded: run `tradetui resolve`", "orders in doubt"))
+            found.append(Alert(Severity.ERROR, f"{what} not traded: run `tradetui resolve`", _IN_DOUBT))
         else:
             text = f"{what} not traded until the venue's records settle it"
             found.append(Alert(Severity.WARNING, text, "orders await their deadline"))
@@ -337,7 +359,7 @@ def _prices(snapshot: SwarmSnapshot) -> list[Alert]:
     found = [] if market is None else _instruments(snapshot, market)
     found += _refusals(snapshot)
     if warning := clock_warning(snapshot):
-        found.append(Alert(Severity.WARNING, warning, "clock skew"))
+        found.append(Alert(Severity.WARNING, warning, _CLOCK_SKEW))
     is_explained = (market is not None and market.is_all_out) or any(each.kind == NO_PRICES for each in found)
     for node in () if is_explained else snapshot.nodes:
         market = node.market if node.reachable else None
@@ -416,7 +438,7 @@ def _disagreements(snapshot: SwarmSnapshot) -> list[Alert]:
         text = (
             f"node {odd} and {_names(others)} hold different states after entry {index:,}: stop and compare their logs"
         )
-        found.append(Alert(Severity.ERROR, text, f"state of node {odd}"))
+        found.append(Alert(Severity.ERROR, text, f"{_STATE_OF_NODE}{odd}"))
         pairs = {pair: at for pair, at in pairs.items() if pair not in mine}
     return found
 

@@ -7,7 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from core.analysis.captions import CaptionKind
+from rich.cells import cell_len
+
+from core.analysis.captions import CaptionKind, is_injected
 from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
 from core.model.market_time import market_time
 from core.model.node_status import Duty
@@ -31,6 +33,8 @@ COUNTDOWN_STEP_MS: Final = 5_000
 """The shortest live bar for which the time until its close is shown."""
 RECENT_CYCLE_NS: Final = 30_000_000_000
 """For at most this long after a live cycle, the headline is about its speed instead of the next bar."""
+SUBJECT_CELLS_MIN: Final = 20
+"""The start of an alert says what is wrong, and never gives way to the remedy."""
 PLAIN_CAPTIONS: Final = {"modelled liquidity": "simulated order books", "sample headlines": "sample news"}
 
 
@@ -77,12 +81,12 @@ class StatusLine(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         right = self._right(view, width)
-        room = width - row_cells(right)
+        room = width - row_cells(right) - 1
         tabs = first_fitting(
             room, *(self._tabs(view, gap, named) for gap, named in ((" ", True), ("", True), ("", False)))
         )
         facts = [*_live(view) * (width >= 100), *_about(view, width) * (width >= WIDE_CELLS)]
-        about = _fitting(facts, room - row_cells(tabs) - 1)
+        about = _fitting(facts, room - row_cells(tabs))
         return [row_of(tabs, (*about, Part(" "), *right), width)]
 
     def _tabs(self, view: View, gap: str, are_all_named: bool) -> Row:
@@ -93,6 +97,8 @@ class StatusLine(Panel):
             action = f"app.show('{screen}')"
             key = self.mode.own_keys.get(action, str(number))
             if screen == self.mode.screen:
+                if parts and are_all_named and not gap:
+                    parts.append(Part(" "))
                 parts.append(Part(f"[{key} {screen}]", "tab", action))
             else:
                 parts += [Part(f" {key}", "accent", action), Part(f" {screen * are_all_named}", "muted", action)]
@@ -263,7 +269,7 @@ class Banner(Panel):
         for alert in view.alerts:
             lines = []
             if view.snapshot.program is not None or alert.must_be_shown_whole:
-                lines = [part.text for (part,) in wrapped(alert.text, width - 3)]
+                lines = [part.text for (part,) in wrapped(self._with_key(alert.text), width - 3)]
             if not 0 < len(lines) <= spare + 1:
                 out.append(self._one_row(alert, width))
                 continue
@@ -273,11 +279,19 @@ class Banner(Panel):
                 out.append(fit((Part(f" {' ' if at else mark} {line}".ljust(width), style),), width))
         return out
 
-    def _one_row(self, alert: Alert, width: int, tail: str = "") -> Row:
+    def _with_key(self, text: str) -> str:
         resume = self.own_keys.get("app.twice('active')", "R")
-        text = alert.text.replace("`tradetui resume`", f"{resume} or `tradetui resume`")
+        return text.replace("`tradetui resume`", f"{resume} or `tradetui resume`")
+
+    def _one_row(self, alert: Alert, width: int, tail: str = "") -> Row:
+        """Return the alert in one row that ends with `tail`. Its explanation is cut before its remedy."""
         mark, style = _mark_and_style(alert)
-        fitted = fit((Part(f" {mark} {text}"),), width - len(tail))
+        text = f" {mark} {self._with_key(alert.text)}"
+        remedy = f" {self._with_key(alert.remedy)}"
+        room = width - len(tail)
+        if alert.remedy and cell_len(remedy) + SUBJECT_CELLS_MIN <= room < cell_len(text):
+            tail = remedy + tail
+        fitted = fit((Part(text),), width - cell_len(tail))
         return (Part("".join(part.text for part in fitted) + tail, style),)
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
@@ -300,17 +314,32 @@ class CaptionsLine(Panel):
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         captions = [plain(PLAIN_CAPTIONS.get(caption, caption)) for caption in view.snapshot.captions]
-        # Injected faults and conditions come first, because a narrow screen cuts off the end.
+        # Whatever is injected comes first, because a narrow screen cuts off the end.
         faults = CaptionKind.FAULT.among(captions) + CaptionKind.CONDITION.among(captions)
+        faults += [caption for caption in captions if is_injected(caption) and caption not in faults]
         rest = " · ".join(caption for caption in captions if caption not in faults)
         marked = [Part(f" {caption.removeprefix(CaptionKind.CONDITION.value)} ", "caution") for caption in faults]
         row = (Part(" Runs with " * bool(captions), "muted"), *marked, Part(f" {rest}" if faults else rest, "muted"))
+        if faults and row_cells(row[:-1]) >= width - 1:
+            return [_injected_row(marked, width)]
         if width >= WIDE_CELLS:
             return [row]
         # A live market's age and budget stay even beside long captions.
         live = _live(view) * (width < 100)
-        room = max(width - row_cells(row) - 1, 26 * bool(live and not faults))
+        room = max(width - row_cells(row) - 1, 26 * bool(live and row_cells(row[:-1]) + 28 <= width))
         return [row_of(row, (*_fitting((*live, *_about(view, width)), room), Part(" ")), width)]
+
+
+def _injected_row(captions: list[Part], width: int) -> Row:
+    """Say "injected" once, before as many of `captions` as fit, and count the others."""
+    parts = [each._replace(text=each.text.replace(" (injected)", "")) for each in captions]
+    head = Part(" Injected ", "muted")
+    count = len(parts)
+    more = Part(" …", "muted")
+    while count > 1 and row_cells((head, *parts[:count], more)) > width:
+        count -= 1
+        more = Part(f" +{len(parts) - count} more", "warning")
+    return row_of((head, *parts[:count]), (more,), width)
 
 
 class KeyBar(Panel):
@@ -344,18 +373,21 @@ class KeyBar(Panel):
             keys += [("esc", "stop the tour", "app.guide()"), ("K", "kill switch", "app.twice('halted')")]
         elif mode.started and mode.screen == "cycle":
             keys += self._cycle_keys()
+        elif mode.started and mode.screen == "signals":
+            keys += [("↑ ↓", "instrument", ""), ("←", "", "app.scrub(-1)"), ("→", "step", "app.scrub(1)")]
         elif mode.started and not mode.read_only and view.snapshot.program is None:
             keys.append(("T", "tour", "app.guide"))
         elif not mode.read_only and view.snapshot.program is not None and view.snapshot.program.chosen:
             keys.append(("L", "other cycle", "app.choose_cycle"))
         if mode.next_tab:
             keys.append(("tab", mode.next_tab, "app.next_tab"))
-        has_room = mode.screen != "cycle" or width >= WIDE_CELLS
+        has_room = mode.screen not in ("cycle", "signals") or width >= WIDE_CELLS
         if (mode.started and (has_room or width >= 100)) or frozen:
             keys.append(("space", "continue" if frozen else "freeze", "app.freeze"))
         has_extras = has_room and mode.started and not (mode.choosing or view.tour)
         if mode.replaying:
-            keys += [("← →", "seek", "")] * (not self.is_cycle_selected)
+            if not self.is_cycle_selected and mode.screen != "signals":
+                keys.append(("← →", "seek", ""))
         elif has_extras and not mode.read_only and view.snapshot.loop.keys:
             keys.append(
                 ("a", "stop" if mode.experimenting else "A/B test" if width >= 100 else "A/B", "app.experiment")

@@ -1,4 +1,4 @@
-"""What the first line says of the swarm."""
+"""The status line, the banner and the captions."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ from dataclasses import replace
 
 import pytest
 
+from core.client.alerts import Alert
+from core.model.conditions import Condition
 from core.model.node_status import StrategyStatus
+from core.model.records import Severity
 from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.view import ViewBuilder
-from tui.widgets.chrome import StatusLine
+from tui.widgets.chrome import Banner, CaptionsLine, StatusLine
 
 
 def test_a_swarm_does_not_trade_while_every_strategy_is_silent():
@@ -54,3 +57,39 @@ def test_frozen_figures_do_not_say_that_a_halted_swarm_trades_and_escape_goes_on
         assert "FROZEN" not in await settle(app, pilot)
 
     drive(SIZES[1], body)
+
+
+def view_with(**changes):
+    session = FakeSession(cycles=1)
+    return ViewBuilder().update(replace(session.snapshot(), **changes), session.now_ns)
+
+
+def narrow_text(panel, view) -> str:
+    lines = ["".join(part.text for part in row) for row in panel.rows(view, 80, 3)]
+    assert len(lines) <= 3
+    assert max(map(len, lines)) <= 80
+    return " ".join(" ".join(lines).split())
+
+
+@pytest.mark.parametrize("count", [1, 2, 3, 4])
+def test_banners_keep_their_remedy_at_80_columns(count):
+    shared = "swarm a also trades KO on this account, so each can undo the other's trades; `tradetui stop a` stops it"
+    skew = "the swarm's clock is 3.0 s ahead of the exchange's; trading follows the exchange's clock; check NTP"
+    view = view_with(trading=TradingState.REDUCING, trading_reason="by an operator", shared_account=shared)
+    alerts = (*view.alerts, Alert(Severity.WARNING, skew, "clock skew"), Alert(Severity.WARNING, "another"))
+    text = narrow_text(Banner(), replace(view, alerts=alerts[:count]))
+    expected = (
+        ("reducing, by an operator", "R or `tradetui resume` ends it"),
+        ("swarm a also trades KO", "`tradetui stop a` stops it"),
+        ("clock is 3.0 s ahead", "check NTP"),
+    )
+    for subject, remedy in expected[:count]:
+        assert text.index(subject) < text.index(remedy)
+
+
+def test_what_is_injected_is_called_so_at_80_columns():
+    captions = ("modelled liquidity", "sample headlines", "durability strict", "venue latency 20 ms (injected)")
+    assert "venue latency 20 ms (injected)" in narrow_text(CaptionsLine(), view_with(captions=captions))
+    captions += (*Condition.LOSSY_LINK.captions, "venue jitter 3 ms (injected)")
+    text = narrow_text(CaptionsLine(), view_with(captions=captions))
+    assert text == "Injected a lossy link, links +4 ms and 2 % loss venue latency 20 ms +1 more"
