@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
-from core.analysis.stages import ORDERS, STAGES, Group, stage_of_span
+from core.analysis.stages import ORDERS, STAGES, Group, plain_name, stage_of_span
 from core.analysis.statistics import SpanRow, SpanTable
 from core.analysis.what_if import BACKLOG_SHARE_MIN, BACKPRESSURE, family
 from core.model.spans import INDEX, NAMES, PARENT, ROOT
@@ -20,7 +20,7 @@ from tui.view import View
 from tui.widgets.panel import NO_KEY, Part, Row, fit, key_part, row_cells, row_of
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
-from tui.widgets.waiting import WAITING, WaitingTracker, waiting_legend
+from tui.widgets.waiting import WAITING, WaitingTracker, blames_overload, waiting_legend
 
 _CHILDREN: dict[str, tuple[str, ...]] = {
     name: tuple(child for child, parent in PARENT.items() if parent == name) for name in NAMES
@@ -41,7 +41,9 @@ _STRATEGY = frozenset(INDEX[name] for name in family("strategy_execution"))
 
 
 WIDE_CELLS = 80
-"""From this width on, the unfolded table also has plain names, p99 and own time."""
+"""From this width on, the unfolded table also has p99 and own time."""
+PLAIN_NAME_CELLS = 18
+"""The width of the column of plain names, which the unfolded table has if it is this much wider still."""
 HIDDEN_SHARE = 0.01
 """Spans whose own time is below this share of the cycle can be hidden."""
 
@@ -205,7 +207,7 @@ class SpansPanel(TablePanel):
         if view.is_unfolded or table.is_arranged:
             has_all = table.is_arranged or table.cursor is not None
             spans = all_spans(view.table) if has_all else shown_spans(view.table, height - 1)
-            name_cells = 39 if width >= WIDE_CELLS else min(34, width - 20)
+            name_cells = min(34, width - 20)
             rows = [
                 _span_row(each, view.table, name_cells, width, not table.sorted_by, waiting)
                 for each in table.show(spans, 1, height - 1)
@@ -215,7 +217,7 @@ class SpansPanel(TablePanel):
         has_header = height > len(stages)
         largest = max(stages, key=lambda stage: stage.exclusive_ms)
         shown = table.show(stages, has_header, height - has_header)
-        is_blamed = largest.exclusive_ms > 0.0 and view.overload_share is None
+        is_blamed = largest.exclusive_ms > 0.0 and not blames_overload(view)
         rows = [
             _stage_row(stage, view.table, width, waiting, is_largest=is_blamed and stage is largest) for stage in shown
         ]
@@ -257,6 +259,8 @@ def _stage_row(
 
 def _span_header(table: Table[ShownSpan], name_cells: int, hint: Row, width: int) -> Row:
     heads = [table.head("span", "span".ljust(name_cells)), table.head("p50 ms", " p50 ms")]
+    if width >= WIDE_CELLS + PLAIN_NAME_CELLS:
+        heads.insert(1, Part("name".ljust(PLAIN_NAME_CELLS), "muted"))
     if width >= WIDE_CELLS:
         heads += [table.head("p99 ms", " p99 ms"), table.head("own share", "  self")]
     return row_of((*heads, Part(" share", "muted")), hint, width)
@@ -280,10 +284,12 @@ def _span_row(
     # A part of the user's own strategy is shown below that strategy.
     name = plain(" " * row.depth + row.name.rpartition("/")[2] if is_nested else row.name)
     after = f" +{shown.folded}" if shown.folded else ""
-    if is_wide and is_nested and row.name in STAGES:
-        name, after = f" {STAGES[row.name].name}", f" {row.name}{after}"
     label = Part(shortened(name, name_cells - len(after)).rstrip(), "strong" if row.depth <= 1 else "plain")
-    parts = [*fit((label, Part(after, "muted")), name_cells), Part(f"{_percentile(row, row.p50_ms):>7}")]
+    parts = [*fit((label, Part(after, "muted")), name_cells)]
+    if width >= WIDE_CELLS + PLAIN_NAME_CELLS:
+        meaning = plain_name(row.name)
+        parts += fit((Part("" if meaning == row.name else meaning, label.style),), PLAIN_NAME_CELLS)
+    parts.append(Part(f"{_percentile(row, row.p50_ms):>7}"))
     if is_wide:
         own = percent(shown.exclusive_share) if ran and row.depth else ""
         parts.append(Part(f"{_percentile(row, row.p99_ms):>7}{own:>6}", "muted"))

@@ -6,10 +6,13 @@ from collections import defaultdict
 from typing import Final
 
 from core.analysis.slow_cycles import StageTime, record_of, stage_times
+from core.analysis.stages import ORDERS
 from core.analysis.statistics import is_current
 from core.model.records import SwarmSnapshot
+from core.model.spans import INDEX
 from core.model.traced_cycles import USUAL_KEPT, TracedCycle
 from tui.figures import percent
+from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting
 
 WAITING: Final = "░"
@@ -22,9 +25,24 @@ def waiting_legend(solid: str) -> str:
     return f": {solid} computing {WAITING} waiting"
 
 
-def overload_line(share: float, width: int) -> Row:
-    """Return the sentence that blames the CPU queue, in which cycles spend `share` of their time."""
+def blames_overload(view: View) -> bool:
+    """Return whether an overloaded machine is the answer, in place of a stage and a key.
+
+    It is not if orders take most of a swarm's cycle, and longer than the wait for a CPU: a slow venue stays slow.
+    """
+    if view.overload_share is None:
+        return False
+    table = view.table
+    if not table.tree.is_swarm:
+        return True
+    return table.rows[INDEX[ORDERS.span]].inclusive_ms <= max(0.5, view.overload_share) * table.wall_ms
+
+
+def overload_line(share: float, width: int, *, is_blamed: bool = True) -> Row:
+    """Return the warning that cycles spend `share` of their time in the CPU queue; with a remedy if it `is_blamed`."""
     waited = Part(f"The machine is overloaded: cycles wait {percent(share)} of their time for a CPU.", "warning")
+    if not is_blamed:
+        return (waited,)
     return first_fitting(width, (waited, Part(" Free a CPU before you tune a stage.", "muted")), (waited,))
 
 

@@ -18,8 +18,9 @@ from tui.widgets.spans import SpansPanel
 from tui.widgets.throughput import ThroughputPanel
 
 
-def shown(panel, snapshot, width=80, height=4):
-    rows = panel.rows(ViewBuilder().update(snapshot, snapshot.taken_ns), width, height)[:height]
+def shown(panel, snapshot, width=80, height=4, is_unfolded=False):
+    view = replace(ViewBuilder().update(snapshot, snapshot.taken_ns), is_unfolded=is_unfolded)
+    rows = panel.rows(view, width, height)[:height]
     assert max(map(row_cells, rows)) <= width
     return " ".join(" ".join("".join(part.text for part in row) for row in rows).split())
 
@@ -58,8 +59,15 @@ def test_a_stage_that_runs_in_few_cycles_is_not_shown_as_zero():
         record.inclusive_ms[INDEX["order_execution"]] = 0.0 if record.cycle % 5 else 50.0
     panel = SpansPanel()
     assert "orders 10.0 ms" in shown(panel, snapshot, 51, 9)
-    panel.is_unfolded = True
-    assert "order_execution rare" in shown(panel, snapshot, 60, 40)
+    assert "order_execution rare" in shown(panel, snapshot, 60, 40, is_unfolded=True)
+
+
+def test_overload_does_not_hide_the_advice_about_a_slow_venue():
+    snapshot = snapshot_of("b,s,m=raft,c@SLOW_EXCHANGE")
+    cycles = tuple(replace(each, run_queue_ms=0.3 * each.wall_ms, cpu_ms=1.0) for each in snapshot.cycles)
+    text = shown(HeadlinePanel(), replace(snapshot, cycles=cycles))
+    assert "Next: press p" in text
+    assert "The machine is overloaded: cycles wait 30%" in text
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ from tui.widgets.program.run import outside_line
 from tui.widgets.program.words import label
 from tui.widgets.spans import backlog_share
 from tui.widgets.throughput import is_behind, pace_line
-from tui.widgets.waiting import overload_line
+from tui.widgets.waiting import blames_overload, overload_line
 
 OMITTED_SHARE_MIN: Final = 0.05
 """From this share of steps without a timely acknowledgement, the headline names them instead of the slowest part."""
@@ -70,13 +70,15 @@ class HeadlinePanel(Panel):
 
 
 def _trouble_line(view: View, width: int) -> Row:
-    """Return a warning about lost orders or a missed pace, which matter more than slow cycles; otherwise nothing."""
+    """Return a warning about lost orders, overload or a missed pace, which matter more than slow cycles."""
     fills = None if view.fills is None else view.fills.summary
     if fills is not None and fills.lost:
         text = (
             f"Of the last {fills.orders:,} orders, {fills.expired:,} expired and {fills.waiting:,} were left waiting."
         )
         return (Part(text, "warning"),)
+    if view.overload_share is not None and view.cycles_per_s and not blames_overload(view):
+        return overload_line(view.overload_share, width, is_blamed=False)
     if is_behind(view) and view.cycles_per_s:
         return pace_line(view, width)
     return ()
@@ -98,7 +100,7 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         return (Part(f"No cycle has run yet ({trading_word(view)}).", "warning"),)
     if program is None and not view.cycles_per_s:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
-    if view.overload_share is not None:
+    if view.overload_share is not None and blames_overload(view):
         return overload_line(view.overload_share, width)
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
