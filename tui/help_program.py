@@ -105,6 +105,7 @@ _KEYS: Final[dict[str, tuple[Key, ...]]] = {
     ),
 }  # fmt: skip
 _SWITCH_KEYS: Final = (
+    Key("⌫", "undo", "backspace undoes your last switch; press it again to go further back", "undo"),
     Key("a", "experiment", "start an interleaved experiment on a switch; press again to stop it", "experiment"),
     Key("A", "settle last key", "start a short experiment on the switch that was changed last", "settle"),
     Key("enter", "accept", "compare screen: keep the setting that is significantly faster", ""),

@@ -61,6 +61,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "dtw_kernel"),
         Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
+        Key("⌫", "undo", "backspace undoes your last toggle or preset; press it again to go further back", "undo"),
         Key("t–w", "your own switches",
             "the switches that your own strategy defines, if any (docs/strategy.md)",
             "switch_t switch_u switch_v switch_w"),
@@ -180,8 +181,8 @@ TAIL: Final = (
     "latest slow cycles instead.",
 )
 WAITING_BARS: Final = (
-    "The shaded part of a bar (░) is waiting, including waiting for other processes or a CPU; it is estimated from "
-    "recent traced cycles."
+    "The shaded part of a bar (░) is waiting, as for the disk, the network or another process; it is estimated from "
+    "recent traced cycles. The process's own wait for a CPU counts as computing."
 )
 CYCLE: Final[Rows] = (
     ("Cycles", "“Overview” shows the slowest cycle of each column's range, on a square-root scale; in “detail”, "
@@ -213,7 +214,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "fills, and on a live or paced market only the time to the fill counts. "
          "If the latest cycles waited for a CPU for over 20 % of their time, and "
          "clearly longer than they computed and than the swarm's own processes explain, it says "
-         "instead that the machine is overloaded. The bars show the mean cycle before the last key and after it, "
+         "instead that the machine is overloaded. If orders take longer than that wait, and most of the cycle, the "
+         "advice stays and the warning is below it. The bars show the mean cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
         ("To fill", "Beside the cycle time is the mean time from the cycle's start, or on a live market from the bar's "
          "close, until the gateway has an order's fill. ≥ means that some orders expired or were left waiting. They "
@@ -233,7 +235,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "a span ran in too few cycles to have that percentile, and “in background” "
          "marks work that continued after the cycle. The figures cover up to 200 cycles since the toggles changed, "
          "and never mix two settings."),
-        ("Optimisations", "Each toggle is a switch in its present position; ○ is off, or the default. A change "
+        ("Optimisations", "A switch is off (○──) or on (━━●). A choice has one dot per value (○●○), and its key "
+         "selects the next. Backspace undoes your last toggle or preset. A change "
          "takes effect on every node at the next cycle."),
         ("Last key", "This panel compares the cycles after the last change with those just before it. Its first "
          "sentence is the verdict, and says so if fills came later or orders were lost. Below are the mean times of "
@@ -251,7 +254,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link or not "
          "voting, × unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
-         "that became unreachable, or a new leader. Under a pace, the first row has the rate of the last 30 steps, "
+         "that became unreachable, a new leader or a profile. Cycles without records, such as those under the "
+         "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the last 30 steps, "
          "and how late the last one started."),
     ),
     "compare": (
@@ -301,7 +305,8 @@ SCREENS: Final[dict[str, Rows]] = {
     "orders": (
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
          "is buy-and-hold: equal amounts of every instrument, bought at the first close without fees, and again with "
-         "each pass through recorded prices; ↑ and ↓ mean that it is off the scale. The strip below is the drawdown, "
+         "each pass through recorded prices. If it moves over four times as far as the profit, it gets the upper "
+         "chart, with its own scale. The strip below is the drawdown, "
          "the fall from an earlier high. ≈ marks a drawdown from a node that missed steps, or from an earlier release; "
          "`tradetui pnl` gives the exact figure."),
         ("Positions", "Each bar is a position's value: short to the left, long to the right. Its profit includes "

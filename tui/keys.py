@@ -20,6 +20,7 @@ from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
 from core.runtime.session import sessions_root
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
 from net.bounded import KIB, LimitError, read_text, shorten
+from tui.actions.undo import UNDO
 from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
 from tui.panel_screen import PanelScreen
@@ -32,6 +33,7 @@ BINDINGS: Final = (
         Binding(key, f"press('{key}')", f"toggle {key}", show=False, id=ANY_FIELD_OF_KEY.get(key, f"preset_{key}"))
         for key in TOGGLE_KEYS
     ),
+    Binding("backspace", f"press('{UNDO}')", "undo the last toggle", show=False, id="undo"),
     Binding("K", "twice('halted')", "kill switch", show=False, priority=True, id="halt"),
     Binding("R", "twice('active')", "resume trading", show=False, priority=True, id="resume"),
     Binding("F", "twice('flatten')", "close all positions", show=False, id="flatten"),
@@ -248,7 +250,8 @@ class KeyHints(MonitorBase):
             return self.is_swarm if self.current_mode == "monitor" else self.current_mode in _FOLDING_SCREENS
         if not self.is_swarm:
             if action == "press":
-                return parameters[0] in self._client.snapshot().loop.keys
+                keys = self._client.snapshot().loop.keys
+                return bool(keys) and parameters[0] in (*keys, UNDO)
             if action in SWARM_ACTIONS or (action == "show" and parameters[0] not in modes_of(is_swarm=False)):
                 return False
         return action != "close_messages" or (isinstance(self.screen, PanelScreen) and bool(self.screen.query("Toast")))

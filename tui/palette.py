@@ -9,6 +9,7 @@ from textual.app import SystemCommand
 
 from core.model.records import SwarmSnapshot
 from core.model.toggles import name_of
+from tui.actions.undo import UNDO
 from tui.keys import UNBOUND, shown
 from tui.monitor_base import MonitorBase
 from tui.screens import KEY_OF_SCREEN, MonitorScreen, modes_of
@@ -33,6 +34,8 @@ def palette_commands(app: MonitorBase, snapshot: SwarmSnapshot, is_frozen: bool)
     for key, title in titles.items():
         escaped = title.replace("\\", "⧵").replace("[", r"\[")  # the palette parses markup, and users choose the names
         yield command(escaped, hint(f"press('{key}')", key), "press", key)
+    if loop.keys:
+        yield command("Undo the last key", hint(f"press('{UNDO}')", "backspace"), "press", UNDO)
     if loop.is_swarm:
         yield command("Kill switch", "stops new orders, cancels open ones; asks first", "twice", "halted", False)
         yield command("Only reduce positions", "sets trading to reducing; asks first", "twice", "reducing", False)

@@ -66,8 +66,8 @@ def test_the_main_screen_shows_what_it_must(size):
         assert re.search(r"Slowest: consensus, \d\d% of the cycle. Next: press  b  to batch", text)
         assert all(word not in text for word in ("bft", "epoch", " lap "))
         assert ("us-stocks" in text and "step 3,445" in text) or size == SIZES[0]
-        assert ("quic_coordination" in text) == (size == SIZES[2]), "only a large window starts unfolded"
-        if size == SIZES[1]:
+        assert not any(name in text for name in NAMES), "identifiers appear only when unfolded"
+        if size != SIZES[0]:
             await pilot.press("U")
             text = await settle(app, pilot)
         assert size == SIZES[0] or all(name in text for name in NAMES if name != "order_backpressure")
@@ -79,9 +79,10 @@ def test_toggles_are_drawn_as_switches_in_their_present_position():
     async def body(app, client, pilot):
         text = await settle(app, pilot)
         assert "batching        ○── off" in text
-        assert "consensus       ○── Byzantine" in text
+        assert "consensus       ●○○ Byzantine" in text
+        assert "DTW kernel      ●○○○○ SIMD" in text
         await pilot.press("m")
-        assert "consensus       ━●─ Raft" in await settle(app, pilot)
+        assert "consensus       ○●○ Raft" in await settle(app, pilot)
 
     drive(SIZES[1], body)
 
@@ -680,7 +681,7 @@ def test_a_refused_key_says_why_and_shows_no_change():
         await pilot.press("m")
         text = await settle(app, pilot)
         assert "refused: bft needs 4 nodes" in text
-        assert "○── Byzantine" in text
+        assert "●○○ Byzantine" in text
 
     drive(SIZES[1], body)
 

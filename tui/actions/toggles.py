@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from functools import cached_property
 
 from textual import work
 
 from core.model.records import InControl
-from core.model.toggles import SWITCH_OF_KEY, DtwKernel, pressed
+from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
 from tui.actions.trading import TradingActions
-from tui.dialogs.new_code import PlainPythonDialog, after_warning
+from tui.actions.undo import REPORT_POLLS, UNDO, UndoStack
+from tui.dialogs.new_code import PlainPythonDialog, after_warning, warning_before
 from tui.messages import ControlAnswered, KeyAnswered, KeyFailed
 from tui.monitor_base import said_of
 
@@ -18,12 +20,15 @@ KEYS_WAITING = 32
 """Maximum number of toggle keys awaiting a response; further keys are refused."""
 REPORTED_S = 1.0
 """Nodes report a change of the toggles within this time, also to a monitor with slowed pushes."""
-REPORT_POLLS = 40
 
 
 class ToggleActions(TradingActions):
     """Handles the toggle keys, and the key that takes or gives up control of the swarm. It derives from
     `TradingActions` only for compatibility with release 0.1."""
+
+    @cached_property
+    def _undo_stack(self) -> UndoStack:
+        return UndoStack(self._client, self._clock_ns, REPORTED_S)
 
     def action_press(self, key: str) -> None:
         if len(self._asked) >= KEYS_WAITING:
@@ -38,7 +43,7 @@ class ToggleActions(TradingActions):
         if key in SWITCH_OF_KEY and key not in self._live.snapshot.loop.keys:
             self._say(f"{key} is for a switch of your own strategy; see docs/strategy.md")
             return
-        if key == "d":  # its warning depends on the keys that are still waiting
+        if key in ("d", UNDO):  # their warnings depend on the keys that are still waiting
             self._ask_for(key)
         else:
             after_warning(self, (key,), lambda: self._ask_for(key))
@@ -53,12 +58,28 @@ class ToggleActions(TradingActions):
         """Send a toggle key to the swarm. Keys are sent one at a time, in the order in which they were pressed."""
         async with self._press_order:
             try:
-                is_kernel = key == "d" and not self._client.read_only
-                sentence = await (self._next_kernel() if is_kernel else self._client.press(key))
+                sentence = await self._apply_key(key)
             except Exception as error:  # report any error and keep the monitor running
                 self.post_message(KeyFailed(key, said_of(error)))
             else:
                 self.post_message(KeyAnswered(key, sentence))
+
+    async def _apply_key(self, key: str) -> str:
+        if key == UNDO:
+            return await self._undo_stack.undo(self._confirm_toggles)
+        before = self._undo_stack.expected()
+        if key == "d" and not self._client.read_only:
+            sentence = await self._next_kernel()
+            after = replace(before, dtw_kernel=self._client.snapshot().toggles.dtw_kernel)
+        else:
+            sentence = await self._client.press(key)
+            after = pressed(before, key)
+        self._undo_stack.add(before, after)
+        return sentence
+
+    async def _confirm_toggles(self, wanted: Toggles) -> bool:
+        dialog = warning_before(self, wanted)
+        return dialog is None or bool(await self.push_screen_wait(dialog))
 
     async def _next_kernel(self) -> str:
         """Switch to the next DTW kernel, and return a status message. If that is the slow plain Python kernel, first

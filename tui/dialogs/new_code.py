@@ -25,35 +25,40 @@ WARNINGS_CHARACTERS_MAX: Final = 600
 def after_warning(monitor: MonitorBase, keys: Collection[str], act: Callable[[], object]) -> None:
     """Call `act`, which flips the toggles named by `keys`. Ask the user first if that would enable a `--try`
     replacement that has a warning, or the slow plain Python DTW kernel."""
-    snapshot = monitor.source.snapshot()
-    tries = () if snapshot.program is None or monitor.source.read_only else snapshot.program.tries
-    enabled = (each for each in tries if each.key in keys and not snapshot.toggles.is_on(each.key))
-    warnings = [plain(each.warning()) for each in enabled if each.warning()]
-
-    def answered(is_confirmed: bool | None) -> None:
-        if is_confirmed:
-            act()
-
-    if warnings:
-        monitor.push_screen(NewCodeDialog(warnings), answered)
-    elif "d" in keys and pressed(snapshot.toggles, "d").dtw_kernel is DtwKernel.PYTHON:
-        monitor.push_screen(PlainPythonDialog(may_skip=False), answered)
-    else:
-        act()
+    kernel = pressed(monitor.source.snapshot().toggles, "d").dtw_kernel
+    _act_if_confirmed(monitor, _warning(monitor, keys, kernel), act)
 
 
 def before_switching_to(monitor: MonitorBase, wanted: Toggles, act: Callable[[], object]) -> None:
     """Call `act`, which switches to the toggles `wanted`. Ask the user first in the same cases as `after_warning`."""
-    keys = set(changed_keys(monitor.source.snapshot().toggles, wanted))
+    _act_if_confirmed(monitor, warning_before(monitor, wanted), act)
 
+
+def warning_before(monitor: MonitorBase, wanted: Toggles) -> NewCodeDialog | None:
+    """Return the dialog that the user must confirm before a switch to `wanted`; None if the switch is harmless."""
+    return _warning(monitor, changed_keys(monitor.source.snapshot().toggles, wanted), wanted.dtw_kernel)
+
+
+def _warning(monitor: MonitorBase, keys: Collection[str], next_kernel: DtwKernel) -> NewCodeDialog | None:
+    snapshot = monitor.source.snapshot()
+    tries = () if snapshot.program is None or monitor.source.read_only else snapshot.program.tries
+    enabled = (each for each in tries if each.key in keys and not snapshot.toggles.is_on(each.key))
+    if warnings := [plain(each.warning()) for each in enabled if each.warning()]:
+        return NewCodeDialog(warnings)
+    if "d" in keys and next_kernel is DtwKernel.PYTHON:
+        return PlainPythonDialog(may_skip=False)
+    return None
+
+
+def _act_if_confirmed(monitor: MonitorBase, dialog: NewCodeDialog | None, act: Callable[[], object]) -> None:
     def answered(is_confirmed: bool | None) -> None:
         if is_confirmed:
             act()
 
-    if "d" in keys and wanted.dtw_kernel is DtwKernel.PYTHON:
-        monitor.push_screen(PlainPythonDialog(may_skip=False), answered)
+    if dialog is None:
+        act()
     else:
-        after_warning(monitor, keys - {"d"}, act)
+        monitor.push_screen(dialog, answered)
 
 
 class NewCodeDialog(ModalScreen[bool]):

@@ -29,7 +29,7 @@ from core.model.toggles import (
 )
 from tui.figures import plain, shortened
 from tui.view import View
-from tui.widgets.panel import Panel, Part, Row, first_fitting, key_part
+from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, key_part
 
 NAME_OF_KEY = {
     "b": "batching",
@@ -92,7 +92,10 @@ class TogglesPanel(Panel):
         return len(FIELD_OF_KEY) + self._listed + (viewport.height >= 30 or not self._listed)
 
     def heading(self, view: View) -> str:
-        return "Optimisations"
+        key = self.own_keys.get("app.press('undo')", "backspace" if self.size.width >= 40 else "⌫")
+        if view.change is None or view.tour is not None or view.snapshot.recorded_ns or key == NO_KEY:
+            return "Optimisations"
+        return f"Optimisations: {key} undoes"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         own = own_switches(view.snapshot.nodes)
@@ -102,15 +105,19 @@ class TogglesPanel(Panel):
 
 
 def switch_parts(view: View, key: str, own: Sequence[OwnSwitch]) -> list[Part]:
-    """Draw a toggle as a slider with one position per value, followed by the value's name."""
+    """Draw a toggle as a switch, or with one dot per value if it has more than two, followed by the value's name."""
     toggles, field, action = view.snapshot.toggles, ANY_FIELD_OF_KEY[key], f"app.press('{key}')"
     values, stepped = [getattr(BASELINE, field)], pressed(BASELINE, key)
     while stepped != BASELINE:
         values.append(getattr(stepped, field))
         stepped = pressed(stepped, key)
     position = values.index(getattr(toggles, field))
-    at = min(2, position) if len(values) > 2 else 2 * position
-    slider, style = (f"{'━' * at}●{'─' * (2 - at)}", "accent") if position else ("○──", "muted")
+    if len(values) > 2:
+        slider = ("○" * position + "●").ljust(len(values), "○")
+        style = "accent" if position else "plain"
+    else:
+        slider = "━━●" if position else "○──"
+        style = "accent" if position else "muted"
     if key in view.asked:
         return [Part(slider, style, action), Part(" switching…", "warning")]
     return [Part(slider, style, action), Part(f" {value_name(toggles, key, own, is_short=True)}", style, action)]

@@ -77,7 +77,7 @@ def _trade(tradetui: Path) -> None:
     with _open(tradetui) as terminal:
         _expect(terminal, CYCLES_SHOWN)
         _press(terminal, "b", "batching +━━● on")
-        _press(terminal, "s", "serialization +━●─ Cap'n Proto")
+        _press(terminal, "s", "serialization +○●○ Cap'n Proto")
         _press(terminal, "m", "Consensus: Raft")
         _press(terminal, "e", r"\[5 profile\]")
         (profile,) = Path("profiles").glob("*/profile.html")
