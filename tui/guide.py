@@ -14,6 +14,7 @@ from core.analysis.tour import POLL_S, STEP_S, STEPS, Step, Tour, TourError, ref
 from tui.dialogs.guide import StaircaseScreen, TourQuestion
 from tui.messages import Noted
 from tui.monitor_base import MonitorBase, said_of
+from tui.screens import SwarmScreen
 from tui.view import TourLine
 
 
@@ -65,6 +66,8 @@ class _VisitingTour(Tour):
             return
         self.visit = visit
         self._app.action_show(visit.screen)
+        if isinstance(self._app.front, SwarmScreen):
+            self._app.front.show_tab("vote")
         await self._stay(visit.step_share * self._step_s)
         self.visit = None
         if self._is_showing(visit.screen):

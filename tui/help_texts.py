@@ -111,7 +111,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "guided tour",
             "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about a minute,"
-            " like `tradetui tour`. Escape stops the tour, and the toggles are restored either way. It asks first on a"
+            " like `tradetui tour`. Between the measured steps it shows a vote (3) and the signals (7)."
+            " Escape stops the tour, and the toggles are restored either way. It asks first on a"
             " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. Its"
             " result can be saved as SVG and Markdown under `profiles`", "tour"),
         Key("a", "experiment", "start an interleaved experiment on toggles of your choice; press again to stop it",
@@ -250,9 +251,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "condition to try (i). A low panel omits the least important rows."),
         ("Consensus", "A round is one vote among the nodes. The total counts the rounds since the nodes started; “+” "
          "means that those of a node that restarted before this monitor opened would be missing. "
-         "Concurrent rounds are timed as one. Each node has its last agreed log entry, the number of entries by which "
-         "it is behind the leader, and its round-trip time from the leader. ● leader, ○ follower, ! no link or not "
-         "voting, × unreachable."),
+         "Concurrent rounds are timed as one. The leader shows its last committed entry, and each follower how far it "
+         "is behind. “Reply” is the round trip of the leader's last heartbeat, including the time until both nodes "
+         "were free to handle it. ● leader, ○ follower, ! no link or not voting, × unreachable."),
         ("Throughput", "Each column is the number of cycles in one second. ↑ marks a toggle change, a fault, a node "
          "that became unreachable, a new leader or a profile. Cycles without records, such as those under the "
          "profiler, are averaged over their seconds. Under a pace, the first row has the rate of the last 30 steps, "
@@ -290,17 +291,38 @@ SCREENS: Final[dict[str, Rows]] = {
          "fit, those that changed least are hidden and the title counts them; sort or filter the table to reach them."),
     ),
     "swarm": (
-        ("Nodes", "Each node has a bar that shows where its log ends, and a symbol: ● leader, ○ follower, × "
-         "unreachable, ! caught lying. In the bar, ■ is committed, □ pending and · missing; the thin line shows how "
-         "much of that log the leader has confirmed. On several hosts, the panel also shows each node's and gateway's "
-         "address."),
-        ("Recent history", "If the window has room, this panel shows each node's messages per second and its lag "
-         "behind the leader, one column per second. A gap means that the node was unreachable."),
-        ("Links", ("This table shows the round-trip times between nodes in ms, as measured by the node in each row; z "
-        "marks a connection resumed with 0-RTT. The times come from the connection itself, so they exclude "
-        "delays from injected faults. Below are dropped messages and refused connections. Every swarm drops a few "
-        "messages while it starts, and checks the address of new connections; neither is a fault.")),
-        ("Faults", "This panel lists misbehaviour that nodes report about each other, either proven or suspected."),
+        ("Who votes", "The first line counts the nodes that vote, the nodes that trading needs, and how many more can "
+         "fail. The number needed is the same in every mode: Raft commits with a majority, but a Byzantine quorum "
+         "must check each decision, such as 4 of 5 nodes. The second line names the nodes that are not counted. "
+         "“Reliably” means that others may be voting too: a node that lies, is catching up, or is hidden only from "
+         "this monitor."),
+        ("Vote", "The diagram shows one measured vote, from the leader's request for opinions to the commit. Each "
+         "node has a lane, and time runs to the right. The solid, numbered lines are the message delays: the chain of "
+         "messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × a "
+         "lost one. █ is a check, ▒ a sync to disk, ◆ a quorum and ✓ the commit. Marks that coincide are drawn side "
+         "by side, and work is at least two cells wide. In a low window only the numbered messages have lines, and "
+         "nodes may share a lane. A new sample appears every 5 s; space holds it."),
+        ("Two modes", "After m, the last vote of the previous mode stays above the new one, on the same scale. Both "
+         "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
+         "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
+         "to the last election."),
+        ("Notes on a lane", "“Slow” marks a node whose first reply came at least 10 ms after the median node's. "
+         "“Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that the "
+         "others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
+         "shifted against the leader's, so a message can seem to arrive before it left."),
+        ("Nodes", "The leader shows its last committed entry, and each follower how far it was behind the leader when "
+         "it last reported; enter shows its own indices. ● leader, ○ follower, × unreachable, ! caught lying or not "
+         "voting. In the bar, ■ is committed, □ pending and · missing; the thin line shows how much of that log the "
+         "leader has confirmed. On several hosts, the panel also shows each node's and gateway's address."),
+        ("Recent history", "If the window has room, this panel shows each node's consensus messages per second and "
+         "its lag behind the leader, one column per second. A gap means that the node was unreachable."),
+        ("Links", "This table shows the round trip of the last heartbeat in ms, as measured by the node in each row. "
+         "It includes the time until both nodes were free to handle the heartbeat, so it rises with load, but it "
+         "excludes delays from injected faults. z marks a connection resumed with 0-RTT. Below are dropped messages "
+         "and refused connections. Every swarm drops a few messages while it starts, and checks the address of new "
+         "connections; neither is a fault."),
+        ("Faults", "This panel appears when there is something to list: injected faults, unreachable nodes, and "
+         "misbehaviour that nodes report about each other, either proven or suspected."),
     ),
     "orders": (
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "

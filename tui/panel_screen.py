@@ -77,6 +77,10 @@ class PanelScreen(Screen[None]):
     def is_swarm(self) -> bool:
         return cast(_Monitor, self.app).is_swarm
 
+    @property
+    def _source(self) -> object:
+        return cast(_Monitor, self.app).source
+
     def next_tab(self) -> str:
         """Return the tab that the `tab` key shows next; empty if all tabs are visible at once."""
         return ""
@@ -98,7 +102,7 @@ class PanelScreen(Screen[None]):
         yield StartupPanel(id="startup")
         yield FilterLine()
         yield CaptionsLine()
-        if isinstance(source := cast(_Monitor, self.app).source, Playback):
+        if isinstance(source := self._source, Playback):
             yield SeekBar(source)
         yield KeyBar()
 

@@ -489,7 +489,7 @@ def test_strangers_that_the_nodes_turned_away_are_counted_over_all_of_them():
             0: (("answered with Retry", 40), ("wrong certificate", 1)),
             3: (("answered with Retry", 2),),
         }
-        await pilot.press("3")
+        await pilot.press("3", "tab")
         text = await settle(app, pilot)
         assert "42 routine address checks" in text
         assert "1 wrong certificate" in text

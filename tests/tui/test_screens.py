@@ -74,7 +74,7 @@ def test_what_a_byzantine_leader_knows_of_its_peers_is_old_and_is_not_drawn_as_m
         client.session.advance(1)
         async with app.run_test(size=(120, 40)) as pilot:
             await settle(app, pilot)
-            await pilot.press(KEY_OF_SCREEN["swarm"])
+            await pilot.press(KEY_OF_SCREEN["swarm"], "tab")
             return (await settle(app, pilot)).split("\n")
 
     rows = [line for line in asyncio.run(swarm(BASELINE)) if "(last heartbeat)" in line]
@@ -94,7 +94,7 @@ def test_a_member_that_was_never_heard_has_its_row(size):
         client.session.unheard = {3}
         async with app.run_test(size=size) as pilot:
             first = await settle(app, pilot)
-            await pilot.press(KEY_OF_SCREEN["swarm"])
+            await pilot.press(KEY_OF_SCREEN["swarm"], "tab")
             return {"monitor-unheard": first, "swarm-unheard": await settle(app, pilot)}
 
     for name, text in asyncio.run(session()).items():
@@ -110,7 +110,7 @@ def test_a_node_that_does_not_vote_is_marked():
         client.snapshot = lambda: replace(healthy, nodes=(*healthy.nodes[:3], abstainer))
         async with app.run_test(size=(120, 40)) as pilot:
             first = await settle(app, pilot)
-            await pilot.press(KEY_OF_SCREEN["swarm"])
+            await pilot.press(KEY_OF_SCREEN["swarm"], "tab")
             return first, await settle(app, pilot)
 
     overview, swarm = asyncio.run(session())

@@ -29,7 +29,7 @@ def test_ctrl_z_returns_to_the_shell_and_fg_to_the_monitor_also_after_bg():
         terminal.screen.reset()
         answers(terminal, b"bg\n", "Stopped")
         answers(terminal, b"fg\n", "cycles/s")
-        answers(terminal, b"3", "Links")
+        answers(terminal, b"3", "nodes vote")
         answers(terminal, b"q", "keep trading")
         terminal.screen.reset()
         terminal.send(b"s")
@@ -45,13 +45,13 @@ def test_ctrl_z_does_not_hang_a_terminal_without_a_shell():
         # The monitor resumes at once, so one read may hold both the message and the screen that replaces it.
         redrawn = terminal.pump(60, lambda _: b"cycles/s" in terminal.recent_output.partition(b"`fg` returns")[2])
         assert redrawn is not None, terminal.text()
-        answers(terminal, b"3", "Links")
+        answers(terminal, b"3", "nodes vote")
 
 
 def test_bytes_that_are_not_utf_8_are_ignored():
     with Terminal(DEMO, env=HERE) as terminal:
         answers(terminal, b"", "cycles/s")
-        answers(terminal, b"\x1b[MC\x8c*\xe9\xff3", "Links")
+        answers(terminal, b"\x1b[MC\x8c*\xe9\xff3", "nodes vote")
         assert "does nothing" not in terminal.text()
         assert "in control" not in terminal.text()
 

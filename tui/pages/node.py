@@ -11,11 +11,11 @@ from dataclasses import replace
 from core.model.node_status import NodeStatus, PeerLink, mode_name
 from core.model.records import EventRow, ProcessUse
 from net.messages import Mode
-from tui.figures import age, milliseconds, plain, rate
+from tui.figures import age, plain, rate
 from tui.view import View
 from tui.widgets.orders.trading import event_rows
 from tui.widgets.panel import Part, Row, fold
-from tui.widgets.swarm import host_of, last_index, log_bar, member_name
+from tui.widgets.swarm import host_of, last_index, log_bar, member_name, reply_time
 
 EVENTS_SHOWN = 40
 
@@ -105,9 +105,9 @@ def _place(status: NodeStatus, view: View, width: int) -> Iterable[Row]:
 
 
 def _links(links: Iterable[PeerLink]) -> Iterable[Row]:
-    yield (Part("link to    round trip ms   dropped", "muted"),)
+    yield (Part("link to      ms to reply   dropped", "muted"),)
     for link in links:
-        trip = Part(f"{milliseconds(link.round_trip_ms):>13}") if link.connected else Part(f"{'down':>13}", "error")
+        trip = Part(f"{reply_time(link):>13}") if link.connected else Part(f"{'down':>13}", "error")
         said = " resumed by 0-RTT" if link.resumed else ""
         refused = f" refused: {plain(link.refused)}" if link.refused else ""
         yield (

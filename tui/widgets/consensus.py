@@ -13,7 +13,7 @@ from net.messages import Mode
 from tui.figures import milliseconds, plain, with_mode_names
 from tui.view import View
 from tui.widgets.panel import Part, Row, first_fitting
-from tui.widgets.swarm import log_position, role_name
+from tui.widgets.swarm import log_position, reply_time, role_name
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
@@ -56,7 +56,7 @@ class ConsensusPanel(TablePanel):
         if spare >= 2:
             out.append(_proof(snapshot))
         out.append(
-            (Part("  node       behind   ping" if width < 40 else "  node                      log     ping", "muted"),)
+            (Part("  node       behind  reply" if width < 40 else "  node                      log    reply", "muted"),)
         )
         if spare < 0:  # too many to show: those that need attention first, then the leader
             nodes.sort(key=lambda node: (node.reachable, not node.abstains, node.node != snapshot.leader, node.node))
@@ -148,7 +148,7 @@ def _node_row(node: NodeStatus, snapshot: SwarmSnapshot, width: int) -> Row:
     role = "starting" if replica is None else role_name(replica)
     link = None if node.node == snapshot.leader else _link_to(node.node, snapshot)
     lag = f"{node.lag_entries:,}" if node.lag_entries is not None and node.reachable else "–"
-    trip = f"{milliseconds(link.round_trip_ms)} ms" if link is not None and link.connected and node.reachable else "–"
+    trip = reply_time(link, " ms") if link is not None and link.connected and node.reachable else "–"
     index = f"{replica.commit_index:,}" if replica is not None else "–"
     head = (Part(f"{mark} ", style), Part(f"{node.node} ", weight))
     if width < 40:

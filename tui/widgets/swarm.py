@@ -10,7 +10,7 @@ from textual.geometry import Size
 
 from core.analysis.captions import CaptionKind
 from core.client.alerts import accused
-from core.model.node_status import NodeStatus, mode_name
+from core.model.node_status import NodeStatus, PeerLink, mode_name
 from core.model.records import SwarmSnapshot
 from core.model.toggles import Consensus
 from core.runtime.session import gateway_name, is_gateway
@@ -51,9 +51,14 @@ def log_position(node: NodeStatus, snapshot: SwarmSnapshot) -> str:
     """
     if node.replica is None:
         return "–"
-    if node.node == snapshot.leader or node.lag_entries is None:
+    if node.node == snapshot.leader or node.lag_entries is None or not node.reachable:
         return f"entry {node.replica.commit_index:,}"
     return f"{node.lag_entries:,} behind" if node.lag_entries else "up to date"
+
+
+def reply_time(link: PeerLink, unit: str = "") -> str:
+    """Format the last heartbeat's round trip in ms. It includes the time until both nodes were free to handle it."""
+    return milliseconds(link.round_trip_ms) + unit if link.round_trip_ms else "–"
 
 
 def log_bar(committed: int, held: int, last: int, width: int) -> list[Part]:
@@ -207,7 +212,7 @@ def _match_row(node: NodeStatus, snapshot: SwarmSnapshot, last: int, width: int,
 
 
 class LinksPanel(TablePanel):
-    """Shows each node's links: round-trip time in ms, `×` if the link is down, `z` if it was resumed with 0-RTT.
+    """Shows each node's links: a heartbeat's round trip in ms, `×` if the link is down, `z` if resumed with 0-RTT.
 
     Below them are the counts of dropped messages and refused connections.
     """
@@ -220,7 +225,7 @@ class LinksPanel(TablePanel):
         return Table(lambda node: RowKey("node", str(node.node)), ())
 
     def heading(self, view: View) -> str:
-        return "Links, round trip ms"
+        return "Links: ms to reply, including time spent busy"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         nodes = view.snapshot.nodes
@@ -279,7 +284,7 @@ def _peer_column(peer: int, is_shown: bool) -> DrawnColumn[NodeStatus]:
         elif not link.connected:
             text, style = "×", "error"
         else:
-            text, style = milliseconds(link.round_trip_ms) + "z" * link.resumed, "plain"
+            text, style = reply_time(link) + "z" * link.resumed, "plain"
         return (Part(text.rjust(len(heading)), style),)
 
     return DrawnColumn(member_name(peer), round_trip_ms, heading if is_shown else "", cell)
@@ -294,16 +299,27 @@ class FaultsPanel(TablePanel):
     def heading(self, view: View) -> str:
         return "Faults"
 
+    def listed(self, view: View) -> int:
+        return len(known_faults(view.snapshot))
+
+    def get_content_height(self, container: Size, viewport: Size, width: int) -> int:
+        return max(1, self._listed)
+
     def rows(self, view: View, width: int, height: int) -> list[Row]:
-        out = [Part(plain(caption), "warning") for caption in CaptionKind.FAULT.among(view.snapshot.captions)]
-        for node in view.snapshot.nodes:
-            if not node.reachable:
-                out.append(Part(f"× node {node.node} is unreachable", "error"))
-            for each in node.accusations:
-                word = "proof" if each.proven else "suspicion"
-                text = f"{word} from node {node.node} against node {each.culprit}: {plain(each.reason)} ({each.count}×)"
-                out.append(Part(text, "error" if each.proven else "warning"))
-            for peer, index in node.disagreements:
-                out.append(Part(f"× node {node.node} and {peer} differ after entry {index:,}", "error"))
+        out = known_faults(view.snapshot)
         shown = self.table.show(out, 0, height)
         return [(fault,) for fault in shown] if out else [(Part("none known", "muted"),)]
+
+
+def known_faults(snapshot: SwarmSnapshot) -> list[Part]:
+    out = [Part(plain(caption), "warning") for caption in CaptionKind.FAULT.among(snapshot.captions)]
+    for node in snapshot.nodes:
+        if not node.reachable:
+            out.append(Part(f"× node {node.node} is unreachable", "error"))
+        for each in node.accusations:
+            word = "proof" if each.proven else "suspicion"
+            text = f"{word} from node {node.node} against node {each.culprit}: {plain(each.reason)} ({each.count}×)"
+            out.append(Part(text, "error" if each.proven else "warning"))
+        for peer, index in node.disagreements:
+            out.append(Part(f"× node {node.node} and {peer} differ after entry {index:,}", "error"))
+    return out

@@ -39,8 +39,10 @@ from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Ser
 from core.model.trade_changes import ChangeCount
 from core.state.signed_changes import TradingState
 from core.tracing.cycle_trace import CycleTrace, SwarmTrace, Work, WorkInterval
+from core.tracing.rounds.model import MeasuredRounds
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
+from tests.support.tui.rounds import invented_round
 from tests.support.tui.traces import InventedTracer
 
 START_NS = 1_763_217_000_000_000_000
@@ -414,6 +416,10 @@ class FakeClient:
             WorkInterval(node, kind, middle, middle + 2_000_000 * (1 + node)) for node in range(4) for kind in Work
         )
         return SwarmTrace((CycleTrace(record.cycle, record.leader, start, end, tuple(intervals)),), work)
+
+    async def rounds(self) -> MeasuredRounds:
+        snapshot = self.snapshot()
+        return MeasuredRounds(invented_round(snapshot.toggles, snapshot.taken_ns, snapshot.leader or 0))
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
         """Levels two basis points apart, with an own order on the second bid."""

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from core.model.node_status import LogEnd
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
+from tui.widgets.consensus import ConsensusPanel
 from tui.widgets.swarm import DROPPING_NS, LinksPanel, NodesPanel
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
@@ -34,6 +36,18 @@ def test_dropped_messages_are_a_warning_only_while_their_count_rises():
 def test_the_mode_is_called_byzantine_and_log_bars_leave_a_gap_between_rows():
     shown = text(NodesPanel().rows(view(), 76, 5))
     assert (shown.count("Byzantine"), "bft" in shown, "■" in shown, "█" in shown) == (4, False, True, False)
+
+
+def test_an_older_report_of_a_follower_does_not_look_like_a_lag():
+    first, *others = SNAPSHOT.nodes
+    replica = replace(first.replica, commit_index=585, role="pre-candidate")
+    first = replace(first, replica=replica, leader_log=LogEnd(585, 585))
+    shown = ViewBuilder().build(replace(SNAPSHOT, nodes=(first, *others)), SNAPSHOT.taken_ns)
+    for panel in (NodesPanel(), ConsensusPanel()):
+        lines = [text([row]) for row in panel.rows(shown, 76, 8)]
+        (line,) = (line for line in lines if line.startswith("○ 0 candidate"))
+        assert ("up to date" in line, "585" in line) == (True, False)
+        assert all(words in "".join(lines) for words in ("entry 600", "1 behind"))
 
 
 def test_message_rates_of_a_replay_follow_the_recorded_states():

@@ -21,7 +21,7 @@ def test_each_member_is_shown_with_its_host(size: tuple[int, int]) -> None:
     async def body(app, client, pilot) -> None:
         snapshot = client.snapshot
         client.snapshot = lambda: replace(snapshot(), hosts=HOSTS, gateways=GATEWAYS)
-        await pilot.press(KEY_OF_SCREEN["swarm"])
+        await pilot.press(KEY_OF_SCREEN["swarm"], "tab")
         await settle(app, pilot)
         text = await settle(app, pilot)
         assert [host for host in HOSTS.values() if host not in text] == []

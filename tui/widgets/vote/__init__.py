@@ -1,0 +1,1 @@
+"""The panels of screen 3 that show who votes, and one measured round."""

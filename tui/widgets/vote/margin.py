@@ -1,0 +1,85 @@
+"""The headline of screen 3: how many nodes vote, how many are needed, and how many more can fail."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from core.client.alerts import STALE_AFTER_S
+from core.client.margin import Margin, Standing, margin_of
+from core.model.phase import RunState
+from net.consensus.membership import byzantine_faults, majority
+from net.messages import Mode
+from tui.figures import age
+from tui.view import View
+from tui.widgets.panel import Panel, Part, Row, first_fitting
+
+
+class MarginPanel(Panel):
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        snapshot = view.snapshot
+        if snapshot.run_state is RunState.STOPPED:
+            return [(Part("The swarm was stopped: no node votes.", "warning"),)]
+        if view.silent_s > STALE_AFTER_S:
+            return _unknown(f"The swarm has sent no update for {age(view.silent_s)}.")
+        margin = margin_of(snapshot)
+        if margin is None:
+            reached = sum(node.reachable for node in snapshot.nodes)
+            return _unknown(f"It reaches {reached} of {len(snapshot.nodes)} nodes; the others may be down, or trading.")
+        exceptions = _exceptions(margin)
+        if snapshot.leader is None and margin.spare >= 0:
+            exceptions.insert(0, Part("No leader is known. ", "warning"))
+        rules = [(*exceptions, Part(rule, "muted")) for rule in _rules(margin)]
+        return [_answer(margin), first_fitting(width, *rules, tuple(exceptions))]
+
+
+def node_names(nodes: Sequence[int]) -> str:
+    """Return `node 2` or `nodes 1, 2`."""
+    noun = "node" if len(nodes) == 1 else "nodes"
+    return f"{noun} {', '.join(map(str, nodes))}"
+
+
+def _unknown(reason: str) -> list[Row]:
+    return [(Part("This monitor cannot tell how many nodes vote.", "warning"),), (Part(reason, "muted"),)]
+
+
+def _answer(margin: Margin) -> Row:
+    verb = "votes" if margin.voting == 1 else "vote"
+    if margin.doubtful:
+        verb += " reliably"
+    count = Part(f"{margin.voting} of {len(margin.standings)} nodes {verb}, and {margin.needed} are needed: ", "strong")
+    if margin.spare > 0:
+        return count, Part(f"the swarm can lose {margin.spare} more.", "good")
+    if margin.spare == 0 and margin.doubtful:
+        return count, Part("another loss may stop it.", "warning")
+    if margin.spare == 0:
+        return count, Part("one more loss stops trading.", "warning")
+    if margin.spare + margin.doubtful >= 0:
+        return count, Part("trading is not assured.", "error")
+    return count, Part("the swarm cannot trade.", "error")
+
+
+def _exceptions(margin: Margin) -> list[Part]:
+    """Name the nodes that are not counted, with the reason."""
+    parts = []
+    for standing in Standing:
+        nodes = margin.nodes(standing)
+        if nodes and standing is not Standing.VOTING:
+            parts.append(Part(f"{node_names(nodes).capitalize()}: {standing.value}. ", "warning"))
+    if margin.learners:
+        parts.append(Part(f"{node_names(margin.learners).capitalize()}: learning, without a vote. "))
+    return parts
+
+
+def _rules(margin: Margin) -> list[str]:
+    """Return what the consensus mode tolerates, in several lengths, the longest first."""
+    total = len(margin.standings)
+    liars = f"{byzantine_faults(total)} of {total}"
+    if margin.mode is Mode.BFT:
+        return [f"Byzantine voting stays correct even if {liars} nodes should lie."]
+    trust = "Raft survives crashes, but trusts every node not to lie."
+    if margin.mode is Mode.AUTO:
+        trust = "Auto mode uses Raft, and Byzantine voting for critical decisions."
+    if majority(total) == margin.needed:
+        return [trust]
+    checks = f"Raft commits with {majority(total)} nodes, but {margin.needed} must check each trade."
+    return [f"{checks} {trust}", checks]

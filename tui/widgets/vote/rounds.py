@@ -1,0 +1,105 @@
+"""The panel that shows the latest vote, below the previous mode's vote or a recent election."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+from core.tracing.rounds.model import MeasuredRounds, Round
+from tui.figures import plain
+from tui.view import View
+from tui.widgets.chrome import Mode
+from tui.widgets.panel import EMPTY, Panel, Part, Row, fold
+from tui.widgets.vote import words
+from tui.widgets.vote.diagram import Diagram, Scale, legend
+from tui.widgets.vote.poll import HOLD_NS, Response
+
+ELECTION_SHOWN_NS: Final = 30_000_000_000
+_GAP_MAX: Final = 6
+_ROOMY_ROWS: Final = 17
+"""From this height on, a row is reserved for vetoes, so that the lanes stay in place when one appears."""
+_HEAD_ROWS: Final = 2
+"""A round's title, and the names of its numbered messages."""
+
+
+class VotePanel(Panel):
+    response: Response | None = None
+    mode = Mode()
+    shows_election = False
+    """True on the page of the last election."""
+
+    def _rounds(self, view: View) -> list[Round]:
+        if self.response is None:
+            return []
+        measured = self.response.rounds
+        if self.shows_election and measured.election is not None:
+            return [measured.election]
+        upper = measured.election if _is_election_news(measured, view) else measured.previous
+        return [each for each in (upper, measured.latest) if each is not None]
+
+    def heading(self, view: View) -> str:
+        rounds = self._rounds(view)
+        if rounds and rounds[0].is_election:
+            return "The last election" if len(rounds) == 1 else "The last election, and one sampled vote"
+        if len(rounds) == 2:
+            return "One sampled vote before the mode changed and one after, on the same scale"
+        return f"One sampled vote, replaced every {HOLD_NS / 1e9:g} s"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        rounds = self._rounds(view)
+        if not rounds:
+            return fold((Part(self._absence(), "muted"),), width, 0)
+        if len(rounds) == 2 and not rounds[0].is_election:
+            sentence = words.comparison(rounds[0], rounds[1])
+        else:
+            sentence = words.explanation(rounds[0], may_switch=not (self.mode.read_only or view.tour))
+        above = fold(sentence, width, 0)
+        has_losses = any(message.is_lost for each in rounds for message in each.messages)
+        below = [legend(width, has_losses=has_losses)]
+        vetoes = words.veto_line(rounds[-1])
+        if vetoes or height >= _ROOMY_ROWS:
+            below.insert(0, vetoes)
+        room = height - len(above) - len(below)
+        diagrams = _stacked(rounds, now_ns=view.now_ns, width=width, height=room)
+        padding = [EMPTY] * (room - len(diagrams))
+        return [*above, *diagrams, *padding, *below]
+
+    def _absence(self) -> str:
+        if self.response is not None:
+            return plain(self.response.problem) or self.response.rounds.absence.value
+        if self.mode.frozen_at_ns is None or self.mode.replaying:
+            return "waiting for the measurements…"
+        return "no vote is kept for this moment: votes are requested only while this screen is open and not frozen"
+
+
+def _is_election_news(measured: MeasuredRounds, view: View) -> bool:
+    """Return whether a leader was replaced recently. The first election after a change of mode replaces nobody."""
+    election = measured.election
+    if election is None or election.term <= 1 or election.mode is not view.snapshot.toggles.consensus:
+        return False
+    return view.now_ns - election.started_unix_ns < ELECTION_SHOWN_NS
+
+
+def _stacked(rounds: Sequence[Round], *, now_ns: int, width: int, height: int) -> list[Row]:
+    """Draw `rounds` as large as `height` allows. Votes share an axis, and an election has its own."""
+    groups = [[each] for each in rounds] if rounds[0].is_election else [list(rounds)]
+    lane_rows = (height - len(groups)) // len(rounds) - _HEAD_ROWS
+    lanes = max(2, *(len(each.lanes) for each in rounds))
+    gap = min(_GAP_MAX, max(0, (lane_rows - lanes) // (lanes - 1)))
+    has_spare_row = lane_rows > lanes + gap * (lanes - 1)
+    rows: list[Row] = []
+    for group in groups:
+        scale = Scale.of(group, width)
+        for vote in group:
+            if has_spare_row:
+                rows.append(())
+            rows.append(words.title(vote, now_ns, width))
+            rows += _drawn(vote, scale, lanes_max=max(2, lane_rows), gap=gap)
+        rows.append(scale.axis())
+    return rows
+
+
+@lru_cache(maxsize=4)
+def _drawn(vote: Round, scale: Scale, *, lanes_max: int, gap: int) -> tuple[Row, ...]:
+    return tuple(Diagram(vote, scale, lanes_max=lanes_max, gap=gap).rows())

@@ -1,0 +1,140 @@
+"""Puts measured rounds into words: their counts, what stands out about each node, and why two modes differ."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from statistics import median_low
+from typing import Final
+
+from core.model.proposals import Veto
+from core.model.toggles import Consensus
+from core.runtime.plain_text import duration
+from core.tracing.rounds.model import Lane, LaneState, MessageKind, Round
+from tui.figures import age
+from tui.widgets.panel import Part, Row, first_fitting, key_part
+from tui.widgets.vote.margin import node_names
+
+SLOW_NS: Final = 10_000_000
+"""A node is called slow if its first reply arrives this much later than the median node's."""
+_MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
+_VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"
+
+
+def title(vote: Round, now_ns: int, width: int) -> Row:
+    """Return a round's mode, counts, length and age."""
+    name = _MODE_NAMES[vote.mode]
+    if vote.is_election:
+        name = f"Election of node {vote.leader}"
+    delays = "delays unknown" if vote.delays is None else _counted(vote.delays, "message delay")
+    head = (
+        Part(f" {name} ", "consensus-label"),
+        Part(f" {delays}, {_counted(len(vote.messages), 'message')}, ", "strong"),
+    )
+    if vote.length_ns is not None:
+        length = Part(duration(vote.length_ns / 1e6), "strong")
+    else:
+        length = Part("sample cut short" if vote.is_cut else "no end seen", "warning")
+    ago = Part(f"  {age(max(0, now_ns - vote.started_unix_ns) / 1e9)} ago", "muted")
+    subject = "" if vote.step is None else f", on {_counted(vote.proposals, 'decision')} of step {vote.step:,}"
+    return first_fitting(width, (*head, length, ago, Part(subject, "muted")), (*head, length, ago))
+
+
+def troubles(vote: Round, lane: Lane) -> list[Part]:
+    """Return short notes on what a node did wrong or differently, the most serious first."""
+    notes = []
+    if lane.has_equivocated:
+        notes.append(Part(" lied: voted twice", "error"))
+    replies_ns = _first_replies_ns(vote)
+    if lane.state is not LaneState.MEASURED:
+        notes.append(Part(f" {lane.state}", "warning"))
+    elif lane.node != vote.leader and lane.node not in replies_ns:
+        notes.append(Part(" no reply", "warning"))
+    if lane.node in replies_ns and not vote.is_election:
+        late_ns = replies_ns[lane.node] - median_low(replies_ns.values())
+        if late_ns >= SLOW_NS:
+            notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
+    if lane.vetoes:
+        notes.append(Part(f" vetoed {lane.vetoes:,}", "warning"))
+    return notes
+
+
+def lane_notes(vote: Round, lane: Lane) -> Row:
+    """Return the text beside a lane: the node's troubles, and how far its clock may be off."""
+    notes = troubles(vote, lane)
+    if lane.state is LaneState.MEASURED and lane.clock_error_ns != 0:
+        error = "unknown" if lane.clock_error_ns is None else f"±{duration(lane.clock_error_ns / 1e6)}"
+        notes.append(Part(f" clock {error}", "muted"))
+    return tuple(notes)
+
+
+def _first_replies_ns(vote: Round) -> dict[int, int]:
+    """Return when each follower's first message arrived."""
+    replies_ns: dict[int, int] = {}
+    for each in vote.messages:
+        if each.sender != vote.leader and each.received_ns is not None:
+            replies_ns[each.sender] = min(each.received_ns, replies_ns.get(each.sender, each.received_ns))
+    return replies_ns
+
+
+def veto_line(vote: Round) -> Row:
+    """Say who vetoed, why, and with what effect; empty without a veto."""
+    lanes = [lane for lane in vote.lanes if lane.vetoes]
+    if not lanes:
+        return ()
+    reasons = dict.fromkeys(_VETO_NAMES.get(code, "unknown") for lane in lanes for code in lane.veto_codes)
+    effect = "Too few vetoes to deny a decision"
+    if vote.vetoed:
+        effect = f"Vetoes denied {vote.vetoed:,} of {_counted(vote.proposals, 'decision')}"
+    return (Part(f"{effect}: {node_names([lane.node for lane in lanes])} objected ({', '.join(reasons)}).", "warning"),)
+
+
+def _is_signed(vote: Round) -> bool:
+    return any(message.kind is MessageKind.VOTE for message in vote.messages)
+
+
+def _method(vote: Round) -> str:
+    if any(message.kind is MessageKind.FINAL_VOTE for message in vote.messages):
+        return "two rounds of signed votes"
+    return "one round of signed votes" if _is_signed(vote) else "one round of acknowledgements"
+
+
+def explanation(vote: Round, *, may_switch: bool) -> Row:
+    """Explain a round that is shown alone."""
+    if vote.is_election:
+        return (
+            Part(f"The nodes chose node {vote.leader} as leader. Any wait for the former leader came before this."),
+        )
+    if vote.length_ns is None:
+        return (Part("The leader proposed, but no commit was seen.", "warning"),)
+    text = Part(f"The nodes check the leader's decisions, and commit them after {_method(vote)}. ")
+    if not may_switch:
+        return (text,)
+    return text, key_part("m", "app.press('m')"), Part(" compares another mode.", "muted")
+
+
+def comparison(previous: Round, latest: Round) -> Row:
+    """Explain how the rounds of two modes differ, claiming only what both samples show."""
+    fewer, more = sorted((latest, previous), key=lambda vote: vote.delays or 0)
+    if fewer.delays is None or more.delays is None or fewer.length_ns is None or more.length_ns is None:
+        return (Part("One of these votes was not measured completely, so they cannot be compared."),)
+    caveat = ""
+    if previous.condition is not latest.condition:
+        caveat = f" The condition changed too, from {previous.condition} to {latest.condition}."
+    elif replace(previous.toggles, consensus=latest.mode) != latest.toggles:
+        caveat = " Other toggles changed too."
+    name = _MODE_NAMES[fewer.mode]
+    waits = f"waits for {fewer.delays} message delays instead of {more.delays}"
+    if fewer.delays == more.delays:
+        answer = f"Both votes wait for {fewer.delays} message delays. "
+    elif fewer.length_ns < more.length_ns:
+        answer = f"{name} is faster: it {waits}. "
+    else:
+        answer = f"{name} {waits}, but was no faster this time. "
+    reason = ""
+    if _is_signed(more) and not _is_signed(fewer):
+        reason = f"Raft trusts the nodes, so {_method(fewer)} replaces {_method(more)}."
+    return Part(answer, "strong"), Part(reason), Part(caveat, "warning")
