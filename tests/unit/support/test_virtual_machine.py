@@ -14,6 +14,8 @@ from contextlib import closing
 import aiohttp
 import pytest
 from aiohttp import web
+from textual.clock import Clock
+from textual.notifications import Notification
 
 from net.storage.files import try_lock_file
 from tests.support.processes.joined_hosts import free_address
@@ -112,3 +114,12 @@ def test_a_failure_names_its_seed_and_the_real_machine_is_back_afterwards():
     with pytest.raises(DeadlockError, match="--seed 7"), virtual_machine(7):
         threading.Event().wait()
     assert (time.monotonic, socket.socket, os.environ, os.urandom) == real
+
+
+def test_textual_uses_the_virtual_clock():
+    with virtual_machine(0):
+        clock = Clock()
+        notification = Notification("saved", timeout=5)
+        time.sleep(2)
+        assert clock.time == pytest.approx(2)
+        assert notification.time_left == pytest.approx(3)

@@ -1,4 +1,4 @@
-"""Replaces the clocks of the module `time`, and the references to them that the product and aiohttp took at import."""
+"""Replaces the clocks of the module `time`, and the references to them that other modules took at import."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from typing import Any
 
 import aiohttp.connector
 import pytest
+from textual.notifications import Notification
 
 from tests.support.virtual.machine import VirtualMachine
+
+_PACKAGES = ("core.", "net.", "tui.", "textual.")
 
 _machine: VirtualMachine | None = None
 
@@ -56,13 +59,17 @@ _STAND_INS = {getattr(time, name): _stand_in(name) for name in _VIRTUAL}
 
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
     patch.setitem(globals(), "_machine", machine)
-    product = [module for name, module in sys.modules.items() if name.startswith(("core.", "net."))]
-    for module in (time, aiohttp.connector, *product):
+    modules = [module for name, module in sys.modules.items() if name.startswith(_PACKAGES)]
+    for module in (time, aiohttp.connector, *modules):
         for name, value in list(vars(module).items()):
             if _is_clock(value):
                 patch.setattr(module, name, _STAND_INS[value])
         for function in _functions_of(module):
             _replace_default_arguments(function, patch)
+    # A dataclass keeps its default factories in the closure of its constructor.
+    for cell in Notification.__init__.__closure__ or ():
+        if _is_clock(cell.cell_contents):
+            patch.setattr(cell, "cell_contents", _STAND_INS[cell.cell_contents])
 
 
 def _is_clock(value: object) -> bool:
