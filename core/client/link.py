@@ -23,6 +23,7 @@ from core.client.questions import Questions as Questions
 from core.client.questions import is_to_be_repeated as is_to_be_repeated
 from core.client.questions import obeyed as obeyed
 from core.client.questions import with_field
+from core.client.rounds import RoundReader
 from core.client.slow_cycles import SwarmTracer
 from core.market.live.quiet_period import QUIET
 from core.model.book_ladder import BookLadder
@@ -40,6 +41,7 @@ from core.runtime.session import GATEWAY_ID, Session, SessionError
 from core.runtime.settings import known_settings
 from core.runtime.waiting import wait_until
 from core.tracing.cycle_trace import SwarmTrace, gathered, merged
+from core.tracing.rounds.model import MeasuredRounds
 from net.identity import Identity, Roster, RosterEntry, member_id
 from net.messages import Application, Channel, Message
 from net.transport.loopback import any_address_for, host_port
@@ -136,6 +138,7 @@ class SwarmLink:
         self._news = SwarmNews(keep_cycles, order_changes=order_changes, stale_after_s=stale_after_s)
         self._news.session, self._news.settings = self._place.name, self._place.settings
         self._questions = Questions()
+        self._rounds = RoundReader(self._news, self._questions)
         self._dialled: set[int] = set()
         self._link_toggles: LinkToggles | None = None
         self._first_peers: frozenset[int] = frozenset()
@@ -333,6 +336,10 @@ class SwarmLink:
         tracer, self._news.traced = SwarmTracer(self._news, self._questions), ()
         self._spawn(tracer.run())
         return tracer
+
+    async def rounds(self) -> MeasuredRounds:
+        """Fetch the latest measured round of voting, the last one in another mode, and the last election."""
+        return await self._rounds.read()
 
     async def trace(self) -> SwarmTrace:
         """Fetch the trace of the latest cycles from the reachable nodes, the gateway and the embedded venue."""

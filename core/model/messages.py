@@ -97,6 +97,9 @@ class Control(IntEnum):
     """Request the evidence for slow cycles (`core.client.slow_cycles`). The response has the receiver's monotonic
     clock, {"now_ns"}. With {"after": cycle} a node adds its {"chosen"} cycles. With {"windows"} a node or gateway adds
     its {"excerpts"}, and a gateway also those of its {"venue"}."""
+    ROUNDS = 35
+    """Request a node's samples of rounds of voting. The body is a `RoundsRequest`, and the response {"rounds"} holds a
+    packed `RoundsResponse` (`core.tracing.rounds.evidence`)."""
     PROCESS = 20
     """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40

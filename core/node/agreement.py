@@ -141,8 +141,11 @@ class Agreement:
 
     def start(self, log: DurableLog, wire: Wire, observer: Observer) -> None:
         """Start the replica. `observer` immediately receives the entries recovered from the log."""
-        self._shell = RestingShell(self._replica, log, wire, observer)
+        self._shell = self._new_shell(log, wire, observer)
         self._shell.start()
+
+    def _new_shell(self, log: DurableLog, wire: Wire, observer: Observer) -> ReplicaShell:
+        return RestingShell(self._replica, log, wire, observer)
 
     def stop(self) -> None:
         if self._shell is not None:

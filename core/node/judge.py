@@ -12,6 +12,7 @@ from core.model.records import Severity
 from core.node.lockstep.log_progress import LogProgress
 from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
 from core.node.prices import Prices
+from core.node.rounds.sampler import RoundSampler
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import TraceBuffer, Work
 from net.messages import Application
@@ -28,6 +29,7 @@ class Judge:
     opinions: Opinions
     progress: LogProgress
     trace: TraceBuffer
+    rounds: RoundSampler
     has_strategy: bool
     spawn: Callable[[Coroutine[Any, Any, None]], None]
     event: Callable[[Severity, str], None]
@@ -49,8 +51,10 @@ class Judge:
             self._answer(sender, message)
 
     def _answer(self, sender: int, request: Application) -> None:
+        start_ns = time.perf_counter_ns()
         asked = bars_in(request)
         self.opinions.deliver(sender, request, None if asked is None else self.prices.bars_at_hand(asked, request.step))
+        self.rounds.checked(start_ns, request)
 
     def _answer_or_report(self, sender: int, request: Application) -> None:
         """Judge a request, and log any error: this may run while a log entry is applied, which must not fail."""
@@ -75,3 +79,4 @@ class Judge:
             await self.trader.foresee(request.step)
             self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), request.step))
         self.opinions.deliver(sender, request, own)
+        self.rounds.checked(start_ns, request)

@@ -24,7 +24,7 @@ from core.model.market_time import step_time_ns
 from core.model.records import CycleRecord, Fault, Severity
 from core.model.rules import RULES_OF_LIVE_TIMES, RULES_OF_LOGGED_CUTS
 from core.node.accusations import Accusations
-from core.node.agreement import Agreement, recover_replica
+from core.node.agreement import recover_replica
 from core.node.chart import ChartHistory
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import CycleRunner
@@ -67,6 +67,8 @@ from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.router import MessageRouter
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
+from core.node.rounds.sampler import RoundSampler
+from core.node.rounds.sources import SampledAgreement
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import listen_address
 from core.runtime.hosts.health import HEALTH
@@ -108,6 +110,7 @@ class Node(FormerNodeMethods):
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
         self._chosen = ChosenCycles()
+        self._rounds = RoundSampler(node, self._state, epoch_and_term=lambda: self._agreement.place())
         self._kernels = KernelSwitch()
         self._timekeeping = contextlib.AsyncExitStack()
         self._build_transport(chain.roster, listen)
@@ -140,6 +143,7 @@ class Node(FormerNodeMethods):
             tracer=self._tracer,
             tickets=self._folder / "tickets",
             callbacks=callbacks,
+            rounds=self._rounds,
         )
         self._faults = FaultyWire(self._endpoint, first_fault(self._node, self._settings, self._session))
         self._telemetry = NodeTelemetry(
@@ -206,7 +210,7 @@ class Node(FormerNodeMethods):
             disks=disks,
             on_roster=self._claims.follow,
         )
-        self._agreement = Agreement(self._node, self._replica, self._endpoint)
+        self._agreement = SampledAgreement(self._node, self._replica, self._endpoint, rounds=self._rounds)
         self._checkpoint = NodeCheckpoint(self._state, self._folder / "proofs", durable=is_durable)
 
     def _build_trading(self) -> None:
@@ -296,6 +300,7 @@ class Node(FormerNodeMethods):
         self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
         self._observer = NodeObserver(
             boundary=self._boundary,
+            rounds=self._rounds,
             members=self._members,
             resignation=self._resignation,
             gateways=self._gateways,
@@ -325,6 +330,7 @@ class Node(FormerNodeMethods):
             prices=self._prices,
             opinions=self._opinions,
             progress=self._observer.progress,
+            rounds=self._rounds,
             trace=self._trace,
             has_strategy=bool(self._settings.strategy),
             spawn=self._background.spawn,
@@ -397,6 +403,7 @@ class Node(FormerNodeMethods):
             claims=self._claims,
             service=self._service,
             chosen=self._chosen,
+            rounds=self._rounds,
             background=self._background,
         )
 

@@ -341,6 +341,12 @@ def unwrapped(message: Application) -> tuple[int, Application]:
     return index, _with(message, OpinionKind.REQUEST, message.body[_INDEX.size :])
 
 
+def asked_ns(request: Application) -> int:
+    """Return when a REQUEST or REQUEST_AFTER was sent, in Unix time on its sender's clock."""
+    start = _INDEX.size if request.kind == OpinionKind.REQUEST_AFTER else 0
+    return int.from_bytes(request.body[start : start + _ASKED.size], "little")
+
+
 def bars_in(request: Application) -> NDArray[np.void] | None:
     """Return the bars in a request, BAR_DTYPE, or None if they are missing or malformed."""
     bars = _split(request)[0]

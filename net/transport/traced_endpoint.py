@@ -42,7 +42,14 @@ class TracedEndpoint(RestingEndpoint):
         taken = super()._post(peers, message, data, round_id)
         if taken and stream_kind(message) <= _LAST_TRACED:
             self._unflushed.append(zlib.crc32(data[LENGTH_BYTES:]))
+            self._on_posted(peers, message)
         return taken
+
+    def _on_posted(self, peers: list[Peer], message: Message) -> None:
+        """Let a subclass observe a traced message that was queued for at least one of `peers`."""
+
+    def _on_flushed(self, start_ns: int) -> None:
+        """Let a subclass observe the transmission of the queued messages, which began at `start_ns`."""
 
     def flush(self) -> None:
         if not self._unflushed:
@@ -51,6 +58,7 @@ class TracedEndpoint(RestingEndpoint):
         keys, self._unflushed, start_ns = self._unflushed, [], time.perf_counter_ns()
         super().flush()
         self._message_log.sent(start_ns, keys)
+        self._on_flushed(start_ns)
 
     def _take_in(self, datagrams: Iterable[tuple[bytes, Address]]) -> None:
         self._read_start_ns = time.perf_counter_ns()

@@ -30,6 +30,8 @@ from core.node.orders.fill_timer import FillTimer
 from core.node.parts.lasting_risk import LastingRisk
 from core.node.parts.market import ExchangeAccess
 from core.node.prices import Prices
+from core.node.rounds.sampler import RoundSampler
+from core.node.rounds.sources import SampledEndpoint
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import transport_settings
 from core.runtime.session import GATEWAY_ID, Session
@@ -47,7 +49,6 @@ from net.messages import Committed, Message
 from net.transport.endpoint import Endpoint
 from net.transport.http import Answerer, PlainHttpServer
 from net.transport.settings import PeerEvent
-from net.transport.traced_endpoint import TracedEndpoint
 
 LAST_FILLS_S = 1.0
 
@@ -63,7 +64,7 @@ class EndpointCallbacks:
     record_activity: Callable[[tuple[int, int, int]], None]
 
 
-class NodeEndpoint(TracedEndpoint):
+class NodeEndpoint(SampledEndpoint):
     """An endpoint that also serves HTTP/3, sends 0-RTT data and reports to the flight recorder."""
 
     def __init__(
@@ -76,6 +77,7 @@ class NodeEndpoint(TracedEndpoint):
         tracer: CycleTracer,
         tickets: Path,
         callbacks: EndpointCallbacks,
+        rounds: RoundSampler,
     ) -> None:
         super().__init__(
             identity=identity,
@@ -86,6 +88,7 @@ class NodeEndpoint(TracedEndpoint):
             on_peer=callbacks.on_peer,
             instrument=tracer,
             tickets=tickets,
+            rounds=rounds,
         )
         self.early_message = callbacks.early_message
         self.http_answer = callbacks.http_answer
@@ -188,11 +191,12 @@ class NodeObserver(ConsensusObserver):
         members: NodeMembers,
         resignation: ResignationPolicy,
         boundary: ConditionBoundary,
+        rounds: RoundSampler,
         **observer_arguments: Any,
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [resignation, boundary]
+        self.followers += [resignation, boundary, rounds]
 
 
 class NodePages(ControlPages):

@@ -19,6 +19,7 @@ from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, OperatorCommands
 from core.node.parts.background import BackgroundTasks
+from core.node.rounds.sampler import RoundSampler
 from core.node.telemetry import NodeTelemetry
 from core.runtime.endpoints import peer_name, refusal
 from core.runtime.hosts.service import MemberService
@@ -53,6 +54,7 @@ class MessageRouter:
     claims: ControlClaims
     service: MemberService
     chosen: ChosenCycles
+    rounds: RoundSampler
     background: BackgroundTasks
     _admits_votes: bool = field(default=False, init=False)
 
@@ -63,6 +65,7 @@ class MessageRouter:
     def on_message(self, sender: int, message: Message) -> None:
         if sender < GATEWAY_ID:
             if self.faults.hears:
+                self.rounds.received(sender, message)
                 self._from_node(sender, message)
         elif not isinstance(message, Application):
             return
@@ -111,6 +114,8 @@ class MessageRouter:
             return
         elif message.kind == Control.EVIDENCE:
             self.endpoint.send(sender, self.chosen.response(message))
+        elif message.kind == Control.ROUNDS:
+            self.endpoint.send(sender, self.rounds.response(message))
         elif not self.service.take(sender, message):
             if message.kind not in _POLLED:
                 QUIET.rouse()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 import msgspec
 
@@ -38,6 +39,12 @@ class MessageKind(StrEnum):
     """A Raft leader asks its successor to campaign."""
     GIVE_UP = "give up"
     """A Byzantine vote to replace the leader, or the certificate of such votes."""
+
+
+ELECTION_KINDS: Final = (
+    *(MessageKind.PRE_VOTE_REQUEST, MessageKind.PRE_VOTE, MessageKind.BALLOT_REQUEST, MessageKind.BALLOT),
+    *(MessageKind.REFUSAL, MessageKind.HANDOVER, MessageKind.GIVE_UP),
+)
 
 
 class RoundMessage(msgspec.Struct, frozen=True):

@@ -208,8 +208,15 @@ class ReplicaShell:
             stepped = self._core.step(sender, message, self._clock())
             if Commit in map(type, stepped):
                 self.committed_by = sender
+            self._on_stepped(message, stepped)
             effects += stepped
         return effects
+
+    def _on_stepped(self, message: ConsensusMessage, effects: list[Effect]) -> None:
+        """Let a subclass observe the effects of one message, before they are applied."""
+
+    def _on_synced(self, start_ns: int) -> None:
+        """Let a subclass observe a sync of the log that began at `start_ns` and has just ended."""
 
     def _tick(self) -> None:
         if self._clock() - self._fires_at > LATE_S:
@@ -265,7 +272,9 @@ class ReplicaShell:
                     # Flush earlier messages first, so that followers write their copies while this node writes its own.
                     self._wire.flush()
                     # All records of this turn are already buffered, so one sync covers them all.
+                    start_ns = time.perf_counter_ns()
                     self._log.sync()
+                    self._on_synced(start_ns)
                     self.syncs += 1
                     synced = True
             elif isinstance(effect, Commit):

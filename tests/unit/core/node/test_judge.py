@@ -39,6 +39,7 @@ class Follower:
             opinions=self.opinions,
             progress=LogProgress(self.state),
             trace=Mock(),
+            rounds=Mock(),
             has_strategy=has_strategy,
             spawn=lambda work: self.tasks.append(asyncio.create_task(work)),
             event=Mock(),

@@ -1,0 +1,1 @@
+"""A node's samples of rounds of voting, from which clients assemble diagrams (`core.tracing.rounds`)."""

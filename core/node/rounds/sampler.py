@@ -1,0 +1,201 @@
+"""Keeps samples of a node's rounds until a client requests them.
+
+All nodes must sample the same round without a message for that purpose. A request for opinions carries the leader's
+time, so each node samples the first request of each of the leader's seconds and, if that has no order, also the first
+with an order. A sample is a fixed number of events around that request. An election is sampled when it ends.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import numpy as np
+
+from core.model.messages import Control, application
+from core.model.proposals import PROPOSAL_DTYPE
+from core.model.toggles import Consensus
+from core.node.followers import LogFollower
+from core.node.opinions import asked_ns
+from core.node.rounds.events import (
+    CHECK_REQUESTS,
+    VOTING_TYPES,
+    Elected,
+    EntryApplied,
+    Event,
+    Received,
+    Sent,
+    label_of,
+    rows_of,
+)
+from core.state.entries import Applied
+from core.state.machine import SwarmState
+from core.tracing.rounds.evidence import (
+    Batch,
+    BatchId,
+    ElectionId,
+    Header,
+    RoundsRequest,
+    RoundsResponse,
+    Sample,
+    SampleId,
+    WorkRow,
+)
+from core.tracing.rounds.model import ELECTION_KINDS, WorkKind
+from net.messages import Application, Channel, Committed, Message
+
+EVENTS_PER_VOTER: Final = 64
+"""The length of a sample. A round has up to ten events per voter; the rest is for concurrent rounds and slow nodes."""
+EVENTS_BEFORE_ELECTION: Final = 128
+EVENTS_BEFORE_REQUEST: Final = 16
+"""A sample begins before its request, because the log entry may overtake the request."""
+SAMPLES_KEPT: Final = 6
+SAMPLES_KEPT_OF_OTHER_MODE: Final = 2
+_OPINION: Final = Channel.OPINION
+
+
+def is_voting(message: Message) -> bool:
+    """Return whether a message can be part of a round, unlike gossip, orders and the transfer of old entries."""
+    if type(message) is Application:
+        return message.channel is _OPINION
+    return type(message) in VOTING_TYPES
+
+
+@dataclass(slots=True)
+class _Capture:
+    header: Header
+    events: list[Event]
+    events_max: int
+    full_at_ns: int | None = None
+
+
+class RoundSampler(LogFollower):
+    """Receives a node's events, and responds to `Control.ROUNDS`."""
+
+    def __init__(self, node: int, state: SwarmState, epoch_and_term: Callable[[], tuple[int, int]]) -> None:
+        self._node = node
+        self._state = state
+        self._epoch_and_term = epoch_and_term
+        self._recent: deque[Event] = deque(maxlen=EVENTS_BEFORE_ELECTION)
+        self._captures: dict[SampleId, _Capture] = {}
+        """The kept samples, oldest first."""
+        self._open: list[_Capture] = []
+        self._requests: deque[tuple[int, int, int]] = deque(maxlen=16)
+        """The id, leader and step of the latest requests. A repeated request does not begin a round."""
+
+    # Recording
+
+    def add(self, event: Event) -> None:
+        self._recent.append(event)
+        for capture in self._open:
+            capture.events.append(event)
+            if len(capture.events) >= capture.events_max:
+                capture.full_at_ns = time.perf_counter_ns()
+                self._open = [each for each in self._open if each.full_at_ns is None]
+
+    def sent(self, event: Sent) -> None:
+        self.add(event)
+        if type(event.message) is Application:
+            self._sample_if_due(self._node, event.message)
+
+    def received(self, peer: int, message: Message) -> None:
+        if is_voting(message):
+            self.add(Received(time.perf_counter_ns(), peer, message))
+            if type(message) is Application:
+                self._sample_if_due(peer, message)
+
+    def checked(self, start_ns: int, request: Application) -> None:
+        """Record that this node has judged a request from `start_ns` until now."""
+        self.add(WorkRow(WorkKind.CHECK, start_ns, time.perf_counter_ns(), request.request_id))
+
+    def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        if self._open:
+            self.add(EntryApplied(time.perf_counter_ns(), entry, applied))
+
+    def leader_changed(self, leader: int, term: int) -> None:
+        """Sample the election that has just ended, if any: an epoch's first leader is usually appointed."""
+        epoch, _ = self._epoch_and_term()
+        election = ElectionId(leader, epoch, term)
+        labels = (label_of(each.message) for each in self._recent if isinstance(each, Sent | Received))
+        contested = {(each.epoch, each.first) for each in labels if each is not None and each.kind in ELECTION_KINDS}
+        if (epoch, term) in contested and election not in self._captures:
+            self.add(Elected(time.perf_counter_ns(), election))
+            self._begin(election, None, list(self._recent))
+
+    def _sample_if_due(self, leader: int, message: Application) -> None:
+        request = (message.request_id, leader, message.step)
+        if message.kind not in CHECK_REQUESTS or request in self._requests:
+            return
+        self._requests.append(request)
+        unix_s = asked_ns(message) // 1_000_000_000
+        if BatchId(leader, unix_s, has_orders=True) in self._captures:
+            return
+        proposals = np.frombuffer(message.records, PROPOSAL_DTYPE, len(message.records) // PROPOSAL_DTYPE.itemsize)
+        orders = int(np.count_nonzero(proposals["side"]))
+        sample_id = BatchId(leader, unix_s, has_orders=orders > 0)
+        if proposals.size and sample_id not in self._captures:
+            batch = Batch(
+                request_id=message.request_id,
+                step=message.step,
+                first_instrument=int(proposals["instrument"][0]),
+                proposals=proposals.size,
+                orders=orders,
+            )
+            self._begin(sample_id, batch, list(self._recent)[-EVENTS_BEFORE_REQUEST:])
+
+    def _begin(self, sample_id: SampleId, batch: Batch | None, events: list[Event]) -> None:
+        state = self._state
+        _, term = self._epoch_and_term()
+        header = Header(
+            id=sample_id,
+            at_ns=time.perf_counter_ns(),
+            unix_ns=time.time_ns(),
+            term=term,
+            toggles=state.toggles,
+            condition=state.injected.condition,
+            voters=tuple(state.membership.voters),
+            opinion_quorum=state.opinion_quorum,
+            batch=batch,
+        )
+        self._captures[sample_id] = _Capture(header, events, len(events) + EVENTS_PER_VOTER * len(header.voters))
+        self._drop_old_samples()
+        self._open = [each for each in self._captures.values() if each.full_at_ns is None]
+
+    def _drop_old_samples(self) -> None:
+        """Keep the last election, and the last trading rounds of each consensus mode."""
+        room: dict[Consensus | None, int] = dict.fromkeys(Consensus, SAMPLES_KEPT_OF_OTHER_MODE)
+        room[self._state.toggles.consensus] = SAMPLES_KEPT
+        room[None] = 1
+        for capture in reversed(list(self._captures.values())):
+            header = capture.header
+            mode = None if header.batch is None else header.toggles.consensus
+            room[mode] -= 1
+            if room[mode] < 0:
+                del self._captures[header.id]
+
+    # Reading
+
+    def response(self, request: Application) -> Application:
+        """Return the response to `Control.ROUNDS`, which observers may request too."""
+        body: dict[str, object]
+        try:
+            wanted = msgspec.msgpack.decode(request.body, type=RoundsRequest)
+            body = {"rounds": msgspec.msgpack.encode(self._look_up(wanted.sample))}
+        except (msgspec.MsgspecError, OverflowError) as error:
+            body = {"text": f"refused: {error}", "refused": True}
+        return application(Channel.CONTROL, Control.REPLY, body, request_id=request.request_id)
+
+    def _look_up(self, sample_id: SampleId | None) -> RoundsResponse:
+        now_ns = time.perf_counter_ns()
+        if sample_id is None:
+            own = (each.header for each in self._captures.values() if each.header.id.leader == self._node)
+            return RoundsResponse(now_ns, headers=tuple(own))
+        capture = self._captures.get(sample_id)
+        if capture is None:
+            return RoundsResponse(now_ns)
+        is_full = capture.full_at_ns is not None
+        return RoundsResponse(now_ns, sample=Sample(rows_of(capture.events), capture.full_at_ns or now_ns, is_full))
