@@ -34,7 +34,7 @@ from core.runtime.plain_text import without_controls
 from tui import help_program
 from tui.actions.experiment import ExperimentActions
 from tui.actions.faults import FaultActions
-from tui.actions.polling import Asking
+from tui.actions.polling import ALL_STEPS, Asking
 from tui.actions.profile import PROFILE_S, ProfileActions
 from tui.actions.tables import TableActions
 from tui.actions.toggles import ToggleActions
@@ -445,6 +445,8 @@ class MonitorApp(
 
     def action_scrub(self, steps: int) -> None:
         """Move `steps` views forward or back in the history, or seek in a replay. Past the newest view, go live."""
+        if self._step_signals(steps):
+            return
         if isinstance(self._client, Seekable):
             shown_ns = self._frozen.now_ns if self._frozen is not None else self._client.now_ns
             self.action_seek_to(shown_ns + steps * SEEK_NS)
@@ -468,14 +470,14 @@ class MonitorApp(
             self._builder = ViewBuilder()
             if self._frozen is not None:
                 self._frozen = self._build_view(self.front, self._clock_ns(), at_once=True)
-                self._discard_frozen_chart()
+            self._discard_polled()
             self.redraw()
 
     def action_scrub_to_start(self) -> None:
         if isinstance(self._client, Seekable):
             self.action_seek_to(0)
         else:
-            self.action_scrub(-len(self._history))
+            self.action_scrub(-ALL_STEPS)
 
     def action_live(self) -> None:
         if isinstance(self._client, Seekable):

@@ -77,7 +77,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "panel_before next_panel"),
         Key("Z", "zoom", "enlarge the focused panel to the whole screen, or show all panels again", "zoom"),
         Key("[ ]", "previous, next",
-            "show the previous or next instrument (orders screen), span (profile screen) or cycle (cycle screen)",
+            "show the previous or next instrument (orders and signals screens), span (profile screen) or cycle (cycle"
+            " screen)",
             "one_before next_one"),
         Key("- +", "time range", "double or halve the time range of the price chart or of a cycle's timeline",
             "more_steps fewer_steps"),
@@ -91,7 +92,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("← →", "look back",
             "step through this monitor's history: second by second for the last four minutes, in longer steps before"
             " that. Hold shift for ten steps at a time. ctrl+home and ctrl+end jump to the start and to the present,"
-            " as do home and end if no row is selected. Use `tradetui replay` for the time before this monitor opened",
+            " as do home and end if no row is selected. Use `tradetui replay` for the time before this monitor opened."
+            " On the signals screen, these keys go through market steps",
             "earlier later much_earlier much_later start present"),
         Key("?", "help", "show the help for the current screen; / searches it", "help"),
         Key("^p", "all commands", "search all commands, including colour themes", ""),
@@ -365,7 +367,33 @@ SCREENS: Final[dict[str, Rows]] = {
         HOTTEST,
     ),
     "cycle": CYCLE,
-    "signals": (),
+    "signals": (
+        ("The sentence", "The screen opens with the selected instrument: the position that the strategy wanted, what "
+         "the limits allowed, what was held before this step, and what was traded. Each rule that made a difference "
+         "follows, with the setting that controls it. ↑ and ↓ select an instrument, here and for the orders screen."),
+        ("Steps", "The screen shows the latest market step, updated every second. ← and → hold an earlier or later "
+         "step while trading or the replay continues, and escape follows the latest again. If steps come too fast to "
+         "keep them all, the line below the sentence says how many are kept. Panels that the strategy does not use are "
+         "left out, and what a recording lacks reads “not recorded”."),
+        ("Instruments", "Each row has the signal as a bar from -1 (short) to +1 (long), the target position within the "
+         "limits, the position held, and the outcome with its reasons; “+1” counts reasons that do not fit. “Close "
+         "enough” is the no-trade band around the target, and “bad precedents” is a veto by the trade memory. Nodes "
+         "veto an order, the gateway denies it, and the venue rejects it; the title counts these and unfilled orders "
+         "as failed. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
+        ("Closest pattern", "The upper curve is the instrument's latest prices, and the lower one the most similar "
+         "pattern in the library, both scaled to the same mean and deviation. Dotted ties join a sample of the moments "
+         "that DTW matched: a slanted tie means that it stretched time. A distance of 0 is a perfect match. Below is "
+         "the return in the step after the closest patterns: its mean and standard deviation (“spread”), weighted by "
+         "distance, and a histogram of the falls and rises. A spread far above the mean makes a weak signal."),
+        ("Parts of the signal", "Each bar is what one agent adds to the signal: its vote times its weight. The trade "
+         "memory scales the weights by how the agents did in similar situations; its effect on the signal, in "
+         "brackets, is already in the bars. The news line has the sentiment, from -1 to +1, and the latest headline."),
+        ("Risk", "Each gauge shows how much of a limit was used before the step's orders; › marks the nearest limit. "
+         "“Planned value at risk” is that of the targets, which are scaled down to its limit. “Value at risk” is that "
+         "of the positions held; orders that would exceed its limit are vetoed. Both, and today's loss, are shares of "
+         "equity. Losses should exceed the value at risk in 2.5 % of steps, or 25 of 1,000; many more mean that it "
+         "understates the risk."),
+    ),
 }  # fmt: skip
 """The help for each panel, by screen."""
 EVERYWHERE: Final[Rows] = (

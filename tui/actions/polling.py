@@ -1,25 +1,33 @@
-"""Polls the swarm for the venue's book and prices while a screen shows them, and moves the screens' selections."""
+"""Polls the swarm for the book, prices and signals while a screen shows them, and moves the screens' selections."""
 
 from __future__ import annotations
 
+import contextlib
+import sys
 from dataclasses import replace
 
 from textual import work
 
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
+from core.model.signals import InstrumentSignal, Missing, Seek, SignalSource
+from tui.actions.signals import SignalFetch
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
 from tui.polls import BOOK_INTERVAL_NS as BOOK_INTERVAL_NS
 from tui.polls import STEPS_A_COLUMN_MAX as STEPS_A_COLUMN_MAX
-from tui.screens import CycleScreen, OrdersScreen, ProfileScreen
+from tui.screens import CycleScreen, OrdersScreen, ProfileScreen, SignalsScreen
 from tui.view import View
 from tui.widgets.cycle.selection import CycleSelection
+from tui.widgets.signals.selection import LATEST, SignalSelection, StepRequest
 from tui.widgets.table_panel import TablePanel
 
 TRACE_INTERVAL_NS = 2_000_000_000
 """Unused: traces arrive with the snapshots. Kept for programs written for release 0.2."""
 BOOK_LEVELS = 25
+ALL_STEPS = sys.maxsize
+RECORDING_LAG_NS = 2_000_000_000
+"""How long after a cycle's end a recording usually has its signals."""
 _SIDES = ("earlier", "later")
 
 
@@ -48,6 +56,70 @@ class Asking(MonitorBase):
         if isinstance(self.front, OrdersScreen):
             self._ask_for_book(now_ns)
             self._ask_for_chart(now_ns)
+        elif isinstance(self.front, SignalsScreen):
+            self._ask_for_signals(self.front)
+
+    def _ask_for_signals(self, screen: SignalsScreen) -> None:
+        selection = screen.selection
+        now_ns = self._note_clock_ns()
+        selection.notice_freeze(self._frozen, now_ns)
+        cursor = screen.instruments.table.cursor  # a filter moves it without a message
+        self._select(self._book.instrument if cursor is None else cursor.name)
+        source: SignalSource | None = getattr(self.source, "signals", None)
+        if source is None:  # a client that was written for an earlier release
+            selection.receive_step(selection.request, Missing.NOT_RECORDED)
+            return
+        lacks_detail = selection.step is not None and selection.detail is None
+        if not selection.is_in_flight and (lacks_detail or selection.is_step_due(now_ns)):
+            selection.is_in_flight = True
+            self._take_signals(SignalFetch(source, selection, self.redraw), now_ns)
+
+    @work(group="signals")
+    async def _take_signals(self, fetch: SignalFetch, now_ns: int) -> None:
+        await fetch.run(now_ns)
+
+    def _step_signals(self, steps: int) -> bool:
+        """Move the signals screen by `steps` market steps. Return False if it is hidden or shows no step."""
+        screen = self.front
+        if not isinstance(screen, SignalsScreen) or screen.selection.step is None or not self._live.started:
+            return False
+        if screen.selection.move(steps):
+            self._say("")
+        elif steps < 0:
+            self._say("no earlier step is kept")
+        elif self.source.seekable:
+            self.call_later(self._advance_replay, screen.selection, screen.selection.step.last_step + steps)
+        else:
+            self._frozen = None
+            screen.selection.go_to(LATEST)
+            self._say("following the latest step")
+        return True
+
+    async def _advance_replay(self, selection: SignalSelection, step: int) -> None:
+        """Move a replay forward to `step`, which may be hours away, and select that step."""
+        # Imported late, so that a live monitor does not load the database.
+        from core.recorder.recording import RecordingError
+        from core.recorder.replay import Replay
+
+        replay: object = self.source
+        if not isinstance(replay, Replay):
+            return
+        if replay.now_ns >= replay.last_ns:
+            self._say("no later step was recorded")
+            return
+        if replay.cycles and (latest := replay.cycles[-1]).step < step:
+            with contextlib.suppress(RecordingError):  # no such cycle: go on by time
+                replay.seek_to_cycle(latest.cycle + step - latest.step)
+        await self.run_action(f"seek_to({replay.now_ns + RECORDING_LAG_NS})")
+        selection.go_to(StepRequest(step, Seek.AT_OR_AFTER))
+        self._say("")
+
+    def _discard_polled(self) -> None:
+        """Request again what was polled for a replay's previous position."""
+        self._discard_frozen_chart()
+        for screen in self._screen_stacks.get(SignalsScreen.MODE, []):
+            if isinstance(screen, SignalsScreen):
+                screen.selection.notice_seek(self._frozen)
 
     def on_trace_taken(self, message: TraceTaken) -> None:
         """Put a trace into the view. No screen shows it; kept for programs written for release 0.2."""
@@ -141,11 +213,21 @@ class Asking(MonitorBase):
             self.front.show_chart()
 
     def on_table_panel_chosen(self, message: TablePanel.Chosen) -> None:
-        """Switch the chart and order book to the instrument under the cursor."""
+        """Select the instrument under the cursor."""
         row = message.item
-        if isinstance(row, OrderRow | PositionRow) and row.instrument != self._book.instrument:
-            self._book.select(row.instrument)
+        if isinstance(row, OrderRow | PositionRow):
+            self._select(row.instrument)
+        elif isinstance(row, InstrumentSignal):
+            self._select(row.symbol)
+            self.redraw()
+
+    def _select(self, instrument: str) -> None:
+        """Select the instrument that the orders screen and the signals screen share."""
+        if instrument != self._book.instrument:
+            self._book.select(instrument)
             self._discard_frozen_chart()
+        if isinstance(self.front, SignalsScreen):
+            self.front.selection.symbol = instrument
 
     def action_choose(self, steps: int) -> None:
         """Move the selection by `steps`: the instrument, span or cycle, depending on the screen."""
@@ -158,6 +240,9 @@ class Asking(MonitorBase):
                 self._book.select(names[(at + steps) % len(names)])
                 self.front.show_chart()
                 self._discard_frozen_chart()
+        elif isinstance(self.front, SignalsScreen):
+            self.front.instruments.hide_cursor()
+            self._select(self.front.neighbour(steps) or self._book.instrument)
         elif isinstance(self.front, ProfileScreen):
             tree, idle = self._live.table.tree, self._live.table.idle
             chosen = self._heat_of if self._heat_of in tree else tree.root

@@ -43,6 +43,7 @@ from core.tracing.rounds.model import MeasuredRounds
 from net.consensus.effects import ReplicaStatus
 from net.messages import Mode
 from tests.support.tui.rounds import invented_round
+from tests.support.tui.signals import FakeSignals
 from tests.support.tui.traces import InventedTracer
 
 START_NS = 1_763_217_000_000_000_000
@@ -368,6 +369,7 @@ class FakeClient:
         self.export_error: Exception | None = None
         self.svg = ""
         self.stopped = self.closed = False
+        self.signals = FakeSignals(list(PRICES), lambda: session.cycles[-1].step if session and session.cycles else 0)
 
     def snapshot(self) -> SwarmSnapshot:
         if self.fixed is not None:

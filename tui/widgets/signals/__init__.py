@@ -1,0 +1,1 @@
+"""The panels of screen 7, and their wording."""

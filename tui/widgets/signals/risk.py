@@ -1,0 +1,97 @@
+"""Gauges of the portfolio's risk against its limits, and how often losses exceeded the value at risk."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from core.model.signals import Breaches, Gauge, GaugeKind, Missing
+from tui.figures import percent, plain
+from tui.view import View
+from tui.widgets.panel import Part, Row, fit, fold
+from tui.widgets.signals.answer import SelectionPanel
+from tui.widgets.signals.words import absence, small_percent
+
+NAMES: Final = {
+    GaugeKind.TARGET_VALUE_AT_RISK: "planned value at risk",
+    GaugeKind.VALUE_AT_RISK: "value at risk",
+    GaugeKind.EXPOSURE: "gross exposure",
+    GaugeKind.LARGEST_POSITION: "largest position",
+    GaugeKind.DAILY_LOSS: "today's loss",
+}
+NAME_CELLS: Final = 23
+USED_CELLS: Final = 6
+AMOUNT_CELLS: Final = 24
+SETTING_CELLS: Final = 24
+SETTINGS_FROM_CELLS: Final = 100
+WARNING_FRACTION: Final = 0.8
+
+
+class RiskPanel(SelectionPanel):
+    def heading(self, view: View) -> str:
+        step = self._selection.step
+        nearest = None if step is None else _nearest(step.gauges)
+        if nearest is None:
+            return "Risk"
+        return f"Risk: the nearest limit is {NAMES[nearest.kind]}, {percent(nearest.used_fraction or 0.0)} used"
+
+    def rows(self, view: View, width: int, height: int) -> list[Row]:
+        step = self._selection.step
+        if step is None or not step.gauges:
+            return absence(Missing.NOT_RECORDED, width)
+        nearest = _nearest(step.gauges)
+        rows = [_gauge_row(each, width, is_nearest=each is nearest) for each in step.gauges]
+        breaches = fold((Part(_breaches(step.breaches, is_sampled=step.sample_interval_s > 0)),), width, indent=0)
+        if nearest is not None and width < SETTINGS_FROM_CELLS and len(rows) + len(breaches) < height:
+            rows.append((Part("› is set by ", "muted"), Part(nearest.kind.value, "accent")))
+        if len(rows) + len(breaches) < height:
+            rows.append(())
+        return [*rows, *breaches]
+
+
+def _nearest(gauges: Sequence[Gauge]) -> Gauge | None:
+    """Return the gauge that uses most of its limit; None if nothing is at risk."""
+    used = [each for each in gauges if each.used_fraction]
+    return max(used, key=lambda each: each.used_fraction or 0.0) if used else None
+
+
+def _gauge_row(gauge: Gauge, width: int, *, is_nearest: bool) -> Row:
+    text_style = "strong" if is_nearest else "plain"
+    name = Part(f"{'›' if is_nearest else ' '}{NAMES[gauge.kind]}".ljust(NAME_CELLS), text_style)
+    used = gauge.used_fraction
+    if used is None or gauge.value is None:
+        return (name, Part("unknown: the account has no equity", "muted"))
+    amounts: Row = (Part(f" {_amounts(gauge, gauge.value)}", "muted"),)
+    cells = width - NAME_CELLS - USED_CELLS - AMOUNT_CELLS
+    if width >= SETTINGS_FROM_CELLS:
+        cells -= SETTING_CELLS
+        amounts = (*fit(amounts, AMOUNT_CELLS), Part(f" {gauge.kind.value}", "accent" if is_nearest else "muted"))
+    cells = max(5, cells)
+    filled = round(min(1.0, used) * cells)
+    style = "own"
+    if used >= WARNING_FRACTION:
+        style = "loss" if used >= 1.0 else "warning"
+    bar = (Part("■" * filled, style), Part("·" * (cells - filled), "muted"))
+    return (name, *bar, Part(f"{percent(used)} ".rjust(USED_CELLS), text_style), *amounts)
+
+
+def _amounts(gauge: Gauge, value: float) -> str:
+    if not gauge.kind.is_money:
+        return f"{small_percent(value) if value > 0 else 'none'}, limit {100 * gauge.limit:g}%"
+    amounts = f"{_money(value)} of {_money(gauge.limit)}"
+    return f"{amounts}, {plain(gauge.symbol)}" if gauge.symbol and value else amounts
+
+
+def _money(amount: float) -> str:
+    rounded = float(f"{amount:.3g}")
+    for unit, size in (("B", 1e9), ("M", 1e6), ("k", 1e3)):
+        if rounded >= size:
+            return f"{rounded / size:,g}{unit}"
+    return f"{rounded:g}"
+
+
+def _breaches(breaches: Breaches, *, is_sampled: bool) -> str:
+    if not breaches.steps:
+        return "No loss has been compared with the value at risk yet."
+    steps = f"{breaches.count:,} of {breaches.steps:,} {'kept steps' if is_sampled else 'steps'}"
+    return f"Losses exceeded the value at risk in {steps}; {breaches.expected:,.1f} expected."

@@ -1,0 +1,178 @@
+"""The signals screen's wording of quantities, outcomes and reasons."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from core.model.cuts import Cut
+from core.model.proposals import Veto
+from core.model.signals import InstrumentSignal, Missing, Outcome, Trade
+from core.model.signals.reasons import Code, End, Exit, Idle, Why
+from core.runtime.masking import mask_text
+from core.runtime.plain_text import one_line
+from tui.figures import plain
+from tui.widgets.panel import Part, Row, fit, fold
+from tui.widgets.signals.selection import Failure
+
+_PLAIN_NAMES: Final[tuple[tuple[Code, str], ...]] = (
+    (Cut.BAND, "close enough"),
+    (Cut.CASH, "too little cash"),
+    (Cut.LEVERAGE, "leverage limit"),
+    (Veto.MEMORY, "bad precedents"),
+    (Veto.NOTIONAL_LIMIT, "order limit"),
+    (Veto.VAR_BUDGET, "value at risk"),
+    (Veto.DUPLICATE, "already decided"),
+    (Exit.END_OF_LAP, "end of the prices"),
+    (Exit.FLATTEN, "closed by operator"),
+)
+"""Names for the reasons whose own are jargon. In a dict, a `Cut` and a `Veto` with one number would be one key."""
+_ORDER_STATES: Final = {
+    Outcome.VETOED: ("vetoed", "was vetoed"),
+    Outcome.OPEN: ("open", "is still open"),
+    Outcome.IN_DOUBT: ("in doubt", "is in doubt"),
+    Outcome.UNFILLED: ("unfilled", "was not filled"),
+    Outcome.DENIED: ("denied", "was denied"),
+    Outcome.REJECTED: ("rejected", "was rejected"),
+}
+"""The state of an order, for the table and for a sentence."""
+FAILED: Final = frozenset((Outcome.VETOED, Outcome.UNFILLED, Outcome.DENIED, Outcome.REJECTED))
+_ROUNDING_FRACTION: Final = 0.01
+"""A target that is this close to the wanted position was only rounded."""
+
+
+def outside(text: str) -> str:
+    """Make an error message or a headline safe to draw. Credentials are masked, because a web page may show it."""
+    return plain(one_line(mask_text(text)))
+
+
+def units(quantity: float | None) -> str:
+    """Format a quantity with all its decimals; unknown is a dash."""
+    if quantity is None:
+        return "–"
+    places = min(10, max(1, 13 - len(f"{quantity:.0f}")))  # further digits are the float's error
+    return f"{quantity:z,.{places}f}".rstrip("0").rstrip(".")
+
+
+def wanted_units(row: InstrumentSignal) -> float | None:
+    """Return the wanted position without meaningless decimals: unlike a target, it is not in whole lots."""
+    if row.wanted is None:
+        return None
+    if row.target is not None and abs(row.wanted - row.target) < min(1.0, _ROUNDING_FRACTION * abs(row.wanted)):
+        return row.target
+    return round(row.wanted, 0) if abs(row.wanted) >= 100 else float(f"{row.wanted:.3g}")
+
+
+def small_percent(fraction: float, sign: str = "-") -> str:
+    """Format a fraction as a percentage with at least two significant digits: returns of short bars are tiny."""
+    places = 1 - math.floor(math.log10(abs(100 * fraction))) if fraction else 0
+    return f"{fraction:{sign}z.{min(5, max(0, places))}%}"
+
+
+def reason_name(reason: Why) -> str:
+    return next((name for code, name in _PLAIN_NAMES if code is reason.code), plain(reason.name))
+
+
+def outcome_text(trade: Trade, *, is_sentence: bool = False) -> str:
+    """Describe what became of a proposal: `bought 1,200`, `sell 300 vetoed`."""
+    if trade.outcome is Outcome.UNDECIDED:
+        return "no decision is known" if is_sentence else "undecided"
+    if trade.outcome is Outcome.NO_ORDER:
+        return "ordered nothing" if is_sentence else "no order"
+    ordered = units(abs(trade.ordered))
+    filled = f"{'bought' if trade.ordered > 0 else 'sold'} {units(abs(trade.filled))}"
+    if trade.outcome is Outcome.FILLED:
+        return filled
+    if trade.outcome is Outcome.PARTLY_FILLED:
+        return f"{filled} of {ordered}"
+    state, predicate = _ORDER_STATES[trade.outcome]
+    if trade.filled:
+        return f"{filled} of {ordered}, the rest {predicate if is_sentence else state}"
+    order = f"{'buy' if trade.ordered > 0 else 'sell'} {ordered}"
+    return f"the order to {order} {predicate}" if is_sentence else f"{order} {state}"
+
+
+def outcome_style(trade: Trade) -> str:
+    if trade.outcome in FAILED or trade.outcome is Outcome.IN_DOUBT:
+        return "warning"
+    if trade.outcome is Outcome.OPEN:
+        return "plain"
+    return "good" if trade.filled else "muted"
+
+
+def exit_text(trade: Trade) -> str:
+    """Describe an order between two bars, with its reasons."""
+    names = ", ".join(map(reason_name, trade.reasons))
+    return f"{outcome_text(trade)} ({names})" if names else outcome_text(trade)
+
+
+def _position(quantity: float) -> str:
+    return f"{units(abs(quantity))} {'long' if quantity > 0 else 'short'}" if quantity else "none"
+
+
+def facts_sentence(row: InstrumentSignal) -> str:
+    """State what the strategy wanted, what was held and what was traded."""
+    clauses = []
+    wanted = wanted_units(row)
+    if wanted is not None:
+        clauses.append(f"wanted {_position(wanted)}")
+    if row.target is not None and wanted is None:
+        clauses.append(f"target {_position(row.target)}")
+    elif row.target is not None and row.target != wanted:
+        clauses.append(f"was allowed {_position(row.target)}")
+    held = f"held {_position(row.held)}"
+    if row.pending:
+        held += f" and was already {'buying' if row.pending > 0 else 'selling'} {units(abs(row.pending))}"
+    clauses += [held, outcome_text(row.trade, is_sentence=True)]
+    return f"{plain(row.symbol)}: {', '.join(clauses)}."
+
+
+def reason_sentence(reason: Why) -> Row:
+    """Explain a reason, and name the setting that controls it."""
+    text = reason_name(reason)
+    if isinstance(reason.code, Idle | Exit | End):
+        text = reason.meaning or text
+    elif reason.meaning:
+        text += f": {reason.meaning}"
+    if reason.message:
+        text += f": “{outside(reason.message)}”"
+    text = text[:1].upper() + text[1:]
+    if not reason.setting:
+        return (Part(" "), Part(f"{text}."))
+    return (Part(" "), Part(text), Part(f" (see {reason.setting}).", "accent"))
+
+
+def explanation(row: InstrumentSignal, width: int, height: int) -> list[Row]:
+    """Return the screen's leading sentences. If they do not fit, the less decisive reasons are only named."""
+    reasons = row.trade.reasons
+    explained = len(reasons)
+    while True:
+        parts = [Part(facts_sentence(row), "strong")]
+        for reason in reasons[:explained]:
+            parts += reason_sentence(reason)
+        if reasons[explained:]:
+            parts.append(Part(f" Also: {', '.join(map(reason_name, reasons[explained:]))}."))
+        if not reasons and row.trade.outcome is Outcome.FILLED:
+            parts.append(Part(" No rule reduced the order."))
+        if row.exits:
+            parts.append(Part(f" Before the next bar: {'; '.join(map(exit_text, row.exits))}."))
+        if explained <= 1 or len(fold(parts, width, indent=0)) <= height:
+            return folded(tuple(parts), width, height)
+        explained -= 1
+
+
+def folded(row: Row, width: int, height: int) -> list[Row]:
+    """Wrap `row` into at most `height` lines, but at least one. An ellipsis marks a cut."""
+    lines = fold(row, width, indent=0)
+    last = max(1, height) - 1
+    if len(lines) <= last + 1:
+        return lines
+    rest = " ".join("".join(part.text for part in line) for line in lines[last + 1 :])
+    return [*lines[:last], fit((*lines[last], Part(f" {rest}")), width)]
+
+
+def absence(problem: Missing | Failure | None, width: int) -> list[Row]:
+    """Return what a panel shows in place of its data."""
+    if isinstance(problem, Failure):
+        return fold((Part(f"not available: {outside(problem.message)}", "warning"),), width, indent=0)
+    return [(Part("not recorded" if problem is Missing.NOT_RECORDED else "loading…", "muted"),)]
