@@ -13,6 +13,7 @@ import functools
 import socket
 import sys
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import IO
@@ -33,6 +34,7 @@ from core.recorder.notify.peers import RecorderPeers
 from core.recorder.notify.sender import SessionAlerter
 from core.recorder.notify.watch import MemberWatch
 from core.recorder.recording import Moment, RecordingError, SessionRecording
+from core.recorder.rounds import RoundSchedule
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.service import NOTES_MAX
 from core.runtime.hosts.systemd import journal
@@ -40,6 +42,7 @@ from core.runtime.process_care import essential, give_way
 from core.runtime.session import Session, SessionError
 from core.runtime.waiting import is_set_within, wait_until
 from core.tracing.old_records import drop_old_records
+from core.tracing.rounds.model import MeasuredRounds
 
 PUSH_INTERVAL_S = 1.0
 """Interval at which the recorder receives updates and records the swarm's state."""
@@ -200,6 +203,7 @@ class RecordingKeeper:
         self._snapshot: SwarmSnapshot | None = None
         self._changes = OrderChanges(ORDERS_WAITING_MAX)
         self._unwritten: list[OrderRow] = []
+        self._rounds: deque[tuple[int, MeasuredRounds]] = deque(maxlen=1)
         self._wake = asyncio.Event()
         self._is_closing = False
         self._retry_s = 0.0
@@ -212,6 +216,10 @@ class RecordingKeeper:
         for order in changed:
             self._changes.add(order)
         self._wake.set()
+
+    def offer_rounds(self, rounds: MeasuredRounds) -> None:
+        """Queue measured rounds, to be written with the next snapshot. They replace any that are still waiting."""
+        self._rounds.append((time.time_ns(), rounds))
 
     async def close(self) -> None:
         """Write the queued snapshot, and close the file."""
@@ -256,7 +264,9 @@ class RecordingKeeper:
             except BaseException:
                 recording.close()
                 raise
-        _, recorder = self._open
+        recording, recorder = self._open
+        if self._rounds:
+            recording.rounds.add(*self._rounds.popleft())
         if snapshot is not None:
             recorder.take(snapshot, changed)
         if is_last:
@@ -351,6 +361,8 @@ async def run_recorder_process(
         HEALTH.why_not_ready = watching.why_not_ready
         ready()
         sampler = CoordinationSampler(client.recent_trace)
+        rounds = RoundSchedule(client.rounds, keeper.offer_rounds)
+        stack.push_async_callback(rounds.close)
         is_last = False
         while not is_last:
             is_last = await is_set_within(stopping, QUIET.extend(PUSH_INTERVAL_S))
@@ -360,6 +372,8 @@ async def run_recorder_process(
             if lost:
                 complain(_LOST_ORDERS.format(lost))
             keeper.offer(sampler.annotate(snapshot) if settings.recording_mb_max else snapshot, changed)
+            if settings.recording_mb_max:
+                rounds.fetch_if_due(snapshot)
             if not keeper.problem:
                 drop_old_records(client.cycles)
             problems = (keeper.problem, prices.result() if prices is not None and prices.done() else "")

@@ -44,6 +44,7 @@ from core.recorder.cycle_table import (
 )
 from core.recorder.cycle_table import SCALARS as SCALARS
 from core.recorder.masking import mask_state, masked_query
+from core.recorder.rounds import ROUNDS_TABLE, RoundsTable
 from core.recorder.traced_table import TRACED_TABLE, TracedReader, damage_sentence, store_traced
 from core.runtime.masking import mask_text
 
@@ -118,6 +119,7 @@ class SessionRecording:
         self._states_in_memory = 0
         self._shown: _Shown | None = None
         self.traced = TracedReader(self._query_traced)
+        self.rounds = RoundsTable(lambda: self._db)
         try:
             self._db = self._connect()
             try:
@@ -148,7 +150,7 @@ class SessionRecording:
     def _refuse_views(self) -> None:
         """Raise RecordingError if a table is really a view, whose stored query could run forever."""
         views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
-        if any(name in (*TABLES, "dropped", SPANS_TABLE, TRACED_TABLE) for (name,) in views):
+        if any(name in (*TABLES, "dropped", SPANS_TABLE, ROUNDS_TABLE, TRACED_TABLE) for (name,) in views):
             self._db.close()
             raise RecordingError(
                 f"{self.path} is not a recording: the database holds a stored query in place of a table"
@@ -312,6 +314,7 @@ class SessionRecording:
         if self.traced.exists():
             newer = "cycle > (SELECT coalesce(max(cycle), 0) FROM half.dropped)"
             self._db.execute(f"CREATE TABLE half.{TRACED_TABLE} AS SELECT * FROM {TRACED_TABLE} WHERE {newer}")
+        self.rounds.copy_newer_half()
         self._db.execute("CHECKPOINT half")
         self._db.execute("DETACH half")
         self._db.close()

@@ -18,6 +18,7 @@ from core.model.toggles import Toggles
 from core.recorder.recording import SessionRecording
 from core.runtime.settings import Settings
 from core.tracing.cycle_trace import SwarmTrace
+from core.tracing.rounds.model import MeasuredRounds
 
 READ_AGAIN_S = 0.1
 CHART_POINTS_MAX = 400
@@ -100,6 +101,10 @@ class Replay:
         raise ValueError(
             "cannot show a cycle's timeline in a replay: a recording keeps each span's duration, but not its start time"
         )
+
+    async def rounds(self) -> MeasuredRounds:
+        """Return the last rounds of voting that were recorded. Raises ValueError if they are damaged."""
+        return self._recording.rounds.at(self.now_ns)
 
     async def ladder(self, instrument: str, levels: int) -> BookLadder:
         raise ValueError("cannot show the book in a replay: a recording does not keep order books")

@@ -1,0 +1,131 @@
+"""A client joins the samples of nodes that have other clocks, lose messages, or cannot respond."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from unittest.mock import Mock
+
+import msgspec
+import numpy as np
+import pytest
+
+from core.client.rounds import RoundReader
+from core.model.messages import Control, application, unpack
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE
+from core.node.opinions import OpinionKind
+from core.node.rounds.events import Sent
+from core.node.rounds.sampler import EVENTS_PER_VOTER, SAMPLES_KEPT, RoundSampler
+from core.tracing.rounds.evidence import RoundsResponse
+from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds
+from net.messages import Application, Channel, Message, Phase, Propose, Vote
+from tests.support.state.machine import make_state
+
+MS = 1_000_000
+HOUR_NS = 3_600_000 * MS
+REFUSED = {"text": "refused: unknown request", "refused": True}
+OPINION = Application(Channel.OPINION, OpinionKind.ANSWER, 1, 7, 0, np.zeros(1, OPINION_DTYPE).tobytes(), b"")
+
+
+def request(number: int = 1, second: int = 1) -> Application:
+    body = (second * 1_000 * MS).to_bytes(8, "little")
+    return Application(Channel.OPINION, OpinionKind.REQUEST, number, 7, 0, np.zeros(1, PROPOSAL_DTYPE).tobytes(), body)
+
+
+class Hosts:
+    """Four samplers. The clock of node k is k hours ahead, and node 0 leads."""
+
+    def __init__(self) -> None:
+        self.now_ns = HOUR_NS
+        self.running = 0
+        self.samplers = [RoundSampler(node, make_state(), lambda: (1, 1)) for node in range(4)]
+        self.replies: dict[int, object] = {}
+        self.asked: Counter[int] = Counter()
+        self.reader = RoundReader(Mock(connected={0, 1, 2, 3}), self)
+
+    def clock_ns(self) -> int:
+        return self.now_ns + self.running * HOUR_NS
+
+    def send(self, sender: int, receiver: int, message: Message, delay_ms: int | None = 1) -> None:
+        self.running = sender
+        self.samplers[sender].sent(Sent(self.clock_ns(), [receiver], message))
+        if delay_ms is not None:
+            self.now_ns += delay_ms * MS
+            self.running = receiver
+            self.samplers[receiver].received(sender, message)
+        self.running = 0
+
+    async def ask(self, node, kind, values, timeout_s):
+        self.asked[node] += 1
+        self.now_ns += 50 * MS
+        self.running = node
+        response = self.samplers[node].response(application(Channel.CONTROL, kind, values))
+        self.running = 0
+        return self.replies.get(node, unpack(response.body))
+
+    def read_an_hour_later(self) -> MeasuredRounds:
+        self.now_ns += HOUR_NS
+        return asyncio.run(self.reader.read())
+
+
+@pytest.fixture
+def hosts(monkeypatch: pytest.MonkeyPatch) -> Hosts:
+    made = Hosts()
+    monkeypatch.setattr(time, "perf_counter_ns", made.clock_ns)
+    return made
+
+
+def test_a_rounds_own_messages_bound_the_error_of_another_clock(hosts: Hosts) -> None:
+    hosts.send(0, 1, request(), delay_ms=2)
+    hosts.send(1, 0, OPINION, delay_ms=8)
+    hosts.send(0, 2, request(), delay_ms=2)
+    found = hosts.read_an_hour_later().latest
+    assert [(each.sent_ns, each.received_ns) for each in found.messages[:2]] == [(0, 5 * MS), (5 * MS, 10 * MS)]
+    assert [lane.clock_error_ns for lane in found.lanes[:2]] == [0, 5 * MS + 1]
+    # Node 2 sent nothing, so an hour's drift remains possible.
+    assert abs(found.messages[2].received_ns - 12 * MS) <= found.lanes[2].clock_error_ns
+    assert found.lanes[2].clock_error_ns > 100 * MS
+
+
+def test_a_stalled_round_distinguishes_lost_from_unknown(hosts: Hosts) -> None:
+    for node in (1, 2, 3):
+        hosts.send(0, node, request())
+    hosts.send(1, 0, OPINION, delay_ms=None)
+    hosts.replies = {2: REFUSED, 3: "node 3 cannot be reached"}
+    found = hosts.read_an_hour_later().latest
+    assert (found.length_ns, found.delays, found.is_cut) == (None, None, False)
+    assert [lane.state for lane in found.lanes[2:]] == [LaneState.UNKNOWN, LaneState.UNREACHABLE]
+    missing = {each.receiver: each.is_lost for each in found.messages if each.received_ns is None}
+    assert missing == {0: True, 2: False, 3: False}
+
+
+@pytest.mark.parametrize("reply", [REFUSED, {"rounds": b"\xc1"}, {"rounds": 3}])
+def test_nodes_without_valid_samples_are_unknown_and_left_alone(hosts: Hosts, reply: object) -> None:
+    hosts.replies = dict.fromkeys(range(4), reply)
+    for _ in range(2):
+        assert hosts.read_an_hour_later() == MeasuredRounds(absence=Absence.UNKNOWN)
+    assert set(hosts.asked.values()) == {1}
+
+
+def test_contradictory_votes_are_marked(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    hosts.send(0, 1, Propose(1, 0, 5, b"", 0, b"", 0, b""))
+    for digest in (b"one", b"other"):
+        hosts.send(1, 0, Vote(1, Phase.NOTARIZE, 0, 5, digest, 1, b""))
+    assert [lane.node for lane in hosts.read_an_hour_later().latest.lanes if lane.has_equivocated] == [1]
+
+
+def test_samples_are_bounded_and_a_repeated_request_begins_none(hosts: Hosts) -> None:
+    for number in range(1, 21):
+        hosts.send(0, 1, request(number, second=number))
+    for _ in range(4 * EVENTS_PER_VOTER):
+        hosts.send(0, 1, request(20, second=21))
+    reply = asyncio.run(hosts.ask(0, Control.ROUNDS, {}, 1))
+    headers = msgspec.msgpack.decode(reply["rounds"], type=RoundsResponse).headers
+    assert [each.id.unix_s for each in headers] == list(range(21 - SAMPLES_KEPT, 21))
+    assert hosts.read_an_hour_later().latest.is_cut
+
+
+def test_a_malformed_request_is_refused(hosts: Hosts) -> None:
+    assert asyncio.run(hosts.ask(0, Control.ROUNDS, {"sample": 3}, 1))["refused"]
