@@ -102,7 +102,8 @@ class StatusLine(Panel):
                 parts.append(Part(f"[{key} {screen}]", "tab", action))
             else:
                 parts += [Part(f" {key}", "accent", action), Part(f" {screen * are_all_named}", "muted", action)]
-                parts.append(Part(gap))
+                if gap:
+                    parts.append(Part(gap))
         return tuple(parts)
 
     def _control(self, view: View, width: int) -> list[Part]:
@@ -269,7 +270,7 @@ class Banner(Panel):
         for alert in view.alerts:
             lines = []
             if view.snapshot.program is not None or alert.must_be_shown_whole:
-                lines = [part.text for (part,) in wrapped(self._with_key(alert.text), width - 3)]
+                lines = self._lines(alert, width - 3)
             if not 0 < len(lines) <= spare + 1:
                 out.append(self._one_row(alert, width))
                 continue
@@ -278,6 +279,14 @@ class Banner(Panel):
             for at, line in enumerate(lines):
                 out.append(fit((Part(f" {' ' if at else mark} {line}".ljust(width), style),), width))
         return out
+
+    def _lines(self, alert: Alert, width: int) -> list[str]:
+        """Wrap the alert's text. Its remedy gets a line of its own if that takes no extra line."""
+        text = self._with_key(alert.text)
+        remedy = self._with_key(alert.remedy)
+        apart = wrapped(text.removesuffix(remedy), width) + wrapped(remedy, width)
+        together = wrapped(text, width)
+        return [part.text for (part,) in (apart if len(apart) <= len(together) else together)]
 
     def _with_key(self, text: str) -> str:
         resume = self.own_keys.get("app.twice('active')", "R")

@@ -93,3 +93,8 @@ def test_what_is_injected_is_called_so_at_80_columns():
     captions += (*Condition.LOSSY_LINK.captions, "venue jitter 3 ms (injected)")
     text = narrow_text(CaptionsLine(), view_with(captions=captions))
     assert text == "Injected a lossy link, links +4 ms and 2 % loss venue latency 20 ms +1 more"
+
+
+def test_a_wrapped_banner_keeps_its_command_in_one_line():
+    rows = Banner().rows(view_with(trading=TradingState.HALTED, trading_reason="kill switch of the operator"), 80, 2)
+    assert rows[1][0].text.strip() == "R or `tradetui resume` ends it"

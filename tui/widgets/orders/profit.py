@@ -50,7 +50,7 @@ class ProfitPanel(Panel):
         chart = profit_lines(points[0], points[1, 1::2], max(3, lines - strip))
         if _needs_own_scale(points[0], points[1, 1::2], len(chart)):
             # no longer than the text that it replaces
-            above = fold((*head[:-1], Part(" (upper chart)", "muted")), width, 0)
+            above = fold((*head[:-1], Part(" (upper scale)", "muted")), width, 0)
         return [*above, *chart, *drawdown_lines(points[2], strip), *axis, *below]
 
 
@@ -117,7 +117,7 @@ def profit_lines(profits: NDArray[np.float64], benchmark: NDArray[np.float64], l
     `profits` has two values per character column, and `benchmark` has one."""
     if not _needs_own_scale(profits, benchmark, lines):
         return _area_lines(profits, benchmark, lines)
-    upper = _benchmark_lines(benchmark, max(2, lines // 3))
+    upper = _benchmark_lines(benchmark, (lines + 1) // 3)
     return [*upper, *_area_lines(profits, np.full_like(benchmark, np.nan), lines - len(upper))]
 
 
@@ -126,11 +126,11 @@ def _benchmark_lines(benchmark: NDArray[np.float64], lines: int) -> list[Row]:
     is_known = ~np.isnan(benchmark)
     values = np.interp(np.arange(len(benchmark)), np.flatnonzero(is_known), benchmark[is_known])
     decimals = 0 if np.abs(values).max() >= 0.1 else 2
-    labels = {0: f" {values.max():+,.{decimals}%}", lines - 1: f" {values.min():+,.{decimals}%}"}
+    labels = {0: f"{values.max():+,.{decimals}%}", lines - 1: f"{values.min():+,.{decimals}%}"}
     rows: list[Row] = []
     for at, masks in enumerate((braille_line(values, 1, lines) * is_known).tolist()):
         text = "".join(chr(0x2800 + mask) if mask else " " for mask in masks)
-        rows.append((Part(text + labels.get(at, ""), "own"),))
+        rows.append((*_cells(text, "own"), Part(" "), Part(labels.get(at, ""), "own")))
     return rows
 
 
