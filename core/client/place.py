@@ -121,8 +121,8 @@ class LocalPlace:
             if not self._has_run and time.monotonic() < self._opened_s + SUPERVISOR_START_S:
                 phase, ready = "starting", False  # the status file is still that of the previous run
             elif not runs and state.run_state not in (RunState.FAILED, RunState.STOPPED):
-                command = f"tradetui --session {shlex.quote(str(self.session.directory))}"
-                phase = f"failed: the supervisor is gone, and positions stay open; quit and run `{command}`"
+                command = f"tradetui start {shlex.quote(str(self.session.directory))}"
+                phase = f"failed: the supervisor is gone, and positions stay open; `{command}` restarts it"
         events, self._events_offset = self.session.read_events(self._events_offset)
         # The monitor checks this itself, because on a full disk no other process can write an event.
         full, before = full_disk(self.session.directory), self._full_disk

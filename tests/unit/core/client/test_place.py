@@ -18,4 +18,4 @@ def test_a_lost_supervisor_is_a_failure_with_a_remedy(tmp_path, monkeypatch):
     monkeypatch.setattr(place, "is_alive", lambda *_: False)
     phase = local.read_news().phase
     assert RunState.of(phase) is RunState.FAILED
-    assert phase.endswith(f"quit and run `tradetui --session {tmp_path}`")
+    assert phase.endswith(f"`tradetui start {tmp_path}` restarts it")
