@@ -23,7 +23,7 @@ from tui.widgets.spans import HIDDEN_SHARE
 from tui.widgets.table import RowKey, Table
 from tui.widgets.table_panel import TablePanel
 from tui.widgets.toggles import value_name
-from tui.widgets.waiting import overload_line
+from tui.widgets.waiting import blames_overload, overload_line
 
 LARGE_SHARE = 0.1
 SMALL_SHARE = 0.02
@@ -85,13 +85,13 @@ def own_time_name(row: SpanRow, table: SpanTable) -> str:
 
 
 def largest_part(view: View, ranked: Sequence[SpanRow]) -> SpanRow | None:
-    """Return the part to optimise first; None before the first cycle, and on an overloaded machine."""
-    return ranked[0] if ranked[0].exclusive_ms > 0.0 and view.overload_share is None else None
+    """Return the part to optimise first; None before the first cycle, and if an overloaded machine is to blame."""
+    return ranked[0] if ranked[0].exclusive_ms > 0.0 and not blames_overload(view) else None
 
 
 def answer_line(view: View, row: SpanRow, name: str, width: int) -> Row:
     """Return the sentence that names the largest part `row` as `name`, or that says why no part is to blame."""
-    if view.overload_share is not None:
+    if view.overload_share is not None and blames_overload(view):
         return overload_line(view.overload_share, width)
     if not row.exclusive_ms:
         return (Part("Waiting for the first cycle with these settings…", "muted"),)
@@ -131,6 +131,8 @@ class RankingPanel(TablePanel):
         else:
             columns = _own_time_columns(view, width, largest)
             above.append(_next_key_line(view))
+        if view.overload_share is not None and not blames_overload(view):
+            above.append(overload_line(view.overload_share, width, is_blamed=False))
         rows = table_rows(self.table, columns, ranked, height - 1, above)
         return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 
@@ -150,7 +152,7 @@ class RankingPanel(TablePanel):
 
 def _next_key_line(view: View) -> Row:
     """Return the sentence that names the advised key; an empty line, which keeps the rows in place, without advice."""
-    if not view.advice or view.overload_share is not None:
+    if not view.advice or blames_overload(view):
         return EMPTY
     step = view.advice[0]
     return Part("Next to try: "), key_part(step.key, f"app.press('{step.key}')"), Part(f" to {step.purpose}.")

@@ -70,3 +70,12 @@ def test_small_parts_are_summed_up_and_can_be_found_by_their_plain_names(view):
     panel.table.words = "rest of memory"
     lines_of(panel, view)
     assert [row.name for row in panel.table.rows] == ["reasoningbank_query"]
+
+
+def test_a_slow_venue_keeps_its_verdict_on_an_overloaded_machine(view):
+    slow_ms = 0.9 * view.table.wall_ms
+    rows = (replace(row, inclusive_ms=slow_ms) if row.name == "order_execution" else row for row in view.table.rows)
+    lines = lines_of(RankingPanel(), replace(view, table=replace(view.table, rows=tuple(rows)), overload_share=0.3))
+    assert lines[0].startswith("Largest part: ")
+    assert lines[2].startswith("The machine is overloaded")
+    assert "start here" in lines[4]
