@@ -1,7 +1,7 @@
 """Pictures of real sessions: `python -m tests.support.tui.screenshots [folder]`, about five minutes on an idle machine.
 
 Writes `tour.gif`, and `{screen}-{80x24,120x40,200x50}.svg` by Textual's export with the same as PNG by resvg in Fira
-Code. Without that font it says so and takes the machine's own monospace.
+Code. Without that font it says so and takes the machine's own monospace. `flame`, `span` and `live` have one size.
 """
 
 from __future__ import annotations
@@ -40,6 +40,8 @@ from tui.screens import KEY_OF_SCREEN
 SIZE = (120, 40)
 SIZES = ((80, 24), (200, 50), SIZE)
 FRAME_S, SPEED, CARD_S = 1.0, 2, 8
+REQUEST_S = 2.0
+"""Time for a screen to receive the data that it requests when it opens."""
 GIF_BYTES_MAX = 3_000_000
 
 
@@ -91,6 +93,7 @@ async def take_screens() -> dict[str, str]:
 
     async def take(mode: str) -> None:
         await pilot.press(KEY_OF_SCREEN[mode])
+        await asyncio.sleep(REQUEST_S)
         for columns, rows in SIZES:
             await pilot.resize_terminal(columns, rows)
             await asyncio.sleep(1.0)
@@ -105,16 +108,20 @@ async def take_screens() -> dict[str, str]:
             await asyncio.sleep(14)
             await pilot.press(key)
         await asyncio.sleep(8)
-        for mode in ("monitor", "swarm", "orders"):
+        # The swarm screen shows the last Byzantine vote above a Raft vote, because m was the last key.
+        for mode in ("monitor", "swarm", "orders", "signals"):
             await take(mode)
         await show_frozen_gateway(app, Path("screens").absolute())
         await take("cycle")
         open_details(app, "span", "quic_coordination")
         await asyncio.sleep(1.0)
         pictures["span-120x40"] = picture(app)
-        await pilot.press("escape", "e")
-        await until_shown(lambda: app.shown().profile is not None)
+        await pilot.press("escape")
         await take("profile")
+        await pilot.press("e")  # on the cycle screen, e would not open the flame view
+        await until_shown(lambda: app.shown().profile is not None)
+        assert app.screen.has_class("-flame"), "the flame view did not open"
+        pictures["flame-120x40"] = picture(app)
         app.action_experiment("c")
         await pilot.press("enter")
         await until_shown(lambda: app.shown().results)
