@@ -18,7 +18,7 @@ PATTERN_STYLE: Final = "warning"
 TIE_STYLE: Final = "muted"
 CURVE_SHARE: Final = 0.55
 """The share of the height that each curve may take. They have the same scale, and similar curves do not touch."""
-CELLS_PER_TIE: Final = 5
+CELLS_PER_TIE: Final = 6
 _BRAILLE: Final = 0x2800
 _DOT_BITS: Final = ((0x01, 0x08), (0x02, 0x10), (0x04, 0x20), (0x40, 0x80))
 """The bit of each dot of a braille character, by row and column."""
@@ -77,6 +77,6 @@ def _cells(dots: Sequence[Dot], style: str) -> Cells:
 
 
 def _row(cells: Cells, line: int, width: int) -> Row:
-    blank = Part(" ", TIE_STYLE)
+    blank = Part(" ")
     runs = groupby((cells.get((column, line), blank) for column in range(width)), key=attrgetter("style"))
     return tuple(Part("".join(part.text for part in run), style) for style, run in runs)

@@ -88,7 +88,7 @@ class InstrumentsPanel(TablePanel):
 
         columns: Columns = [
             DrawnColumn("instrument", lambda row: row.symbol, " " * name_cells, name),
-            DrawnColumn("signal", _signal, " short│long ", _signal_bar),
+            DrawnColumn("signal", _signal, " short│long " if width >= WIDE_CELLS else "  - signal +", _signal_bar),
         ]
         if width >= WIDE_CELLS:
             columns.append(figures("signal", _signal, width=7, format=_signal_text))

@@ -43,7 +43,7 @@ class RiskPanel(SelectionPanel):
         rows = [_gauge_row(each, width, is_nearest=each is nearest) for each in step.gauges]
         breaches = fold((Part(_breaches(step.breaches, is_sampled=step.sample_interval_s > 0)),), width, indent=0)
         if nearest is not None and width < SETTINGS_FROM_CELLS and len(rows) + len(breaches) < height:
-            rows.append((Part("› is set by ", "muted"), Part(nearest.kind.value, "accent")))
+            rows.append((Part(" The nearest limit is set by ", "muted"), Part(nearest.kind.value, "accent")))
         if len(rows) + len(breaches) < height:
             rows.append(())
         return [*rows, *breaches]

@@ -41,9 +41,12 @@ class SourcesPanel(SelectionPanel):
             notes.append((Part(f"The sum, {total:+.2f}, is capped.", "muted"),))
         if detail.memory is not None:
             notes.append(_memory(detail.memory, width))
-        if detail.news is not None:
-            notes += folded(_news(detail.news), width, height - 1 - len(detail.contributions) - len(notes))
-        return [*_agents(detail.contributions, width, height - len(notes)), *notes]
+        if detail.news is None:
+            return [*_agents(detail.contributions, width, height - len(notes)), *notes]
+        rows = [*_agents(detail.contributions, width, height - len(notes) - 1), *notes]
+        if height - len(rows) < 2 and width < VOTES_FROM_CELLS:
+            del rows[0]  # the headline needs a second line more than the bars need their header
+        return [*rows, *folded(_news(detail.news), width, height - len(rows))]
 
 
 def _agents(agents: Sequence[Contribution], width: int, height: int) -> list[Row]:
