@@ -24,6 +24,8 @@ from core.client.questions import is_to_be_repeated as is_to_be_repeated
 from core.client.questions import obeyed as obeyed
 from core.client.questions import with_field
 from core.client.rounds import RoundReader
+from core.client.signals.live import NodeArchive
+from core.client.signals.reader import SignalReader
 from core.client.slow_cycles import SwarmTracer
 from core.market.live.quiet_period import QUIET
 from core.model.book_ladder import BookLadder
@@ -33,6 +35,8 @@ from core.model.orders.history import DeniedDecision, OrderHistory, denied_decis
 from core.model.phase import RunState
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, EventRow, InControl, ProcessUse, Severity, SwarmSnapshot
+from core.model.signals import SignalSource
+from core.model.signals.stored import StoredStep
 from core.model.toggles import LinkToggles
 from core.runtime.endpoints import monitor_transport_settings, peer_name
 from core.runtime.hosts.service import MemberService, stop_this_process
@@ -139,6 +143,8 @@ class SwarmLink:
         self._news.session, self._news.settings = self._place.name, self._place.settings
         self._questions = Questions()
         self._rounds = RoundReader(self._news, self._questions)
+        self._steps = NodeArchive(self._news, self._questions)
+        self.signals: SignalSource = SignalReader(self._steps)
         self._dialled: set[int] = set()
         self._link_toggles: LinkToggles | None = None
         self._first_peers: frozenset[int] = frozenset()
@@ -331,6 +337,10 @@ class SwarmLink:
         """Return the saved experiments, oldest first. Raises OSError."""
         return self._place.kept_experiments()
 
+    def follow_signals(self, on_steps: Callable[[list[StoredStep]], None]) -> None:
+        """Have the nodes push their kept steps to `on_steps`, for the recording."""
+        self._steps.follow(on_steps)
+
     def trace_slow_cycles(self) -> SwarmTracer:
         """Start to explain slow cycles in the background, which fills `traced` in the snapshots."""
         tracer, self._news.traced = SwarmTracer(self._news, self._questions), ()
@@ -452,6 +462,7 @@ class SwarmLink:
 
     def _greet(self, peer: int) -> None:
         self._subscribe(peer)
+        self._steps.greet(peer)
         if peer < GATEWAY_ID and self._service is not None:
             self._service.register(peer)
         if peer < GATEWAY_ID and self._news.settings is None:
@@ -481,6 +492,8 @@ class SwarmLink:
         if message.channel is Channel.CONTROL and message.kind == Control.REPLY:
             if self._questions.awaits(sender, message):
                 self._questions.answered(message)
+        elif message.channel is Channel.TELEMETRY and message.kind == Telemetry.SIGNALS:
+            self._steps.receive(message.body)
         elif message.channel is Channel.TELEMETRY:
             report = self._news.hear(sender, message.kind, message.body)
             if report is not None and report.status.replica is not None:

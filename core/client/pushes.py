@@ -223,6 +223,10 @@ class SwarmNews:
         while len(self._orders) > ORDERS_KNOWN:
             self._orders.popitem(last=False)
 
+    def orders_named(self, names: Iterable[str]) -> dict[str, OrderRow]:
+        """Return the known orders among these client order ids."""
+        return {name: self._orders[name] for name in names if name in self._orders}
+
     def fills(self, instrument: str) -> list[ChartFill]:
         """Return the fills of the known orders for `instrument`."""
         return [

@@ -40,6 +40,8 @@ class Telemetry(IntEnum):
     CYCLES = 2
     STATUS = 3
     GATEWAY = 4
+    SIGNALS = 5
+    """Node to a recorder that asked for them: a list of `core.model.signals.stored.StoredStep`."""
 
 
 @unique
@@ -100,6 +102,8 @@ class Control(IntEnum):
     ROUNDS = 35
     """Request a node's samples of rounds of voting. The body is a `RoundsRequest`, and the response {"rounds"} holds a
     packed `RoundsResponse` (`core.tracing.rounds.evidence`)."""
+    SIGNALS = 36
+    """Request a node's kept steps. The body is a `Find` or a `Follow` of `core.model.signals.stored`."""
     PROCESS = 20
     """Request the node's memory and processor use (`core.model.records.ProcessUse`). No body."""
     RESOLVE = 40

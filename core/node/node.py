@@ -164,6 +164,7 @@ class Node(FormerNodeMethods):
             exchange=exchange,
             state=self._state,
             folder=self._folder,
+            endpoint=self._endpoint,
             event=self._event,
         )
         self._prices = open_prices(
@@ -300,6 +301,7 @@ class Node(FormerNodeMethods):
         self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
         self._observer = NodeObserver(
             boundary=self._boundary,
+            signals=self._trader.signals,
             rounds=self._rounds,
             members=self._members,
             resignation=self._resignation,
@@ -403,6 +405,7 @@ class Node(FormerNodeMethods):
             claims=self._claims,
             service=self._service,
             chosen=self._chosen,
+            signals=self._trader.signals,
             rounds=self._rounds,
             background=self._background,
         )
@@ -463,6 +466,7 @@ class Node(FormerNodeMethods):
 
     def _start_background_tasks(self) -> None:
         spawn = self._background.spawn
+        spawn(self._trader.signals.run())
         spawn(learn_forever(self._trader))
         spawn(check_peers_forever(self._observer, self._endpoint, self._checkpoint))
         if self._kernels.missing:
@@ -503,6 +507,7 @@ class Node(FormerNodeMethods):
         await self._timekeeping.aclose()
         await self._service.close()
         await self._orders.publish_held_records()
+        await self._trader.signals.close()
         await self._telemetry.close()
         await self._endpoint.delivered(LAST_WORD_S)
         await self._pages.server.close()

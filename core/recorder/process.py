@@ -26,6 +26,7 @@ from core.client.pushes import OrderChanges
 from core.market.live.quiet_period import QUIET
 from core.model.messages import Control
 from core.model.records import CycleRecord, EventRow, OrderRow, Severity, SwarmSnapshot
+from core.model.signals.stored import StoredStep
 from core.recorder.coordination_samples import CoordinationSampler
 from core.recorder.idle_states import IdleStates
 from core.recorder.market_keeper import keep_market
@@ -35,6 +36,7 @@ from core.recorder.notify.sender import SessionAlerter
 from core.recorder.notify.watch import MemberWatch
 from core.recorder.recording import Moment, RecordingError, SessionRecording
 from core.recorder.rounds import RoundSchedule
+from core.recorder.signals_table import WaitingSteps
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.service import NOTES_MAX
 from core.runtime.hosts.systemd import journal
@@ -204,6 +206,9 @@ class RecordingKeeper:
         self._changes = OrderChanges(ORDERS_WAITING_MAX)
         self._unwritten: list[OrderRow] = []
         self._rounds: deque[tuple[int, MeasuredRounds]] = deque(maxlen=1)
+        self._offered_steps = WaitingSteps()
+        self._unwritten_steps = WaitingSteps()
+        """The steps that were handed to the writing thread."""
         self._wake = asyncio.Event()
         self._is_closing = False
         self._retry_s = 0.0
@@ -220,6 +225,10 @@ class RecordingKeeper:
     def offer_rounds(self, rounds: MeasuredRounds) -> None:
         """Queue measured rounds, to be written with the next snapshot. They replace any that are still waiting."""
         self._rounds.append((time.time_ns(), rounds))
+
+    def offer_steps(self, steps: Iterable[StoredStep]) -> None:
+        """Queue the nodes' kept steps for the next write."""
+        self._offered_steps.add(steps)
 
     async def close(self) -> None:
         """Write the queued snapshot, and close the file."""
@@ -242,6 +251,7 @@ class RecordingKeeper:
         (changed, lost), snapshot, self._snapshot = self._changes.take(), self._snapshot, None
         if lost:
             self._complain(_LOST_ORDERS.format(lost))
+        self._unwritten_steps.add(self._offered_steps.take())
         try:
             await asyncio.to_thread(self._record, snapshot, changed, is_last)
         except Exception as error:  # DuckDB raises many kinds for a damaged file, and none may stop the alerts.
@@ -271,6 +281,8 @@ class RecordingKeeper:
             recorder.take(snapshot, changed)
         if is_last:
             recorder.take_last()
+        if is_last or recorder.is_write_due or not recorder.waiting:
+            self._unwritten_steps.write_to(recording.signals)
         if is_last or recorder.is_write_due:
             if dropped := recorder.write():
                 self._complain(f"the recording reached {self._mb_max} MB: its oldest {dropped:,} cycles were deleted")
@@ -351,8 +363,12 @@ async def run_recorder_process(
         alerts = SessionAlerter(session, complain)
         stack.push_async_callback(alerts.close)
         watching = _Watching(client, alerts)
-        keeper = RecordingKeeper(session, settings.recording_mb_max if mb_max is None else mb_max, complain)
+        if mb_max is None:
+            mb_max = settings.recording_mb_max
+        keeper = RecordingKeeper(session, mb_max, complain)
         stack.push_async_callback(keeper.close)
+        if mb_max:
+            client.follow_signals(keeper.offer_steps)
         prices = asyncio.create_task(_keep_prices(session, complain)) if settings.market else None
         if prices is not None:
             stack.push_async_callback(_cancel, prices)

@@ -7,15 +7,11 @@ replay. Slow cycles are also stored with their traces (`core.recorder.traced_tab
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 import os
-import shutil
-import tempfile
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
-from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
@@ -44,7 +40,11 @@ from core.recorder.cycle_table import (
 )
 from core.recorder.cycle_table import SCALARS as SCALARS
 from core.recorder.masking import mask_state, masked_query
+from core.recorder.opening import COPIES_MAX as COPIES_MAX
+from core.recorder.opening import OpenFailure
+from core.recorder.opening import connect_to_read as connect_to_read
 from core.recorder.rounds import ROUNDS_TABLE, RoundsTable
+from core.recorder.signals_table import SIGNALS_TABLE, SignalsTable
 from core.recorder.traced_table import TRACED_TABLE, TracedReader, damage_sentence, store_traced
 from core.runtime.masking import mask_text
 
@@ -57,7 +57,6 @@ TABLES = {"cycles": "started_ns", "states": "taken_ns", "events": "time_ns", "or
 
 WRITER_MEMORY_MB = 128
 STATES_IN_MEMORY_MAX = 240
-COPIES_MAX = 3
 
 WAL, HALF = ".wal", ".half"
 """Suffixes of DuckDB's write-ahead log, and of the temporary copy of the recording's newer half."""
@@ -67,22 +66,6 @@ _HALF_FILES: Final = (HALF, HALF + WAL, f"{HALF}{WAL}.checkpoint", f"{HALF}{WAL}
 
 class RecordingError(RuntimeError):
     """The file is not a recording, or cannot be opened."""
-
-
-class _OpenFailure(Enum):
-    """Why DuckDB cannot open a file. The value is the explanation for the user."""
-
-    NEWER_FORMAT = "it was written by a newer DuckDB; run pip install --upgrade duckdb"
-    LOCKED = "a running session is still writing it; run `tradetui stop` first"
-    DAMAGED = "it is damaged or incomplete; if it is a copy, copy it again"
-
-    @classmethod
-    def of(cls, error: Exception) -> _OpenFailure | None:
-        """Classify an error by its text, because DuckDB has no error codes and one class for all I/O errors."""
-        marks = {"Corrupt": cls.DAMAGED}
-        if isinstance(error, duckdb.IOException | OSError):
-            marks = {"version number": cls.NEWER_FORMAT, "set lock": cls.LOCKED, "Could not read": cls.DAMAGED} | marks
-        return next((failure for mark, failure in marks.items() if mark in " ".join(str(error).split())), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +102,7 @@ class SessionRecording:
         self._states_in_memory = 0
         self._shown: _Shown | None = None
         self.traced = TracedReader(self._query_traced)
+        self.signals = SignalsTable(lambda: self._db)
         self.rounds = RoundsTable(lambda: self._db)
         try:
             self._db = self._connect()
@@ -133,7 +117,7 @@ class SessionRecording:
                 self._db.close()  # Otherwise DuckDB would reuse this instance when the recorder tries again.
                 raise
         except (duckdb.Error, OSError, ValueError) as error:
-            if (failure := _OpenFailure.of(error)) is not None:
+            if (failure := OpenFailure.of(error)) is not None:
                 raise RecordingError(f"{path} cannot be opened: {failure.value}") from None
             if isinstance(error, duckdb.IOException | OSError):
                 raise RecordingError(f"{path} cannot be opened: {' '.join(str(error).split())}") from None
@@ -150,7 +134,8 @@ class SessionRecording:
     def _refuse_views(self) -> None:
         """Raise RecordingError if a table is really a view, whose stored query could run forever."""
         views = self._db.execute("SELECT lower(view_name) FROM system.main.duckdb_views()").fetchall()
-        if any(name in (*TABLES, "dropped", SPANS_TABLE, ROUNDS_TABLE, TRACED_TABLE) for (name,) in views):
+        tables = (*TABLES, "dropped", SPANS_TABLE, ROUNDS_TABLE, SIGNALS_TABLE, TRACED_TABLE)
+        if any(name in tables for (name,) in views):
             self._db.close()
             raise RecordingError(
                 f"{self.path} is not a recording: the database holds a stored query in place of a table"
@@ -315,6 +300,7 @@ class SessionRecording:
             newer = "cycle > (SELECT coalesce(max(cycle), 0) FROM half.dropped)"
             self._db.execute(f"CREATE TABLE half.{TRACED_TABLE} AS SELECT * FROM {TRACED_TABLE} WHERE {newer}")
         self.rounds.copy_newer_half()
+        self.signals.copy_newer_half()
         self._db.execute("CHECKPOINT half")
         self._db.execute("DETACH half")
         self._db.close()
@@ -512,29 +498,6 @@ class SessionRecording:
         found = self._db.execute(query, values)
         names = [column[0] for column in found.description or ()]
         return [dict(zip(names, row, strict=True)) for row in found.fetchall()]
-
-
-def connect_to_read(path: Path, log: Path, writes: Sequence[Path] = ()) -> duckdb.DuckDBPyConnection:
-    """Open the file read-only or, if its writer has locked it, a copy of it and of its write-ahead `log`.
-
-    The connection can write only the files in `writes`. Raises duckdb.Error or OSError.
-    """
-    try:
-        return sql.connect(path, read_only=True, writes=writes)
-    except duckdb.IOException as error:
-        if _OpenFailure.of(error) is not _OpenFailure.LOCKED:
-            raise
-        for _ in range(COPIES_MAX):
-            # An open file outlives its folder, so nothing is left to clean up.
-            with tempfile.TemporaryDirectory(prefix="tradetui-recording-") as folder:
-                written_ns = path.stat().st_mtime_ns
-                copy = shutil.copy(path, folder)
-                with contextlib.suppress(FileNotFoundError):
-                    shutil.copy(log, folder)
-                # DuckDB recovers from a truncated log, but a file that changed during the copy may be torn.
-                if path.stat().st_mtime_ns == written_ns:
-                    return sql.connect(Path(copy), read_only=True, writes=writes)
-        raise
 
 
 _STORED_APART: Final = SpanTree((Span("cycle"),))

@@ -10,12 +10,15 @@ from typing import Any
 from core.analysis.before_after import key_between
 from core.client.profile_snapshot import PairDiff, write_export, write_spans
 from core.client.pushes import CYCLES_KEPT, EVENTS_KEPT, ORDERS_KEPT
+from core.client.signals.reader import SignalReader
 from core.model.book_ladder import BookLadder
 from core.model.orders.history import DeniedDecision, OrderHistory
 from core.model.price_chart import PriceChart
 from core.model.records import CycleRecord, ProcessUse, SwarmSnapshot
+from core.model.signals import SignalSource
 from core.model.toggles import Toggles
 from core.recorder.recording import SessionRecording
+from core.recorder.signals_table import RecordedArchive
 from core.runtime.settings import Settings
 from core.tracing.cycle_trace import SwarmTrace
 from core.tracing.rounds.model import MeasuredRounds
@@ -44,6 +47,7 @@ class Replay:
         self._since_s = clock()
         self._read_ns = -1
         self._snapshot: SwarmSnapshot | None = None
+        self.signals: SignalSource = SignalReader(RecordedArchive(recording.signals, lambda: self.now_ns))
 
     @property
     def now_ns(self) -> int:

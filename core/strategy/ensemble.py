@@ -46,6 +46,20 @@ class Said:
     """The exits and the rebalancing rule that the strategy gave last; None if all have their defaults."""
 
 
+@dataclass(frozen=True, slots=True)
+class Voices:
+    """Who voted at one step, and why a strategy did not."""
+
+    agents: tuple[str, ...]
+    """A name for each column of `Said.votes`."""
+    is_warming_up: bool = False
+    fault: str = ""
+    """The error of the first strategy that failed at this step."""
+
+
+_BUILT_IN_VOICES = Voices(tuple(name.replace("_", " ") for name in BuiltInAgents.agents))
+
+
 class Ensemble:
     """Runs all strategies of one node and merges their results."""
 
@@ -117,6 +131,21 @@ class Ensemble:
     def is_quick(self) -> bool:
         """Whether every strategy's last call was fast enough to run the next one on the event loop."""
         return not self._members or all(member.is_quick for member in self._members)
+
+    def voices(self) -> Voices:
+        """Describe the agents behind the latest votes."""
+        if not self._members:
+            return _BUILT_IN_VOICES
+        agents: list[str] = []
+        is_warming_up = False
+        fault = ""
+        for member in self._members:
+            prefix = f"{member.name}: " if len(self._members) > 1 else ""
+            agents += [f"{prefix}{agent}" for agent in member.agents] or [member.name]
+            is_warming_up |= member.is_warming_up
+            if member.said is None:
+                fault = fault or member.status.fault
+        return Voices(tuple(agents), is_warming_up, fault)
 
     def needs(self, what: str) -> bool:
         """Return whether any strategy lists the input `what` in `Strategy.needs`."""

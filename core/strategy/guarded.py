@@ -216,6 +216,8 @@ class GuardedStrategy:
         self._steps = self._silent = self._lines = self._bytes = 0
         self._watch: StateWatch | None = None
         self._waited = 0
+        self.is_warming_up = False
+        """Whether the last step had fewer bars than the strategy's `history`."""
         """Number of steps at which there were fewer bars than `history`."""
         self.history = 0
         """Number of bars that the strategy declares in `Strategy.history`, or 0."""
@@ -233,6 +235,10 @@ class GuardedStrategy:
             return self._source.digest()
         except OSError:
             return b""
+
+    @property
+    def name(self) -> str:
+        return self._source.name
 
     @property
     def status(self) -> StrategyStatus:
@@ -373,6 +379,7 @@ class GuardedStrategy:
     def _signals(self, strategy: Strategy, question: Question, times: list[int]) -> Answer:
         """Call the strategy and validate its result. The start and end of the call are appended to `times`."""
         market = question.market._for_strategy(self.history, strict_window)
+        self.is_warming_up = market is None
         if market is None:
             self._waited += 1
             n, agents = len(question.market), len(strategy.agents)

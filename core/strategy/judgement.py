@@ -139,6 +139,11 @@ class PreTradeRisk:
         clock."""
         self._day_equity = 0
 
+    @property
+    def day_equity_quanta(self) -> int:
+        """The equity from which the day's loss is measured."""
+        return self._day_equity
+
     def begins_day(self, time_ns: int, lap: int) -> bool:
         """Return whether the step that ends at market time `time_ns` is the first of a new day."""
         return _day_of(time_ns, lap) != self._market_day

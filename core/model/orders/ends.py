@@ -95,16 +95,21 @@ def may_follow_rule_change(reason: str) -> bool:
 
 def why_not_filled(order: Order) -> tuple[str, str]:
     """Classify an order that ended unfilled as (kind, reason), in the terms of `core.model.trade_changes`."""
-    text = order.reason.lower()
-    if order.state is OrderState.DENIED:
+    return classify_end(order.state, order.reason, has_fills=order.cumulative_quantity > 0)
+
+
+def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[str, str]:
+    """Classify an order's final state and the text of its reason, like `why_not_filled`."""
+    text = reason.lower()
+    if state is OrderState.DENIED:
         return DENIED, BY_GATEWAY + _matching(_GATEWAY, text)
-    if order.state is OrderState.REJECTED:
+    if state is OrderState.REJECTED:
         return DENIED, f"venue: {_matching(_VENUE, text)}"
     if any(words in text for words in _UNDELIVERED):
         return UNFILLED, "not delivered"
-    if order.state is OrderState.CANCELLED:
+    if state is OrderState.CANCELLED:
         return UNFILLED, "cancelled"
-    return UNFILLED, "partial fill" if order.cumulative_quantity else "no fill"
+    return UNFILLED, "partial fill" if has_fills else "no fill"
 
 
 def _matching(reasons: dict[str, str], text: str) -> str:

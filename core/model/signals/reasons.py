@@ -16,6 +16,7 @@ class Idle(Enum):
     """Why there was nothing to order. The value is the explanation."""
 
     NO_SIGNAL = "the strategy gave no signal"
+    WARM_UP = "the strategy waits for as many bars as its history needs"
     ZERO_SIZE = "the position's size is 0: the strategy set it so, or the price has not moved yet"
     AT_TARGET = "the position is already at its target"
     OPEN_ORDER = "an earlier order that is still open covers the difference"
@@ -45,7 +46,8 @@ class End(StrEnum):
 
 Code: TypeAlias = Idle | Exit | Cause | Cut | Veto | End
 
-_EXIT_SETTINGS: Final = {
+_SETTINGS: Final[dict[Idle | Exit, str]] = {
+    Idle.WARM_UP: "Strategy.history",
     Exit.STOP_LOSS: "Targets(stop_loss=…)",
     Exit.TAKE_PROFIT: "Targets(take_profit=…)",
     Exit.TRAILING_STOP: "Targets(trailing_stop=…)",
@@ -79,10 +81,8 @@ class Why:
 def why(code: Code) -> Why:
     """Return the wording of a reason."""
     name = code.name.lower().replace("_", " ")
-    if isinstance(code, Idle):
-        return Why(code, name, code.value)
-    if isinstance(code, Exit):
-        return Why(code, name, code.value, _EXIT_SETTINGS.get(code, ""))
+    if isinstance(code, Idle | Exit):
+        return Why(code, name, code.value, _SETTINGS.get(code, ""))
     if isinstance(code, End):
         return Why(code, code.value, _END_MEANINGS[code])
     if isinstance(code, Cause):

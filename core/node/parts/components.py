@@ -32,6 +32,7 @@ from core.node.parts.market import ExchangeAccess
 from core.node.prices import Prices
 from core.node.rounds.sampler import RoundSampler
 from core.node.rounds.sources import SampledEndpoint
+from core.node.signals.keeper import SignalKeeper
 from core.node.telemetry import NodeReporter, NodeTelemetry
 from core.runtime.endpoints import transport_settings
 from core.runtime.session import GATEWAY_ID, Session
@@ -40,7 +41,7 @@ from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
 from core.state.deadlines import deadlines_of
 from core.state.machine import SwarmState
-from core.strategy.trader import Trader
+from core.strategy.explain.facts import ExplainingTrader
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.order_latency import OrderLatency
 from core.tracing.tracer import CycleTracer
@@ -96,8 +97,8 @@ class NodeEndpoint(SampledEndpoint):
         self.trace(FLIGHT_RECORDER)
 
 
-class NodeTrader(Trader):
-    """A trader that runs the session's strategies, and uses the exchange's clock on a live market."""
+class NodeTrader(ExplainingTrader):
+    """A trader that runs the session's strategies, keeps its steps, and uses the exchange's clock on a live market."""
 
     def __init__(
         self,
@@ -108,6 +109,7 @@ class NodeTrader(Trader):
         exchange: ExchangeAccess | None,
         state: SwarmState,
         folder: Path,
+        endpoint: Endpoint,
         event: Callable[[Severity, str], None],
     ) -> None:
         super().__init__(
@@ -119,6 +121,20 @@ class NodeTrader(Trader):
         opening = read_opening(session)
         if opening.day_ns:
             self._planner.risk.open_day(opening.day_ns, lap=0, equity=opening.day_equity_quanta)
+        self.signals = SignalKeeper(
+            node=endpoint.identity.id,
+            settings=settings,
+            data=data,
+            state=state,
+            folder=folder,
+            wire=endpoint,
+            event=event,
+        )
+
+    def propose(self, tracer: CycleTracer) -> NDArray[np.void]:
+        proposals = super().propose(tracer)
+        self.signals.on_plan(self.step_facts)
+        return proposals
 
 
 class NodeOpinions(Opinions):
@@ -192,11 +208,12 @@ class NodeObserver(ConsensusObserver):
         resignation: ResignationPolicy,
         boundary: ConditionBoundary,
         rounds: RoundSampler,
+        signals: SignalKeeper,
         **observer_arguments: Any,
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [resignation, boundary, rounds]
+        self.followers += [resignation, boundary, rounds, signals]
 
 
 class NodePages(ControlPages):

@@ -20,6 +20,7 @@ from core.node.observer import ConsensusObserver
 from core.node.operators import ControlClaims, OperatorCommands
 from core.node.parts.background import BackgroundTasks
 from core.node.rounds.sampler import RoundSampler
+from core.node.signals.keeper import SignalKeeper
 from core.node.telemetry import NodeTelemetry
 from core.runtime.endpoints import peer_name, refusal
 from core.runtime.hosts.service import MemberService
@@ -55,6 +56,7 @@ class MessageRouter:
     service: MemberService
     chosen: ChosenCycles
     rounds: RoundSampler
+    signals: SignalKeeper
     background: BackgroundTasks
     _admits_votes: bool = field(default=False, init=False)
 
@@ -116,6 +118,8 @@ class MessageRouter:
             self.endpoint.send(sender, self.chosen.response(message))
         elif message.kind == Control.ROUNDS:
             self.endpoint.send(sender, self.rounds.response(message))
+        elif message.kind == Control.SIGNALS:
+            self.background.spawn(self.signals.respond(sender, message))
         elif not self.service.take(sender, message):
             if message.kind not in _POLLED:
                 QUIET.rouse()
@@ -146,6 +150,7 @@ class MessageRouter:
                 self._report_lost_gateway()
         if peer >= OPERATOR_ID:
             self.telemetry.unsubscribe(peer)
+            self.signals.unsubscribe(peer)
             self.claims.gone(peer)
             self.service.disconnected(peer)
         else:

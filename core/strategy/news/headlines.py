@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from importlib import resources
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -295,6 +295,14 @@ def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:
     return SampleHeadlines(symbols) if settings.headlines == "sample" else RssHeadlines(settings.headlines, symbols)
 
 
+class Sentiment(NamedTuple):
+    """Each instrument's sentiment at one step, and the latest headlines."""
+
+    scores: NDArray[np.float64]
+    headlines: Mapping[int | None, Headline]
+    """The latest headline by instrument index; the key None stands for the whole market."""
+
+
 class SentimentAggregator:
     """Keeps an exponentially decaying mean of the headline scores of each instrument.
 
@@ -321,6 +329,8 @@ class SentimentAggregator:
         self._sum = np.zeros(len(instruments))
         self._weight = np.zeros(len(instruments))
         self._step = self._lap = 0
+        self.latest: Sentiment | None = None
+        """The result of the last `update`, which later updates do not change."""
 
     def update(
         self, step: int, headlines: Sequence[Headline], scores: Sequence[float], lap: int = 0
@@ -330,6 +340,7 @@ class SentimentAggregator:
         `step` must not decrease. `lap` counts the passes through a recording; a new pass resets the sentiment to 0.
         """
         fade = self._decay ** (step - self._step) if lap == self._lap else 0.0
+        newest = dict(self.latest.headlines) if self.latest is not None and lap == self._lap else {}
         self._sum *= fade
         self._weight *= fade
         self._step, self._lap = step, lap
@@ -337,12 +348,15 @@ class SentimentAggregator:
             if not headline.instruments:
                 self._sum += self._market_weight * score
                 self._weight += self._market_weight
+                newest[None] = headline
             for symbol in headline.instruments:
                 row = self._row.get(symbol)
                 if row is not None:
                     self._sum[row] += score
                     self._weight[row] += 1.0
-        return self._sum / (self._weight + self._prior_weight)
+                    newest[row] = headline
+        self.latest = Sentiment(self._sum / (self._weight + self._prior_weight), newest)
+        return self.latest.scores
 
 
 __getattr__ = forward("core.strategy.news.feed_parser")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -35,16 +35,29 @@ DISTANCES_AT_ONCE = 8_000_000
 Answer = TypeVar("Answer")
 
 
+class Neighbours(NamedTuple):
+    """The windows of one step, [instruments, window steps], and their nearest patterns, [instruments, k], unsorted."""
+
+    library: PatternLibrary
+    closes: NDArray[np.float64]
+    indices: NDArray[np.int64]
+    distances: NDArray[np.float32]
+    forecast: PatternForecast
+
+
 class PatternMatcher:
     """Matches prices against one node's pattern library, reusing the previous step's windows."""
 
     def __init__(self, library: PatternLibrary, band_steps: int, *, gpu: bool) -> None:
+        self._library = library
         self._patterns = library.patterns
         self._forward_return = library.forward_return
         self._band_steps = band_steps
         self._neighbours = min(PatternConfig().neighbours, len(self._patterns))
         self._packed = pack_library(library.patterns, band_steps)
         self._live: SlidingWindows | None = None
+        self.latest: Neighbours | None = None
+        """What the last forecast was made from."""
         self.on_gpu = gpu and self._try_gpu()
         """Whether the batch kernel runs on a CUDA device."""
 
@@ -67,7 +80,9 @@ class PatternMatcher:
         start_ns = time.perf_counter_ns()
         indices, distances = await self._nearest(live, neighbours, kernel)
         tracer.timed("pattern_matching_dtw_single", start_ns, len(live.windows) * len(self._patterns))
-        return forecast_from_neighbours(indices, distances, self._forward_return)
+        forecast = forecast_from_neighbours(indices, distances, self._forward_return)
+        self.latest = Neighbours(self._library, closes, indices=indices, distances=distances, forecast=forecast)
+        return forecast
 
     def _live_windows(self, closes: NDArray[np.float64]) -> SlidingWindows:
         """Return the price windows to match. If `closes` advanced by one step, the previous windows are updated."""

@@ -1,0 +1,1 @@
+"""Reads kept steps for the signals screen: `reader` serves a swarm (`live`) and a recording alike."""

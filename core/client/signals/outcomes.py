@@ -1,0 +1,167 @@
+"""Derives an instrument's outcome at a step, and the reasons for it, from the log and the leader's reasoning."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from decimal import Decimal
+from math import trunc
+from typing import Final
+
+import msgspec
+
+from core.model.cuts import Cut, cuts_in
+from core.model.instrument_state import Cause
+from core.model.orders import FINAL
+from core.model.orders.ends import LATE_VETOES, classify_end
+from core.model.proposals import Reason, Veto
+from core.model.records import OrderRow, OrderState
+from core.model.signals import InstrumentSignal, Outcome, Trade
+from core.model.signals.reasons import Code, End, Exit, Idle, Why, why
+from core.model.signals.stored import Decision, InstrumentDecisions, InstrumentReasoning, Reasoning
+from core.model.trade_changes import ChangeCount
+
+_EXITS: Final = {Reason[each.name].value: each for each in Exit}
+_ENDS: Final = {
+    OrderState.DENIED: (Outcome.DENIED, End.GATEWAY),
+    OrderState.REJECTED: (Outcome.REJECTED, End.VENUE),
+    OrderState.EXPIRED: (Outcome.UNFILLED, End.EXPIRED),
+    OrderState.CANCELLED: (Outcome.UNFILLED, End.CANCELLED),
+    OrderState.UNKNOWN: (Outcome.IN_DOUBT, End.IN_DOUBT),
+}
+_ORDER_CUTS: Final = (Cut.BACKLOG, Cut.CLOSING_ONLY, Cut.VENUE_RULE, Cut.LIMIT_PRICE, Cut.CASH, Cut.ORDER_LIMIT)
+"""The cuts of an order, from the last applied to the first. The others reduce its target, or round it."""
+
+
+def instrument_signal(
+    logged: InstrumentDecisions, index: int, reasoning: Reasoning | None, orders: Mapping[str, OrderRow]
+) -> InstrumentSignal:
+    """Explain the instrument at `index`. `orders` has the gateway's rows by client order id, where they are known."""
+    decision = logged.decision
+    own = own_reasoning(logged, index, reasoning)
+    position = logged if own is None else own
+    trade = Trade(outcome=Outcome.UNDECIDED)
+    if decision is not None:
+        reasons = [why(code) for code in _planning_codes(decision, position)]
+        if reasoning is not None and own is not None and not decision.cause:
+            reasons = _with_strategy_state(reasons, reasoning, own)
+        trade = _trade(decision, reasons, logged.lot_size, orders)
+    exits = [_trade(each, list(map(why, _exit_codes(each))), logged.lot_size, orders) for each in logged.exits]
+    return InstrumentSignal(
+        symbol=logged.symbol,
+        signal=None if own is None else own.signal,
+        wanted=None if own is None else _wanted(own, logged.lot_size),
+        target=None if decision is None else _units(decision.target_lots, logged.lot_size),
+        held=_units(position.held_lots, logged.lot_size),
+        pending=_units(position.pending_lots, logged.lot_size),
+        trade=trade,
+        exits=tuple(exits),
+    )
+
+
+def own_reasoning(logged: InstrumentDecisions, index: int, reasoning: Reasoning | None) -> InstrumentReasoning | None:
+    """Return an instrument's reasoning, unless the leader changed within the step and another one decided it."""
+    if reasoning is None or (logged.decision is not None and logged.decision.proposer != reasoning.leader):
+        return None
+    return reasoning.instruments[index]
+
+
+def _units(lots: int, lot_size: float) -> float:
+    return float(lots * Decimal(str(lot_size)))
+
+
+def _wanted(own: InstrumentReasoning, lot_size: float) -> float | None:
+    """Return the wanted position, in whole lots unless the rounding is itself one of the reasons."""
+    if own.wanted_lots is None:
+        return None
+    if Cut.LOT_SIZE in cuts_in(own.cut_mask):
+        return own.wanted_lots * lot_size
+    return _units(trunc(own.wanted_lots), lot_size)
+
+
+def _exit_codes(decision: Decision) -> list[Code]:
+    return [_EXITS[decision.reason]] if decision.reason in _EXITS else []
+
+
+def _planning_codes(decision: Decision, position: InstrumentDecisions | InstrumentReasoning) -> list[Code]:
+    """Return why the proposal differs from the signal, the decisive reason first."""
+    if decision.cause:
+        return [Cause(decision.cause)]
+    own = position if isinstance(position, InstrumentReasoning) else None
+    mask = decision.cut_mask if own is None else decision.cut_mask | own.cut_mask
+    cuts = sorted(map(Cut, cuts_in(mask)), key=lambda cut: _rank(cut, has_order=bool(decision.ordered_lots)))
+    codes: list[Code] = [*_exit_codes(decision), *cuts]
+    if decision.ordered_lots:
+        return codes
+    is_at_target = decision.target_lots == position.held_lots + position.pending_lots
+    if position.pending_lots and (is_at_target or (own is not None and not cuts)):
+        return [Idle.OPEN_ORDER, *codes]
+    if is_at_target and decision.target_lots:
+        return [*codes, Idle.AT_TARGET]
+    if own is None:
+        return codes or [Idle.NOT_RECORDED]
+    if codes or own.signal is None:
+        return codes
+    if not is_at_target:
+        return [Cut.LOT_SIZE]  # The planner reports no cut for a gap below the smallest order.
+    return [Idle.ZERO_SIZE if own.signal else Idle.NO_SIGNAL]
+
+
+def _rank(cut: Cut, *, has_order: bool) -> int:
+    if cut in _ORDER_CUTS:
+        return _ORDER_CUTS.index(cut)
+    if cut is Cut.BAND and not has_order:
+        return len(_ORDER_CUTS)
+    return len(_ORDER_CUTS) + cut
+
+
+def _with_strategy_state(reasons: list[Why], reasoning: Reasoning, own: InstrumentReasoning) -> list[Why]:
+    """Add a strategy's warm-up or failure. It is decisive unless a stop, or another strategy's signal, applies."""
+    states = []
+    if reasoning.fault or own.signal is None:
+        states.append(replace(why(Idle.STRATEGY_ERROR), message=reasoning.fault))
+    if reasoning.is_warming_up:
+        states.append(why(Idle.WARM_UP))
+    if not states or own.signal or any(isinstance(each.code, Exit) for each in reasons):
+        return reasons + states
+    return states + [each for each in reasons if each.code is not Idle.NO_SIGNAL]
+
+
+def _trade(decision: Decision, reasons: list[Why], lot_size: float, orders: Mapping[str, OrderRow]) -> Trade:
+    row = orders.get(decision.client_order_id)
+    if row is not None and row.state in FINAL and decision.state not in FINAL:
+        # The gateway is ahead of the log, or the node that kept the step stopped before the order ended.
+        lots = round(row.filled_quantity / lot_size)
+        decision = msgspec.structs.replace(
+            decision,
+            state=row.state,
+            filled_lots=lots if decision.ordered_lots > 0 else -lots,
+            veto=LATE_VETOES.get(row.reason, 0),
+        )
+    outcome, ends = _outcome(decision, row)
+    return Trade(
+        outcome=outcome,
+        ordered=_units(decision.ordered_lots, lot_size),
+        filled=_units(decision.filled_lots, lot_size),
+        reasons=(*ends, *reasons),
+        client_order_id=decision.client_order_id,
+    )
+
+
+def _outcome(decision: Decision, row: OrderRow | None) -> tuple[Outcome, list[Why]]:
+    """Return what became of a proposal and, unless its order is filled or open, the reason."""
+    if not decision.ordered_lots:
+        return Outcome.NO_ORDER, []
+    if decision.veto:
+        return Outcome.VETOED, [why(Veto(decision.veto))]
+    if decision.state is OrderState.FILLED:
+        return Outcome.FILLED, []
+    if decision.state is None or decision.state not in _ENDS:
+        return Outcome.OPEN, []
+    outcome, end = _ENDS[decision.state]
+    if outcome is Outcome.UNFILLED and decision.filled_lots:
+        outcome = Outcome.PARTLY_FILLED
+    if row is None or row.state is not decision.state or end is End.IN_DOUBT:
+        return outcome, [why(end)]
+    change = ChangeCount(*classify_end(row.state, row.reason, has_fills=bool(decision.filled_lots)), 1)
+    return outcome, [Why(end, change.reason, change.meaning, setting=change.setting, message=row.reason)]

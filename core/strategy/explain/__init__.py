@@ -1,0 +1,1 @@
+"""Explains a step that the leader has planned: `facts` keeps references, and `reasoning` computes from them later."""

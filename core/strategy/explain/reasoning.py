@@ -1,0 +1,175 @@
+"""Computes, from the facts of a step, what the strategy wanted and what each of its inputs contributed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.market.events import MarketData
+from core.model.signals import Memory, News
+from core.model.signals.stored import AGENTS_DTYPE, SERIES_DTYPE, InstrumentReasoning, Match, Reasoning
+from core.runtime.masking import mask_text
+from core.runtime.settings import Settings
+from core.strategy.explain.facts import StepFacts
+from core.strategy.explain.risk import gauges
+from core.strategy.inputs import LEAST
+from core.strategy.memory import verdict
+from core.strategy.patterns.library import PatternLibrary
+from core.strategy.patterns.matcher import Neighbours
+from core.strategy.planner import Wishes
+from core.strategy.sizing import Windows
+from kernels.dtw import z_normalise
+
+TEXT_CHARACTERS_MAX: Final = 300
+
+
+class Explainer:
+    """Builds the `Reasoning` of the steps that one node leads. It changes nothing, so any thread may call it."""
+
+    def __init__(self, node: int, data: MarketData, settings: Settings) -> None:
+        self._node = node
+        self._data = data
+        self._settings = settings
+
+    def reasoning(self, facts: StepFacts, *, with_matches: bool) -> Reasoning:
+        books = facts.books
+        said = facts.said
+        symbols = self._data.spec.symbols
+        factors = _memory_factors(facts)
+        shares = _shares(facts, factors)
+        agents = np.stack((said.votes, shares, factors), axis=2).astype(AGENTS_DTYPE)
+        signals = shares.sum(axis=1).clip(-1.0, 1.0).tolist()
+        wanted_lots = _wanted_lots(facts)
+        cut_masks = facts.plan.cut_masks()
+        memories = _memories(facts, shares)
+        matches: Sequence[Match | None] = [None] * len(symbols)
+        if with_matches and facts.neighbours is not None:
+            matches = self._matches(facts.neighbours)
+        instruments = [
+            InstrumentReasoning(
+                signal=None if said.is_silent else signals[at],
+                wanted_lots=None if said.is_silent else wanted_lots[at],
+                held_lots=books.held_lots[at],
+                pending_lots=books.expected_lots[at] - books.held_lots[at],
+                cut_mask=cut_masks.get(at, 0),
+                agents=b"" if said.is_silent else agents[at].tobytes(),
+                match=matches[at],
+                news=_news(facts, at),
+                memory=memories[at],
+            )
+            for at in range(len(symbols))
+        ]
+        return Reasoning(
+            leader=self._node,
+            agents=() if said.is_silent else tuple(map(_storable, facts.voices.agents)),
+            instruments=instruments,
+            gauges=gauges(facts, self._data.spec, self._settings),
+            band_steps=None if facts.neighbours is None else self._settings.band_steps,
+            is_warming_up=facts.voices.is_warming_up,
+            fault=_storable(facts.voices.fault),
+        )
+
+    def _matches(self, neighbours: Neighbours) -> list[Match]:
+        library = neighbours.library
+        ranked = np.take_along_axis(neighbours.indices, neighbours.distances.argsort(axis=1), axis=1)
+        windows = z_normalise(neighbours.closes).astype(SERIES_DTYPE)
+        patterns = library.patterns[ranked[:, 0]].astype(SERIES_DTYPE)
+        followed = np.minimum(library.forward_return[ranked], np.finfo(np.float16).max).astype(SERIES_DTYPE)
+        distances = neighbours.distances.min(axis=1).tolist()
+        matches = []
+        for at, closest in enumerate(ranked[:, 0].tolist()):
+            symbol, time_ns = self._source(library, closest)
+            match = Match(
+                window=windows[at].tobytes(),
+                pattern=patterns[at].tobytes(),
+                followed=followed[at].tobytes(),
+                distance=distances[at],
+                expected_return=neighbours.forecast.expected_return.item(at),
+                deviation=neighbours.forecast.deviation.item(at),
+                source_symbol=symbol,
+                source_ns=time_ns,
+            )
+            matches.append(match)
+        return matches
+
+    def _source(self, library: PatternLibrary, pattern: int) -> tuple[str | None, int | None]:
+        """Return a pattern's symbol and market time. A mined library's rows may be those of another recording."""
+        instrument = int(library.instrument[pattern])
+        if not self._settings.patterns:
+            return self._data.spec.symbols[instrument], self._data.time_ns(int(library.end_row[pattern]))
+        if 0 <= instrument < len(library.symbols):
+            return library.symbols[instrument], None
+        return None, None
+
+
+def _memory_factors(facts: StepFacts) -> NDArray[np.float64]:
+    """Return the memory's factor for each agent's weight, [instruments, agents]. A single agent is never weighted."""
+    agents = len(facts.said.weights)
+    if facts.trajectories is None or agents == 1:
+        return np.ones_like(facts.said.votes)
+    return verdict(facts.trajectories)[:, :agents]
+
+
+def _shares(facts: StepFacts, factors: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the terms of the weighted mean that `combine` computes, [instruments, agents]; 1 is a full signal."""
+    said = facts.said
+    weights = factors * said.weights * np.array(facts.config.base_weights)
+    if said.sizes is not None and len(said.weights) > 1:
+        closes = facts.prices.closes
+        usual = Windows(closes, closes.shape[1]).sizes[0, :, None]
+        weights = weights * np.where(np.isnan(said.sizes), usual, said.sizes)
+    total = np.maximum(weights.sum(axis=1, keepdims=True), LEAST)
+    shares: NDArray[np.float64] = said.votes * weights / total / facts.config.full_signal
+    return shares
+
+
+def _wanted_lots(facts: StepFacts) -> list[float]:
+    """Return the positions that the signals and sizes ask for, before any limit and any rounding."""
+    books = facts.books
+    intent = facts.intent
+    if isinstance(intent, Wishes):
+        weights = intent.weights or [0.0] * books.instruments
+    else:
+        combined, sizing = intent
+        weights = ((combined.signal / facts.config.full_signal).clip(-1.0, 1.0) * sizing.weight).tolist()
+    equity = max(books.equity, 0)
+    wanted = [weight * equity / max(close, 1) for weight, close in zip(weights, books.closes, strict=True)]
+    if isinstance(intent, Wishes):
+        for at, signal in enumerate(intent.signals):
+            keeps_target = not intent.rebalances[at] and signal * books.tracks.signals[at] > 0
+            if keeps_target:
+                wanted[at] = float(books.tracks.targets[at])
+    return wanted
+
+
+def _memories(facts: StepFacts, shares: NDArray[np.float64]) -> Sequence[Memory | None]:
+    trades = facts.trajectories
+    if trades is None:
+        return [None] * len(shares)
+    is_similar = trades.similarity > 0
+    similar = np.count_nonzero(is_similar, axis=1)
+    won = np.count_nonzero(is_similar & (trades.outcome > 0), axis=1)
+    shifts = (shares - _shares(facts, np.ones_like(shares))).sum(axis=1)
+    return list(map(Memory, similar.tolist(), won.tolist(), shifts.tolist()))
+
+
+def _news(facts: StepFacts, instrument: int) -> News | None:
+    sentiment = facts.sentiment
+    if sentiment is None:
+        return None
+    score = sentiment.scores.item(instrument)
+    headline = sentiment.headlines.get(instrument) or sentiment.headlines.get(None)
+    if headline is None:
+        return News(score)
+    return News(score, _storable(headline.text), max(facts.plan.step - headline.step, 0))
+
+
+def _storable(text: str) -> str:
+    """Return outside text with its URLs masked, its length bounded, and no lone surrogate, which UTF-8 lacks."""
+    text = mask_text(text).encode(errors="replace").decode()
+    if len(text) > TEXT_CHARACTERS_MAX:
+        return text[: TEXT_CHARACTERS_MAX - 1] + "…"
+    return text
