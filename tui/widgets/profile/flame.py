@@ -28,8 +28,8 @@ NARROWEST_CELLS = 2
 """Narrower boxes are drawn as dots, without their callees."""
 STYLES = ("flame-even", "flame-odd")
 """Unused: boxes have the colour of their stage. Kept for programs written for release 0.2."""
-TALL_LINES_MIN = 18
-"""From this many lines for the graph, a box is two lines high, with its class above its function."""
+TALL_LINES_MIN = 22
+"""From this height of the panel, a box is two lines high, with its class above its function."""
 _CHANGES = {-1: ("▼", "flame-less"), 0: ("│", "flame-same"), 1: ("▲", "flame-more")}
 _KEYS = (("/", "search", "screen.search", "screen.search"), (".", "folding", "hide_small", "fold"))
 """Key hints: the default key, its label, the rebindable action that has this key, and the action in this panel."""
@@ -103,7 +103,7 @@ class FlamePanel(Panel):
             head.append((Part(_tail(f"zoomed in: {_path(top.parent)} ›", width), "accent"),))
         levels = self._levels(top, width)
         room = max(1, height - len(head) - 2)
-        box_lines = 2 if room >= TALL_LINES_MIN else 1
+        box_lines = 2 if height >= TALL_LINES_MIN else 1
         depths = room // box_lines
         at = self.cursor.depth - top.depth if self.cursor else 0
         self._scrolled = min(max(self._scrolled, at - depths + 2), at, max(0, len(levels) - depths))
@@ -150,9 +150,10 @@ class FlamePanel(Panel):
             elif right - left < NARROWEST_CELLS:
                 edge = "·"
             cells = right - left
-            labels = (
-                [one_line_label(box, figure, cells - 1)] if box_lines == 1 else two_line_label(box, figure, cells - 1)
-            )
+            if box_lines == 1:
+                labels = [one_line_label(box, figure, cells - 1)]
+            else:
+                labels = two_line_label(box, figure, cells - 1)
             for line, label in zip(lines, labels, strict=True):
                 line.append(Part(" " * (left - at)))
                 line.append(Part(set_cell_size(edge + label, cells), style))
