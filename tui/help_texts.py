@@ -303,7 +303,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × a "
          "lost one. █ is a check, ▒ a sync to disk, ◆ a quorum and ✓ the commit. Marks that coincide are drawn side "
          "by side, and work is at least two cells wide. In a low window only the numbered messages have lines, and "
-         "nodes may share a lane. A new sample appears every 5 s; space holds it."),
+         "nodes may share a lane. A new sample appears every 5 s; space holds it. "
+         "docs/measuring.md explains how votes are sampled."),
         ("Two modes", "After m, the last vote of the previous mode stays above the new one, on the same scale. Both "
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "

@@ -11,7 +11,7 @@ from tui.widgets.vote.canvas import Canvas, Point
 from tui.widgets.vote.words import lane_notes, troubles
 
 LABEL_CELLS: Final = 9
-_END_CELLS: Final = 13
+_END_CELLS: Final = 15
 """Room after the end of the longest round, for its last marks and the word `committed`."""
 _TICK_CELLS_MIN: Final = 10
 _FULL_NAMES_CELLS: Final = 80

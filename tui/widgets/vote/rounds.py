@@ -13,7 +13,7 @@ from tui.widgets.chrome import Mode
 from tui.widgets.panel import EMPTY, Panel, Part, Row, fold
 from tui.widgets.vote import words
 from tui.widgets.vote.diagram import Diagram, Scale, legend
-from tui.widgets.vote.poll import HOLD_NS, Response
+from tui.widgets.vote.poll import Response
 
 ELECTION_SHOWN_NS: Final = 30_000_000_000
 _GAP_MAX: Final = 6
@@ -44,7 +44,7 @@ class VotePanel(Panel):
             return "The last election" if len(rounds) == 1 else "The last election, and one sampled vote"
         if len(rounds) == 2:
             return "One sampled vote before the mode changed and one after, on the same scale"
-        return f"One sampled vote, replaced every {HOLD_NS / 1e9:g} s"
+        return "One sampled vote"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         rounds = self._rounds(view)
