@@ -309,7 +309,7 @@ SCREENS: Final[dict[str, Rows]] = {
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
          "to the last election."),
-        ("Notes on a lane", "“Slow” marks a node whose first reply came at least 10 ms after the median node's. "
+        ("Notes on a lane", "“Slow” marks a node whose replies all came at least 10 ms after the median node's. "
          "“Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that the "
          "others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
          "shifted against the leader's, so a message can seem to arrive before it left."),

@@ -123,10 +123,14 @@ class NodesPanel(TablePanel):
         out: list[Row] = [(*heads, Part(" log" if width - bar_from >= 6 or not snapshot.hosts else "", "muted"))]
         last, gateways = last_index(snapshot), _gateway_rows(snapshot)
         both = height >= 2 * len(snapshot.nodes) + 1 + len(gateways)
-        for node in self.table.show(snapshot.nodes, 1, height - 1, lambda node: 1 + both):
+        is_cut = height <= len(snapshot.nodes)
+        shown = self.table.show(snapshot.nodes, 1, height - 1 - is_cut, lambda node: 1 + both)
+        for node in shown:
             out.append(_node_row(node, view, width, wide))
             if both:
                 out.append(_match_row(node, snapshot, last, width, bar_from))
+        if is_cut:
+            out.append((Part(f"{len(shown)} of {len(snapshot.nodes)} nodes; ↓ scrolls", "muted"),))
         return out + gateways[: max(0, height - len(out))]
 
 
@@ -237,6 +241,9 @@ class LinksPanel(TablePanel):
             *(_peer_column(peer, peer in shown) for peer in peers),
         ]
         out = table_rows(self.table, columns, nodes, height - 1)
+        if height - 2 < len(nodes) or len(shown) < len(peers):
+            fitting = f"{len(out) - 1} of {len(nodes)} rows, {len(shown)} of {len(peers)} columns"
+            out.append((Part(f"{fitting}; enter shows a whole row", "muted"),))
         dropped = sum(link.shed for node in nodes for link in node.links)
         if self._dropped is not None and dropped > self._dropped:
             self._dropped_ns = view.now_ns

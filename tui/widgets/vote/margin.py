@@ -15,6 +15,9 @@ from tui.widgets.panel import Panel, Part, Row, first_fitting
 
 
 class MarginPanel(Panel):
+    def allow_focus(self) -> bool:
+        return False
+
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         snapshot = view.snapshot
         if snapshot.run_state is RunState.STOPPED:

@@ -53,7 +53,7 @@ class VotePanel(Panel):
         if len(rounds) == 2 and not rounds[0].is_election:
             sentence = words.comparison(rounds[0], rounds[1])
         else:
-            sentence = words.explanation(rounds[0], may_switch=not (self.mode.read_only or view.tour))
+            sentence = words.explanation(rounds[0], self._mode_key(view))
         above = fold(sentence, width, 0)
         has_losses = any(message.is_lost for each in rounds for message in each.messages)
         below = [legend(width, has_losses=has_losses)]
@@ -64,6 +64,11 @@ class VotePanel(Panel):
         diagrams = _stacked(rounds, now_ns=view.now_ns, width=width, height=room)
         padding = [EMPTY] * (room - len(diagrams))
         return [*above, *diagrams, *padding, *below]
+
+    def _mode_key(self, view: View) -> str:
+        if self.mode.read_only or view.tour is not None:
+            return ""
+        return self.own_keys.get("app.press('m')", "m")
 
     def _absence(self) -> str:
         if self.response is not None:

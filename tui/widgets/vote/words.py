@@ -11,11 +11,11 @@ from core.model.toggles import Consensus
 from core.runtime.plain_text import duration
 from core.tracing.rounds.model import Lane, LaneState, MessageKind, Round
 from tui.figures import age
-from tui.widgets.panel import Part, Row, first_fitting, key_part
+from tui.widgets.panel import Part, Row, first_fitting
 from tui.widgets.vote.margin import node_names
 
 SLOW_NS: Final = 10_000_000
-"""A node is called slow if its first reply arrives this much later than the median node's."""
+"""A node is called slow if each of its replies arrives this much later than the median node's."""
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
 
@@ -48,15 +48,14 @@ def troubles(vote: Round, lane: Lane) -> list[Part]:
     notes = []
     if lane.has_equivocated:
         notes.append(Part(" lied: voted twice", "error"))
-    replies_ns = _first_replies_ns(vote)
+    has_replied = any(each.sender == lane.node and each.received_ns is not None for each in vote.messages)
     if lane.state is not LaneState.MEASURED:
         notes.append(Part(f" {lane.state}", "warning"))
-    elif lane.node != vote.leader and lane.node not in replies_ns:
+    elif lane.node != vote.leader and not has_replied:
         notes.append(Part(" no reply", "warning"))
-    if lane.node in replies_ns and not vote.is_election:
-        late_ns = replies_ns[lane.node] - median_low(replies_ns.values())
-        if late_ns >= SLOW_NS:
-            notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
+    late_ns = _lateness_ns(vote, lane.node)
+    if late_ns >= SLOW_NS and not vote.is_election:
+        notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
     if lane.vetoes:
         notes.append(Part(f" vetoed {lane.vetoes:,}", "warning"))
     return notes
@@ -71,13 +70,17 @@ def lane_notes(vote: Round, lane: Lane) -> Row:
     return tuple(notes)
 
 
-def _first_replies_ns(vote: Round) -> dict[int, int]:
-    """Return when each follower's first message arrived."""
-    replies_ns: dict[int, int] = {}
+def _lateness_ns(vote: Round, node: int) -> int:
+    """Return the least time by which a follower's replies trailed the median reply of their kind.
+
+    A single late reply proves little: the leader may have been too busy to read it.
+    """
+    arrivals_ns: dict[MessageKind, dict[int, int]] = {}
     for each in vote.messages:
         if each.sender != vote.leader and each.received_ns is not None:
-            replies_ns[each.sender] = min(each.received_ns, replies_ns.get(each.sender, each.received_ns))
-    return replies_ns
+            arrivals_ns.setdefault(each.kind, {}).setdefault(each.sender, each.received_ns)
+    replied = (by_node for by_node in arrivals_ns.values() if node in by_node)
+    return min((by_node[node] - median_low(by_node.values()) for by_node in replied if len(by_node) > 1), default=0)
 
 
 def veto_line(vote: Round) -> Row:
@@ -102,18 +105,16 @@ def _method(vote: Round) -> str:
     return "one round of signed votes" if _is_signed(vote) else "one round of acknowledgements"
 
 
-def explanation(vote: Round, *, may_switch: bool) -> Row:
-    """Explain a round that is shown alone."""
+def explanation(vote: Round, mode_key: str) -> Row:
+    """Explain a round that is shown alone. `mode_key` switches the mode, and is empty if the user cannot."""
     if vote.is_election:
-        return (
-            Part(f"The nodes chose node {vote.leader} as leader. Any wait for the former leader came before this."),
-        )
+        return (Part(f"Node {vote.leader} became leader. The wait for the former leader is not shown."),)
     if vote.length_ns is None:
         return (Part("The leader proposed, but no commit was seen.", "warning"),)
     text = Part(f"The nodes check the leader's decisions, and commit them after {_method(vote)}. ")
-    if not may_switch:
+    if not mode_key:
         return (text,)
-    return text, key_part("m", "app.press('m')"), Part(" compares another mode.", "muted")
+    return text, Part(f"Key {mode_key} switches the mode.", "muted")
 
 
 def comparison(previous: Round, latest: Round) -> Row:

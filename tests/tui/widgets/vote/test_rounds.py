@@ -81,13 +81,18 @@ def test_a_veto_is_shown_with_its_reason_and_effect():
 
 @pytest.mark.parametrize(
     ("changes", "note", "mark"),
-    [({"received_ns": 21_500_000}, "slow: +20.0 ms", "»"), ({"received_ns": None, "is_lost": True}, "no reply", "×")],
+    [({"received_ns": 23_100_000}, "slow: +20.0 ms", "»"), ({"received_ns": None, "is_lost": True}, "no reply", "×")],
 )
 def test_late_and_lost_replies_are_marked(changes, note, mark):
     messages = tuple(replace(each, **changes) if each.sender == 3 else each for each in RAFT.messages)
     text = drawn(latest=replace(RAFT, messages=messages))
     assert lanes(text, "node 3")[0].endswith(note)
     assert mark in lanes(text, "leader 2")[0]
+
+
+def test_one_late_reply_does_not_make_a_node_slow():
+    *earlier, last = RAFT.messages
+    assert "slow" not in drawn(latest=replace(RAFT, messages=(*earlier, replace(last, received_ns=10**8))))
 
 
 def test_ten_nodes_fit_a_small_window_and_the_liar_keeps_its_lane():

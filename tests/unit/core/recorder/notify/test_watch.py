@@ -43,14 +43,13 @@ def test_the_loss_of_the_last_spare_voter_is_said():
     assert text.endswith("the swarm can lose no further voter")
 
 
-def test_a_swarm_with_a_spare_voter_left_does_not_say_so():
+@pytest.mark.parametrize(("voters", "has_spare"), [(6, True), (5, False)])
+def test_a_raft_swarm_has_a_spare_voter_only_beyond_the_quorum_of_opinions(voters, has_spare):
     away = with_nodes(1, reachable=False)
-    nodes = tuple(replace(node, replica=replace(node.replica, voters=(0, 1, 2, 3, 4))) for node in away.nodes)
-    five = replace(
-        away, nodes=(*nodes, replace(nodes[0], node=4)), toggles=replace(away.toggles, consensus=Consensus.RAFT)
-    )
-    (text,) = watched(five, 9)
-    assert "no further voter" not in text
+    nodes = [replace(node, replica=replace(node.replica, voters=tuple(range(voters)))) for node in away.nodes]
+    nodes += [replace(nodes[0], node=node) for node in range(4, voters)]
+    (text,) = watched(replace(away, nodes=tuple(nodes), toggles=replace(away.toggles, consensus=Consensus.RAFT)), 9)
+    assert ("no further voter" not in text) == has_spare
 
 
 def test_a_voter_that_stays_behind_is_no_spare():
