@@ -372,13 +372,15 @@ SCREENS: Final[dict[str, Rows]] = {
         ("The sentence", "The screen opens with the selected instrument: the position that the strategy wanted, what "
          "the limits allowed, what was held before this step, and what was traded. Each rule that made a difference "
          "follows, with the setting that controls it. ↑ and ↓ select an instrument, here and for the orders screen."),
-        ("Steps", "The screen shows the latest market step, updated every second. ← and → hold an earlier or later "
+        ("Steps", "The screen shows the latest market step, updated every second. ← and → pin an earlier or later "
          "step while trading or the replay continues, and escape follows the latest again. If steps come too fast to "
          "keep them all, the line below the sentence says how many are kept. Panels that the strategy does not use are "
          "left out, and what a recording lacks reads “not recorded”."),
         ("Instruments", "Each row has the signal as a bar from -1 (short) to +1 (long), the target position within the "
-         "limits, the position held, and the outcome with its reasons; “+1” counts reasons that do not fit. “Close "
-         "enough” is the no-trade band around the target, and “bad precedents” is a veto by the trade memory. Nodes "
+         "limits, the position held, earlier orders that were still open (“pending”, counted as filled), and the "
+         "outcome with its reasons; “+1” counts reasons that do not fit. “Gap too small” means that the position is "
+         "within the no-trade band around its target. That band also shortens most orders, which only the sentence "
+         "mentions. “Bad precedents” is a veto by the trade memory. Nodes "
          "veto an order, the gateway denies it, and the venue rejects it; the title counts these and unfilled orders "
          "as failed. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
         ("Closest pattern", "The upper curve is the instrument's latest prices, and the lower one the most similar "

@@ -10,7 +10,7 @@ from textual import work
 
 from core.model.price_chart import STEPS_MAX
 from core.model.records import OrderRow, PositionRow
-from core.model.signals import InstrumentSignal, Missing, Seek, SignalSource
+from core.model.signals import InstrumentSignal, Missing, Seek, SignalSource, StepSignals
 from tui.actions.signals import SignalFetch
 from tui.messages import ChartTaken, LadderTaken, TraceTaken
 from tui.monitor_base import MonitorBase
@@ -26,8 +26,9 @@ TRACE_INTERVAL_NS = 2_000_000_000
 """Unused: traces arrive with the snapshots. Kept for programs written for release 0.2."""
 BOOK_LEVELS = 25
 ALL_STEPS = sys.maxsize
-RECORDING_LAG_NS = 2_000_000_000
-"""How long after a cycle's end a recording usually has its signals."""
+"""A move that reaches the end of any history."""
+ADVANCE_S = 1.0
+"""How far a replay moves on if the time of its next step is unknown."""
 _SIDES = ("earlier", "later")
 
 
@@ -88,15 +89,15 @@ class Asking(MonitorBase):
         elif steps < 0:
             self._say("no earlier step is kept")
         elif self.source.seekable:
-            self.call_later(self._advance_replay, screen.selection, screen.selection.step.last_step + steps)
+            self.call_later(self._advance_replay, screen.selection, screen.selection.step, steps)
         else:
             self._frozen = None
             screen.selection.go_to(LATEST)
             self._say("following the latest step")
         return True
 
-    async def _advance_replay(self, selection: SignalSelection, step: int) -> None:
-        """Move a replay forward to `step`, which may be hours away, and select that step."""
+    async def _advance_replay(self, selection: SignalSelection, shown: StepSignals, steps: int) -> None:
+        """Move a replay `steps` beyond its latest step, which may be hours later, and select that step."""
         # Imported late, so that a live monitor does not load the database.
         from core.recorder.recording import RecordingError
         from core.recorder.replay import Replay
@@ -107,10 +108,16 @@ class Asking(MonitorBase):
         if replay.now_ns >= replay.last_ns:
             self._say("no later step was recorded")
             return
-        if replay.cycles and (latest := replay.cycles[-1]).step < step:
-            with contextlib.suppress(RecordingError):  # no such cycle: go on by time
+        step = shown.last_step + steps
+        began_ns = replay.now_ns
+        until_ns = began_ns + int(max(ADVANCE_S, 2 * shown.sample_interval_s) * 1e9)
+        if replay.cycles and not shown.sample_interval_s:
+            latest = replay.cycles[-1]
+            with contextlib.suppress(RecordingError):
                 replay.seek_to_cycle(latest.cycle + step - latest.step)
-        await self.run_action(f"seek_to({replay.now_ns + RECORDING_LAG_NS})")
+                if replay.now_ns > began_ns:
+                    until_ns = replay.now_ns
+        await self.run_action(f"seek_to({until_ns})")
         selection.go_to(StepRequest(step, Seek.AT_OR_AFTER))
         self._say("")
 

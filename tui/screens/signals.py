@@ -24,6 +24,9 @@ from tui.widgets.signals.sources import SourcesPanel
 class SignalsScreen(PanelScreen):
     MODE = "signals"
     NEEDS_SWARM = True
+    # Four panels need more room than the other screens' layouts.
+    HORIZONTAL_BREAKPOINTS = [(0, "-narrow"), (116, "-normal")]  # noqa: RUF012
+    VERTICAL_BREAKPOINTS = [(0, "-short"), (34, "-medium"), (46, "-tall")]  # noqa: RUF012
     # The ids are those of the usual keys, so that a user's own keys apply here too.
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("down,j", "app.choose(1)", "next instrument", show=False, id="next_row"),
@@ -62,6 +65,8 @@ class SignalsScreen(PanelScreen):
         self.set_class(selection.step is None, "-empty")
         self.set_class(not selection.uses_patterns, "-no-pattern")
         self.set_class(not selection.has_sources, "-no-sources")
+        if not (selection.uses_patterns or selection.has_sources):
+            self.show_tab("instruments")
         super().draw(live, shown, mode, at_once)
 
     def on_screen_suspend(self) -> None:

@@ -72,8 +72,9 @@ _CASES = (
 
 def instrument(symbol: str, case: int = 0) -> InstrumentSignal:
     target, held, traded = _CASES[case % len(_CASES)]
+    pending = -40.0 if case == 1 else 0.0
     return InstrumentSignal(
-        symbol=symbol, signal=target / 15_000, wanted=target, target=target, held=held, pending=0.0, trade=traded
+        symbol=symbol, signal=target / 15_000, wanted=target, target=target, held=held, pending=pending, trade=traded
     )
 
 

@@ -54,7 +54,7 @@ class SignalAnswerPanel(SelectionPanel):
             parts = [Part(stamp, "muted")]
         else:
             behind = step.last_step - step.step
-            stamp += f": {behind:,} before the latest" if behind else ": held"
+            stamp += f": {behind:,} before the latest" if behind else ": pinned"
             parts = [Part(f" {stamp} ", "caution"), Part(" ")]
             parts += [key_part("esc", "screen.follow"), Part(" latest", "muted")]
         if isinstance(selection.problem, Failure):

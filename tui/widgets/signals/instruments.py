@@ -8,6 +8,7 @@ from typing import Final
 
 from rich.cells import cell_len
 
+from core.model.cuts import Cut
 from core.model.signals import InstrumentSignal, Outcome, StepSignals, Trade
 from tui.figures import plain
 from tui.view import View
@@ -22,7 +23,7 @@ from tui.widgets.table_panel import TablePanel
 WIDE_CELLS: Final = 100
 """The width from which the signal is also a number, and the wanted position has a column."""
 BAR_HALF_CELLS: Final = 5
-QUANTITY_CELLS_MIN: Final = 8
+QUANTITY_CELLS_MIN: Final = 7
 _GROUPS: Final = ("traded", "open", "failed", "no order", "undecided")
 
 Columns = list[DrawnColumn[InstrumentSignal]]
@@ -33,6 +34,8 @@ class InstrumentsPanel(TablePanel):
         super().__init__()
         self._selection = selection
         self._hidden = 0
+        self._has_pending = False
+        """Whether any step so far had open orders. Their column then stays, so that the others do not jump."""
         self._layout_of: tuple[StepSignals, int] | None = None
         self._columns: Columns = []
         """The columns for the step and width in `_layout_of`. Measuring them reads every instrument."""
@@ -56,6 +59,7 @@ class InstrumentsPanel(TablePanel):
             return []
         if self._layout_of != (step, width):
             self._layout_of = (step, width)
+            self._has_pending |= any(each.pending for each in step.instruments)
             self._columns = self._new_columns(step.instruments, width)
         has_cursor = self.table.cursor is not None
         if not has_cursor:  # a table scrolls only to its cursor, but the selected instrument must stay in view
@@ -83,7 +87,7 @@ class InstrumentsPanel(TablePanel):
             return fit((Part(f" {plain(row.symbol)}"),), name_cells)
 
         def quantities(title: str, value: Callable[[InstrumentSignal], float | None]) -> DrawnColumn[InstrumentSignal]:
-            cells = max(QUANTITY_CELLS_MIN, *(len(units(value(each))) + 1 for each in instruments))
+            cells = max(QUANTITY_CELLS_MIN, len(title) + 1, *(len(units(value(each))) + 1 for each in instruments))
             return figures(title, value, width=cells, format=units)
 
         columns: Columns = [
@@ -97,6 +101,8 @@ class InstrumentsPanel(TablePanel):
             columns.append(saved_only("wanted", wanted_units))
         columns.append(quantities("target", lambda row: row.target))
         columns.append(quantities("held", lambda row: row.held))
+        if self._has_pending:
+            columns.append(quantities("pending", lambda row: row.pending))
         room = width - sum(len(each.heading) for each in columns)
         columns.append(DrawnColumn("outcome", _outcome, "  what happened, and why", lambda row: _story(row, room)))
         columns.append(saved_only("reasons", _reasons))
@@ -133,20 +139,31 @@ def _outcome(row: InstrumentSignal) -> str:
     return outcome_text(row.trade)
 
 
+def _reason_names(row: InstrumentSignal) -> list[str]:
+    """Name a row's reasons. The no-trade band shortens nearly every order, so it is named only if it left none."""
+    names = []
+    for reason in row.trade.reasons:
+        if reason.code is not Cut.BAND:
+            names.append(reason_name(reason))
+        elif not row.trade.ordered:
+            names.append("gap too small")
+    return [*names, *(f"then {exit_text(each)}" for each in row.exits)]
+
+
 def _reasons(row: InstrumentSignal) -> str:
-    return ", ".join([*map(reason_name, row.trade.reasons), *(f"then {exit_text(each)}" for each in row.exits)])
+    return ", ".join(_reason_names(row))
 
 
 def _story(row: InstrumentSignal, width: int) -> Row:
     """Return the outcome with all its reasons or, if they do not fit, with the first and a count of the others."""
     style = outcome_style(row.trade)
     outcome = Part(f"  {_outcome(row)}", style)
-    if not row.trade.reasons and not row.exits:
+    names = _reason_names(row)
+    if not names:
         return (outcome,)
-    first = reason_name(row.trade.reasons[0]) if row.trade.reasons else "then an exit"
-    others = len(row.trade.reasons) + len(row.exits) - 1
-    brief = Part(f" · {first} +{others}" if others else f" · {first}", "muted")
-    forms: list[Row] = [(outcome, Part(f" · {_reasons(row)}", "muted")), (outcome, brief)]
+    first, *others = names
+    brief = Part(f" · {first} +{len(others)}" if others else f" · {first}", "muted")
+    forms: list[Row] = [(outcome, Part(f" · {', '.join(names)}", "muted")), (outcome, brief)]
     if row.trade.outcome in FAILED:  # the reason matters more than the size of an order that traded nothing
         forms.append((Part(f"  {row.trade.outcome.name.lower()}", style), brief))
     return first_fitting(width, *forms)

@@ -33,7 +33,10 @@ class RiskPanel(SelectionPanel):
         nearest = None if step is None else _nearest(step.gauges)
         if nearest is None:
             return "Risk"
-        return f"Risk: the nearest limit is {NAMES[nearest.kind]}, {percent(nearest.used_fraction or 0.0)} used"
+        used = nearest.used_fraction or 0.0
+        if used > 1.0:
+            return f"Risk: {NAMES[nearest.kind]} is over its limit, at {percent(used)}"
+        return f"Risk: the nearest limit is {NAMES[nearest.kind]}, {percent(used)} used"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:
         step = self._selection.step
@@ -93,5 +96,5 @@ def _money(amount: float) -> str:
 def _breaches(breaches: Breaches, *, is_sampled: bool) -> str:
     if not breaches.steps:
         return "No loss has been compared with the value at risk yet."
-    steps = f"{breaches.count:,} of {breaches.steps:,} {'kept steps' if is_sampled else 'steps'}"
+    steps = f"{breaches.count:,} of {breaches.steps:,} {'sampled steps' if is_sampled else 'steps'}"
     return f"Losses exceeded the value at risk in {steps}; {breaches.expected:,.1f} expected."

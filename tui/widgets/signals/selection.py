@@ -131,6 +131,6 @@ class SignalSelection:
     def receive_detail(self, step: int, symbol: str, response: SignalDetail | Missing | Failure) -> None:
         self._detail_of = (step, symbol)
         self._detail = response
-        if isinstance(response, SignalDetail) and response.contributions:
+        if isinstance(response, SignalDetail):
             self.uses_patterns = response.match is not None
             self.has_sources = len(response.contributions) > 1 or bool(response.news or response.memory)

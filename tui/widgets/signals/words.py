@@ -16,7 +16,7 @@ from tui.widgets.panel import Part, Row, fit, fold
 from tui.widgets.signals.selection import Failure
 
 _PLAIN_NAMES: Final[tuple[tuple[Code, str], ...]] = (
-    (Cut.BAND, "close enough"),
+    (Cut.BAND, "no-trade band"),
     (Cut.CASH, "too little cash"),
     (Cut.LEVERAGE, "leverage limit"),
     (Veto.MEMORY, "bad precedents"),

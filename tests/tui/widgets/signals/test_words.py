@@ -31,7 +31,7 @@ def test_every_reason_is_explained_whole_with_its_setting_at_80_columns():
 
 def test_reasons_with_the_same_number_keep_their_own_names():
     assert Cut.BAND == Veto.STALE_STATE
-    assert [reason_name(why(code)) for code in (Cut.BAND, Veto.STALE_STATE)] == ["close enough", "stale state"]
+    assert [reason_name(why(code)) for code in (Cut.BAND, Veto.STALE_STATE)] == ["no-trade band", "stale state"]
 
 
 def test_every_outcome_has_its_sentence():
@@ -72,8 +72,8 @@ def test_the_sentence_accounts_for_the_whole_difference(fields, expected):
 
 
 def test_a_reason_without_room_is_still_named_and_a_cut_is_marked():
-    assert "Close enough: a gap" in sentence(width=200)
-    assert sentence(height=2).endswith("Also: close enough.")
+    assert "No-trade band: a gap" in sentence(width=200)
+    assert sentence(height=2).endswith("Also: no-trade band.")
     assert sentence(height=1).endswith("…")
 
 
