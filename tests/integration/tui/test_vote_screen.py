@@ -27,12 +27,12 @@ def test_a_change_of_mode_a_slow_node_and_an_election_are_drawn(tmp_path):
                     lambda: re.search(pattern, screen_text(app), re.S), 30, lambda: screen_text(app), every_s=0.25
                 )
 
-            async with app.run_test(size=(120, 40)) as pilot:
-                await pilot.press("3")
+            async with app.run_test(size=(120, 40)):
+                app.simulate_key("3")
                 await shows(
                     "4 of 4 nodes vote, and 3 are needed: the swarm can lose 1 more.*Byzantine  6 message delays"
                 )
-                await pilot.press("m")
+                app.simulate_key("m")
                 await shows("4 message delays instead of 6.*Byzantine  6 .*✓ committed.*Raft  4 .*✓ committed")
                 leader = await swarm.leader()
                 slow = (leader + 1) % 4
