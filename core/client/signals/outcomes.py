@@ -39,7 +39,7 @@ def instrument_signal(
     """Explain the instrument at `index`. `orders` has the gateway's rows by client order id, where they are known."""
     decision = logged.decision
     own = own_reasoning(logged, index, reasoning)
-    position = logged if own is None else own
+    position: InstrumentDecisions | InstrumentReasoning = logged if own is None else own
     trade = Trade(outcome=Outcome.UNDECIDED)
     if decision is not None:
         reasons = [why(code) for code in _planning_codes(decision, position)]

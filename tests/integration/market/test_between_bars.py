@@ -19,6 +19,9 @@ from core.market.live.quiet_period import AWAKE_S, QuietPeriod
 from core.model.node_status import own_parameters
 from core.model.orders import TimeInForce
 from core.model.records import Fault, VenueState
+from core.model.signals import Outcome
+from core.model.signals.reasons import Exit
+from core.node.signals.keeper import STORE_DELAY_S
 from core.report.profit import equity_curve
 from core.report.verify import verify
 from core.state.signed_changes import TradingState
@@ -186,6 +189,11 @@ def test_a_stop_that_meets_an_outage_is_sent_when_the_venue_is_back(tmp_path: Pa
                 await asyncio.sleep(6)
             await until(lambda: not position(swarm), 40, "the stop's fill")
             assert swarm.snapshot().cycles_total == 3
+            await asyncio.sleep(2 * STORE_DELAY_S)
+            (shown,) = (await swarm.client.signals.step()).instruments
+            assert shown.trade.filled == 0
+            assert (shown.exits[-1].outcome, shown.exits[-1].filled) == (Outcome.FILLED, -shown.held)
+            assert shown.exits[-1].reasons[0].code is Exit.STOP_LOSS
 
     asyncio.run(trade())
 

@@ -95,6 +95,7 @@ def logged_decisions(session):
 def check_against_records(session, steps):
     """Compare each instrument with the log and the journal. A lot of the bundled stocks is one share."""
     decisions = logged_decisions(session)
+    is_built_in = not session.settings().strategy
     filled = Counter()
     ends = {}
     with order_sources(session) as sources:
@@ -106,9 +107,9 @@ def check_against_records(session, steps):
             proposal, mask, veto = decisions[step.step, at]
             trade = row.trade
             assert (row.target, trade.ordered) == (proposal["target"], proposal["side"] * proposal["quantity"])
-            assert abs(row.signal) == pytest.approx(proposal["confidence"], abs=1e-6)
+            assert math.isclose(abs(row.signal), proposal["confidence"], abs_tol=1e-6)
             cuts = {code for code in codes(row) if isinstance(code, Cut)}
-            if not session.settings().strategy:
+            if is_built_in:
                 cuts.discard(Cut.BAND)  # The log omits the built-in agents' band.
             assert cuts == set(cuts_in(mask))
             if row.held + row.pending + trade.filled != row.wanted or not trade.filled:

@@ -1,0 +1,70 @@
+"""The explanation of a step matches its plan, however late it is computed."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from core.model.toggles import DtwKernel
+from core.runtime.session import create_session
+from core.runtime.settings import load_settings
+from core.state.snapshot import session_genesis
+from core.strategy.explain.facts import ExplainingTrader
+from core.strategy.explain.reasoning import Explainer
+from tests.support.paths import REPOSITORY
+from tests.support.state.trader import DATA, tracer_of_a_cycle
+
+pytestmark = pytest.mark.slow
+
+TWO_AGENTS = """\
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class Two(Strategy):
+    agents = ("bull", "bear")
+    needs = ("patterns",)
+
+    def signals(self, market):
+        return Targets(np.tile([1.0, -0.5], (len(market), 1)), sizes=0.01)
+"""
+
+
+async def plan(trader, step, kernel):
+    tracer = tracer_of_a_cycle()
+    trader.ingest(step, tracer)
+    await trader.match_patterns(kernel, tracer)
+    trader.read_news(tracer)
+    trader.query_memory(tracer)
+    await trader.consult(tracer)
+    trader.vote(tracer)
+    trader.assess_risk(tracer)
+    trader.propose(tracer)
+    return trader.step_facts()
+
+
+@pytest.mark.parametrize("kernel", [DtwKernel.TOPK, DtwKernel.BATCH])
+def test_several_strategies_with_their_own_sizes_add_up_to_the_planned_signal(tmp_path, kernel):
+    (tmp_path / "two.py").write_text(TWO_AGENTS, encoding="utf-8")
+    example = REPOSITORY / "docs" / "examples" / "moving_averages.py"
+    settings = load_settings(strategy=f"{tmp_path / 'two.py'},{example}")
+    session = create_session(settings, tmp_path / "session")
+    state = session_genesis(session, settings, DATA.spec)
+    trader = ExplainingTrader(settings, DATA, state, tmp_path, lambda *event: None, session.strategies())
+    explainer = Explainer(0, DATA, settings)
+
+    async def explain():
+        await trader.start()
+        facts = await plan(trader, 0, kernel)
+        at_once = explainer.reasoning(facts, with_matches=True)
+        await plan(trader, 1, kernel)
+        trader.close()
+        return facts, at_once
+
+    facts, reasoning = asyncio.run(explain())
+    assert explainer.reasoning(facts, with_matches=True) == reasoning
+    assert (len(reasoning.agents), reasoning.fault) == (3, "")
+    assert [each.signal for each in reasoning.instruments] == pytest.approx(facts.plan.signals)
+    assert [int(each.wanted_lots) for each in reasoning.instruments] == facts.plan.targets
+    assert all(each.match is not None and each.news is None for each in reasoning.instruments)
