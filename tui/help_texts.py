@@ -345,8 +345,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "for the latest denied decisions with each node's opinion."),
         ("Orders", ("This table lists the latest 200 orders, plus the selected one; the price chart and the order book "
         "follow the selection. Totals cover the whole session. “Unfilled” counts orders that the venue rejected "
-        "or that ended before they were filled. “Refused” counts trades that were vetoed or denied, and “made smaller” "
-        "those that a limit or the lot size reduced.")),
+        "or that ended before they were filled. “Refused” counts trades that were vetoed or denied, and “cut by rules” "
+        "each time that a limit or the lot size reduced a trade or dropped it.")),
         ("Book", "This panel shows the venue's order book, read once per second; ● marks our own quantity at a level."),
     ),
     "profile": (

@@ -345,9 +345,9 @@ def _folded(text: str, width: int, lines: int) -> list[str]:
 
 def _totals(snapshot: SwarmSnapshot, width: int, *ends: tuple[int, str]) -> Row:
     """Return a row of order totals, with as many of these as fit in `width`: orders sent, the (count, label) pairs in
-    `ends`, trades refused, and trades reduced in size."""
+    `ends`, trades refused, and cuts, which reduce a trade or drop it."""
     kinds = totals_by_kind(snapshot.changes)
-    stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "made smaller")
+    stopped = (kinds[VETOED] + kinds[DENIED], "refused"), (kinds[CUT], "cut by rules")
     row: Row = (Part(f"{snapshot.orders_sent_total:,}", "strong"), Part(" sent", "muted"))
     for count, word in (*ends, *(each for each in stopped if each[0])):
         more = (*row, Part(f"  {count:,}", "warning" if word == "refused" else "plain"), Part(f" {word}", "muted"))

@@ -53,7 +53,7 @@ def test_the_reason_of_a_denied_order_is_not_cut_off(width):
 
 
 @pytest.mark.parametrize(
-    ("width", "end"), [(55, "759 sent  15 refused"), (80, "759 sent  15 refused  139 made smaller")]
+    ("width", "end"), [(55, "759 sent  15 refused"), (80, "759 sent  15 refused  139 cut by rules")]
 )
 def test_the_pane_says_what_happened_to_orders(width, end):
     changes = (ChangeCount("cut", "lot size", 139), ChangeCount("vetoed", "memory", 15))
