@@ -187,7 +187,7 @@ class _Assembly:
             clock_error_ns=self._offsets[node].error_ns if node in self._samples else None,
             vetoes=None if opinion is None else codes.total(),
             veto_codes=tuple(code for code, _ in codes.most_common()),
-            has_equivocated=len(votes) > len({each.term for each in votes}),
+            has_equivocated=len(votes) > len({(each.term, each.first) for each in votes}),
         )
 
     def _work(self, node: int) -> tuple[RoundWork, ...]:

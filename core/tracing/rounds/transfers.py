@@ -107,8 +107,19 @@ def of_batch(transfers: Sequence[Transfer], leader: int, batch: Batch, commit: C
     if commit.height is not None:
         forwards = {row.label for row in later if row.label.kind is MessageKind.FORWARD and row.at_ns < commit.at_ns}
         selected += [each for each in transfers if each.label in forwards]
-        selected += _of_block(transfers, commit.epoch, commit.height)
+        for height in _heights_sent_with(commit.height, later):
+            selected += _of_block(transfers, commit.epoch, height)
     return selected
+
+
+def _heights_sent_with(height: int, sent: Sequence[MessageRow]) -> list[int]:
+    """Return `height`, and the lower ones that were proposed in the same transmission and must be committed first.
+
+    The previous orders' fills get a Byzantine block of their own, whereas Raft sends both entries in one message.
+    """
+    blocks = [row for row in sent if row.label.kind is MessageKind.PROPOSAL and row.label.is_byzantine]
+    sent_ns = next((row.at_ns for row in blocks if row.label.first == height), None)
+    return sorted({height, *(row.label.first for row in blocks if row.at_ns == sent_ns and row.label.first < height)})
 
 
 def _of_block(transfers: Sequence[Transfer], epoch: int, height: int) -> list[Transfer]:
