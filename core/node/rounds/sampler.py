@@ -1,8 +1,8 @@
 """Keeps samples of a node's rounds until a client requests them.
 
 All nodes must sample the same round without a message for that purpose. A request for opinions carries the leader's
-time, so each node samples the first request of each of the leader's seconds and, if that has no order, also the first
-with an order. A sample is a fixed number of events around that request. An election is sampled when it ends.
+time, so each node samples the first request of each of the leader's seconds. If that has no order, the first with an
+order replaces it. A sample is a fixed number of events around that request. An election is sampled when it ends.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ EVENTS_PER_VOTER: Final = 64
 EVENTS_BEFORE_ELECTION: Final = 128
 EVENTS_BEFORE_REQUEST: Final = 16
 """A sample begins before its request, because the log entry may overtake the request."""
-SAMPLES_KEPT: Final = 6
+SAMPLES_KEPT: Final = 4
 SAMPLES_KEPT_OF_OTHER_MODE: Final = 2
 _OPINION: Final = Channel.OPINION
 
@@ -63,6 +63,19 @@ def is_voting(message: Message) -> bool:
     if type(message) is Application:
         return message.channel is _OPINION
     return type(message) in VOTING_TYPES
+
+
+def _batch_in(request: Application) -> Batch | None:
+    proposals = np.frombuffer(request.records, PROPOSAL_DTYPE, len(request.records) // PROPOSAL_DTYPE.itemsize)
+    if not proposals.size:
+        return None
+    return Batch(
+        request_id=request.request_id,
+        step=request.step,
+        first_instrument=int(proposals["instrument"][0]),
+        proposals=proposals.size,
+        orders=int(np.count_nonzero(proposals["side"])),
+    )
 
 
 @dataclass(slots=True)
@@ -84,6 +97,8 @@ class RoundSampler(LogFollower):
         self._captures: dict[SampleId, _Capture] = {}
         """The kept samples, oldest first."""
         self._open: list[_Capture] = []
+        self._unanswered: _Capture | None = None
+        """The newest sample, until the next message arrives."""
         self._requests: deque[tuple[int, int, int]] = deque(maxlen=16)
         """The id, leader and step of the latest requests. A repeated request does not begin a round."""
 
@@ -104,6 +119,7 @@ class RoundSampler(LogFollower):
 
     def received(self, peer: int, message: Message) -> None:
         if is_voting(message):
+            self._unanswered = None
             self.add(Received(time.perf_counter_ns(), peer, message))
             if type(message) is Application:
                 self._sample_if_due(peer, message)
@@ -132,20 +148,20 @@ class RoundSampler(LogFollower):
             return
         self._requests.append(request)
         unix_s = asked_ns(message) // 1_000_000_000
-        if BatchId(leader, unix_s, has_orders=True) in self._captures:
+        capture = self._captures.get(BatchId(leader, unix_s, has_orders=True))
+        if capture is not None and capture is not self._unanswered:
             return
-        proposals = np.frombuffer(message.records, PROPOSAL_DTYPE, len(message.records) // PROPOSAL_DTYPE.itemsize)
-        orders = int(np.count_nonzero(proposals["side"]))
-        sample_id = BatchId(leader, unix_s, has_orders=orders > 0)
-        if proposals.size and sample_id not in self._captures:
-            batch = Batch(
-                request_id=message.request_id,
-                step=message.step,
-                first_instrument=int(proposals["instrument"][0]),
-                proposals=proposals.size,
-                orders=orders,
-            )
+        batch = _batch_in(message)
+        if batch is None:
+            return
+        sample_id = BatchId(leader, unix_s, has_orders=batch.orders > 0)
+        if capture is None and sample_id not in self._captures:
+            self._captures.pop(BatchId(leader, unix_s, has_orders=False), None)
             self._begin(sample_id, batch, list(self._recent)[-EVENTS_BEFORE_REQUEST:])
+            self._unanswered = self._captures[sample_id]
+        elif capture is not None and batch.orders:
+            # The sample covers all batches that begin together. Show the last, which in auto mode is the critical one.
+            capture.header = msgspec.structs.replace(capture.header, batch=batch)
 
     def _begin(self, sample_id: SampleId, batch: Batch | None, events: list[Event]) -> None:
         state = self._state
