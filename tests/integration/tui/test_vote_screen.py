@@ -9,7 +9,6 @@ import time
 import pytest
 
 from core.model.records import Fault
-from tests.support.tui.pilot import screen_text
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 from tui.cli.running import new_app
@@ -22,10 +21,13 @@ def test_a_change_of_mode_a_slow_node_and_an_election_are_drawn(tmp_path):
         async with virtual_swarm(tmp_path, toggles="b", pace="4/s", pattern_count=50) as swarm:
             app = new_app(swarm.client, clock_ns=time.time_ns)
 
+            def text():
+                """Read the screen even during a change of layout, which `screen_text` refuses."""
+                return "\n".join(strip.text for strip in app.screen._compositor.render_strips())
+
             async def shows(pattern):
-                await until(
-                    lambda: re.search(pattern, screen_text(app), re.S), 30, lambda: screen_text(app), every_s=0.25
-                )
+                await until(lambda: re.search(pattern, text(), re.S), 30, text, every_s=0.25)
+                await until(lambda: {len(line) for line in text().split("\n")} == {120}, 1, text)
 
             async with app.run_test(size=(120, 40)):
                 app.simulate_key("3")
