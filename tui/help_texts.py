@@ -376,13 +376,12 @@ SCREENS: Final[dict[str, Rows]] = {
          "step while trading or the replay continues, and escape follows the latest again. If steps come too fast to "
          "keep them all, the line below the sentence says how many are kept. Panels that the strategy does not use are "
          "left out, and what a recording lacks reads “not recorded”."),
-        ("Instruments", "Each row has the signal as a bar from -1 (short) to +1 (long), the target position within the "
-         "limits, the position held, earlier orders that were still open (“pending”, counted as filled), and the "
-         "outcome with its reasons; “+1” counts reasons that do not fit. “Gap too small” means that the position is "
-         "within the no-trade band around its target. That band also shortens most orders, which only the sentence "
-         "mentions. “Bad precedents” is a veto by the trade memory. Nodes "
-         "veto an order, the gateway denies it, and the venue rejects it; the title counts these and unfilled orders "
-         "as failed. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
+        ("Instruments", "Each row has the signal as a bar from -1 (short) to +1 (long), the target position within "
+         "the limits, the position held, earlier orders that were still open (“pending”, counted as filled), and the "
+         "outcome with its reasons. “Gap too small” means that the position is within the no-trade band around its "
+         "target. That band also shortens most orders, which only the sentence mentions. “Bad precedents” is a veto "
+         "by the trade memory. Nodes veto an order, the gateway denies it, and the venue rejects it; the title "
+         "counts all three as refused. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
         ("Closest pattern", "The upper curve is the instrument's latest prices, and the lower one the most similar "
          "pattern in the library, both scaled to the same mean and deviation. Dotted ties join a sample of the moments "
          "that DTW matched: a slanted tie means that it stretched time. A distance of 0 is a perfect match. Below is "

@@ -12,7 +12,7 @@ import pytest
 from core.model.signals import Missing, News
 from core.runtime.session import SessionError
 from tests.support.tui.pilot import SIZES, drive, settle
-from tests.support.tui.signals import MATCH, step_in
+from tests.support.tui.signals import MATCH
 from tui.widgets.signals.selection import STEP_INTERVAL_NS
 
 pytestmark = pytest.mark.slow
@@ -27,6 +27,11 @@ async def later(client, pilot, cycles: int = 1) -> str:
     client.session.advance(cycles)
     client.session.now_ns += STEP_INTERVAL_NS
     return await settle(pilot.app, pilot)
+
+
+def step_in(text: str) -> int:
+    """Return the market step that the text of screen 7 shows."""
+    return int(re.search(r"Step ([\d,]+),", text)[1].replace(",", ""))
 
 
 def test_the_arrows_go_through_kept_steps_and_only_the_open_screen_polls():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Sequence
 
 from core.model.cuts import Cut
@@ -47,11 +46,6 @@ MATCH = PatternMatch(
     expected_return=0.0021,
     deviation=0.005,
 )
-
-
-def step_in(text: str) -> int:
-    """Return the market step that the text of screen 7 shows."""
-    return int(re.search(r"Step ([\d,]+),", text)[1].replace(",", ""))
 
 
 def trade(outcome: Outcome, *codes: Code, ordered: float = 0.0, filled: float = 0.0) -> Trade:

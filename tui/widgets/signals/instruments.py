@@ -22,9 +22,7 @@ from tui.widgets.table_panel import TablePanel
 
 WIDE_CELLS: Final = 100
 """The width from which the signal is also a number, and the wanted position has a column."""
-BAR_HALF_CELLS: Final = 5
-QUANTITY_CELLS_MIN: Final = 7
-_GROUPS: Final = ("traded", "open", "failed", "no order", "undecided")
+_GROUPS: Final = ("traded", "open", "refused", "unfilled", "no order", "undecided")
 
 Columns = list[DrawnColumn[InstrumentSignal]]
 
@@ -79,6 +77,10 @@ class InstrumentsPanel(TablePanel):
         super().action_move(steps)
 
     def _new_columns(self, instruments: Sequence[InstrumentSignal], width: int) -> Columns:
+        is_wide = width >= WIDE_CELLS
+        half = 8 if is_wide else 4
+        cells_min = 10 if is_wide else 8
+        bar_title = f" {'short':>{half}}│{'long':<{half}}" if is_wide else "signal".center(2 * half + 2)
         name_cells = min(width // 5, max(cell_len(plain(each.symbol)) for each in instruments)) + 1
 
         def name(row: InstrumentSignal) -> Row:
@@ -87,14 +89,14 @@ class InstrumentsPanel(TablePanel):
             return fit((Part(f" {plain(row.symbol)}"),), name_cells)
 
         def quantities(title: str, value: Callable[[InstrumentSignal], float | None]) -> DrawnColumn[InstrumentSignal]:
-            cells = max(QUANTITY_CELLS_MIN, len(title) + 1, *(len(units(value(each))) + 1 for each in instruments))
+            cells = max(cells_min, *(len(units(value(each))) + 1 for each in instruments))
             return figures(title, value, width=cells, format=units)
 
         columns: Columns = [
             DrawnColumn("instrument", lambda row: row.symbol, " " * name_cells, name),
-            DrawnColumn("signal", _signal, " short│long " if width >= WIDE_CELLS else "  - signal +", _signal_bar),
+            DrawnColumn("signal", _signal, bar_title, lambda row: _signal_bar(row, half)),
         ]
-        if width >= WIDE_CELLS:
+        if is_wide:
             columns.append(figures("signal", _signal, width=7, format=_signal_text))
             columns.append(quantities("wanted", wanted_units))
         else:
@@ -116,8 +118,10 @@ def _key(row: InstrumentSignal) -> RowKey:
 def _group(trade: Trade) -> str:
     if trade.outcome in (Outcome.OPEN, Outcome.IN_DOUBT):
         return "open"
+    if trade.outcome is Outcome.UNFILLED:
+        return "unfilled"
     if trade.outcome in FAILED:
-        return "failed"
+        return "refused"
     return "traded" if trade.filled else outcome_text(trade)
 
 
@@ -129,10 +133,10 @@ def _signal_text(signal: float | None) -> str:
     return "–" if signal is None else f"{signal:+z.2f}"
 
 
-def _signal_bar(row: InstrumentSignal) -> Row:
+def _signal_bar(row: InstrumentSignal, half: int) -> Row:
     if row.signal is None:
-        return (Part(" " + "unknown".center(2 * BAR_HALF_CELLS + 1), "muted"),)
-    return (Part(" "), *position_bar(min(1.0, max(-1.0, row.signal)), BAR_HALF_CELLS))
+        return (Part(" " + "unknown".center(2 * half + 1), "muted"),)
+    return (Part(" "), *position_bar(min(1.0, max(-1.0, row.signal)), half))
 
 
 def _outcome(row: InstrumentSignal) -> str:
@@ -155,14 +159,14 @@ def _reasons(row: InstrumentSignal) -> str:
 
 
 def _story(row: InstrumentSignal, width: int) -> Row:
-    """Return the outcome with all its reasons or, if they do not fit, with the first and a count of the others."""
+    """Return the outcome with all its reasons or, if they do not fit, with the first and an ellipsis."""
     style = outcome_style(row.trade)
     outcome = Part(f"  {_outcome(row)}", style)
     names = _reason_names(row)
     if not names:
         return (outcome,)
     first, *others = names
-    brief = Part(f" · {first} +{len(others)}" if others else f" · {first}", "muted")
+    brief = Part(f" · {first}, …" if others else f" · {first}", "muted")
     forms: list[Row] = [(outcome, Part(f" · {', '.join(names)}", "muted")), (outcome, brief)]
     if row.trade.outcome in FAILED:  # the reason matters more than the size of an order that traded nothing
         forms.append((Part(f"  {row.trade.outcome.name.lower()}", style), brief))

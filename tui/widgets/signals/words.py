@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from typing import Final
 
 from core.model.cuts import Cut
 from core.model.proposals import Veto
 from core.model.signals import InstrumentSignal, Missing, Outcome, Trade
-from core.model.signals.reasons import Code, End, Exit, Idle, Why
+from core.model.signals.reasons import Code, Exit, Why
 from core.runtime.masking import mask_text
 from core.runtime.plain_text import one_line
 from tui.figures import plain
@@ -129,11 +130,9 @@ def facts_sentence(row: InstrumentSignal) -> str:
 
 def reason_sentence(reason: Why) -> Row:
     """Explain a reason, and name the setting that controls it."""
-    text = reason_name(reason)
-    if isinstance(reason.code, Idle | Exit | End):
-        text = reason.meaning or text
-    elif reason.meaning:
-        text += f": {reason.meaning}"
+    text = reason.meaning or reason_name(reason)
+    if reason.code is Cut.BAND:  # other sentences refer to this rule by its name alone
+        text = f"{reason_name(reason)}: {text}"
     if reason.message:
         text += f": “{outside(reason.message)}”"
     text = text[:1].upper() + text[1:]
@@ -144,21 +143,30 @@ def reason_sentence(reason: Why) -> Row:
 
 def explanation(row: InstrumentSignal, width: int, height: int) -> list[Row]:
     """Return the screen's leading sentences. If they do not fit, the less decisive reasons are only named."""
+    for explained in range(len(row.trade.reasons), 0, -1):
+        lines = fold(_sentences(row, explained, _name_with_setting), width, indent=0)
+        if len(lines) <= height:
+            return lines
+    return folded(_sentences(row, 1, reason_name), width, height)
+
+
+def _name_with_setting(reason: Why) -> str:
+    return f"{reason_name(reason)} ({reason.setting})" if reason.setting else reason_name(reason)
+
+
+def _sentences(row: InstrumentSignal, explained: int, name_of: Callable[[Why], str]) -> Row:
+    """State the facts, explain the first `explained` reasons, and list the others."""
     reasons = row.trade.reasons
-    explained = len(reasons)
-    while True:
-        parts = [Part(facts_sentence(row), "strong")]
-        for reason in reasons[:explained]:
-            parts += reason_sentence(reason)
-        if reasons[explained:]:
-            parts.append(Part(f" Also: {', '.join(map(reason_name, reasons[explained:]))}."))
-        if not reasons and row.trade.outcome is Outcome.FILLED:
-            parts.append(Part(" No rule reduced the order."))
-        if row.exits:
-            parts.append(Part(f" Before the next bar: {'; '.join(map(exit_text, row.exits))}."))
-        if explained <= 1 or len(fold(parts, width, indent=0)) <= height:
-            return folded(tuple(parts), width, height)
-        explained -= 1
+    parts = [Part(facts_sentence(row), "strong")]
+    for reason in reasons[:explained]:
+        parts += reason_sentence(reason)
+    if reasons[explained:]:
+        parts.append(Part(f" Also applied: {', '.join(map(name_of, reasons[explained:]))}."))
+    if not reasons and row.trade.outcome is Outcome.FILLED:
+        parts.append(Part(" No rule reduced the order."))
+    if row.exits:
+        parts.append(Part(f" Before the next bar: {'; '.join(map(exit_text, row.exits))}."))
+    return tuple(parts)
 
 
 def folded(row: Row, width: int, height: int) -> list[Row]:
