@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from core.tracing.stacks import FlameFrame, flame, fold, frame_file, package_roots
+from core.tracing.stacks import FlameFrame, flame, fold, frame_file, package_roots, with_class
 
 
 class SampledStage(StrEnum):
@@ -61,7 +61,7 @@ def flame_by_stage(session_json: bytes) -> FlameFrame:
         raise ValueError(f"cannot read the profile's samples: {error}") from None
     root = next(iter(package_roots(session.start_call_stack)), "")
     records = [
-        ([_stage_of_stack(stack, root), *_without_event_loop(stack)], seconds)
+        ([_stage_of_stack(stack, root), *map(with_class, _without_event_loop(stack))], seconds)
         for stack, seconds in session.frame_records
     ]
     return flame(fold(records))

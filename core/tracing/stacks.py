@@ -39,13 +39,21 @@ def package_roots(start_call_stack: Sequence[str]) -> list[str]:
     return [frame_file(frame).rpartition("core/")[0] for frame in samplers]
 
 
-def frame_name(identifier: str) -> str:
-    """Shorten a pyinstrument frame identifier (function, path, line and class) to `Trader.judge trader.py:120`."""
+def with_class(identifier: str) -> str:
+    """Return a frame identifier whose function is `Class.method`, if pyinstrument recorded the class.
+
+    This is for display. The class is that of the instance, so it would split an inherited method in `profile.folded`.
+    """
     location, *attributes = identifier.split(ATTRIBUTES)
-    function, file, line = (*location.split(SEPARATOR), "", "")[:3]
     for attribute in attributes:
         if attribute.startswith(_CLASS_ATTRIBUTE):
-            function = f"{attribute.removeprefix(_CLASS_ATTRIBUTE)}.{function}"
+            return f"{attribute.removeprefix(_CLASS_ATTRIBUTE)}.{location}"
+    return location
+
+
+def frame_name(identifier: str) -> str:
+    """Shorten a pyinstrument frame identifier (function, path and line) to the form `judge trader.py:120`."""
+    function, file, line = (*identifier.partition(ATTRIBUTES)[0].split(SEPARATOR), "", "")[:3]
     place = f"{PurePath(file).name}:{line}" if file and not file.startswith("<") else ""
     return f"{function} {place}".strip().replace(";", ",")
 

@@ -137,8 +137,7 @@ def share_rows(cycles: Sequence[CycleRecord], folded: bytes) -> dict[str, Row]:
     }
     sampled = dict.fromkeys(FUNCTIONS, 0)
     for stack, us in stacks(folded):
-        frames = (frame.rpartition(" ") for frame in stack)
-        names = {function.rpartition(".")[2] for function, _, place in frames if place.startswith("trader.py:")}
+        names = {frame.rpartition(" ")[0] for frame in stack if frame.rpartition(" ")[2].startswith("trader.py:")}
         if names.intersection(STRATEGY_TOO):
             sampled["strategy_execution"] += us
             continue

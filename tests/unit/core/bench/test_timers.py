@@ -29,7 +29,7 @@ def cycle(**own_ms: float):
 
 def folded(**us: int) -> bytes:
     """Stacks as pyinstrument's are folded: outermost first, a file and line behind each function."""
-    lines = [f"run cycle.py:94;Trader.{name} trader.py:7;deep kernel.py:3 {value}" for name, value in us.items()]
+    lines = [f"run node.py:1;run cycle.py:94;{name} trader.py:7;deep kernel.py:3 {value}" for name, value in us.items()]
     return "\n".join([*lines, "run node.py:1;datagram quic.py:9 5000", "ingest feed.py:3 700"]).encode()
 
 

@@ -10,7 +10,7 @@ import pytest
 from pyinstrument import Profiler
 
 from core.tracing.sampled_stages import SOURCES, flame_by_stage
-from core.tracing.stacks import fold
+from core.tracing.stacks import fold, with_class
 from tests.support.paths import REPOSITORY
 
 ROOT = "/home/kernels/site-packages/_tradetui/"
@@ -62,7 +62,10 @@ class Slow:
         time.sleep(0.003)
 
 
-def test_a_sampled_method_is_named_with_its_class():
+def test_a_sampled_method_is_named_with_its_class_but_not_in_the_saved_stacks():
     with Profiler(interval=0.001, async_mode="disabled") as profiler:
         Slow()
-    assert b";Slow.__init__;Slow.__post_init__ test_sampled_stages.py:" in fold(profiler.last_session.frame_records)
+    records = profiler.last_session.frame_records
+    shown = [(list(map(with_class, stack)), seconds) for stack, seconds in records]
+    assert b";Slow.__init__;Slow.__post_init__ test_sampled_stages.py:" in fold(shown)
+    assert b";__init__;__post_init__ test_sampled_stages.py:" in fold(records)
