@@ -40,7 +40,7 @@ RECORDER_SETTLE_S = 8.0
 """Wait after starting a recorder, which first receives the past cycles that the nodes still hold."""
 IN_USE = (b"/", b"_", b"\r", b"j")
 """Keys that filter the table of spans by a character that nearly all names contain, then select a row."""
-KEYS = ((b" ", b"FROZEN"), (b" ", b"freeze"), (b">", b"sorted by span"), (b"<", b"own order"))
+KEYS = ((b" ", b"FROZEN"), (b" ", b"freeze"), (b">", b"sorted by span"), (b"<", b"default order"))
 """Keys whose latency is measured, each with the text that it makes appear on the screen."""
 KEY_INTERVAL_S = 0.37
 KEY_TIMEOUT_S = 3.0
