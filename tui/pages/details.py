@@ -23,10 +23,11 @@ from tui.monitor_base import MonitorBase
 from tui.pages.node import NodePage
 from tui.pages.order import OrderPage
 from tui.pages.program import cycle_rows, stage_rows, try_rows
-from tui.pages.span import span_rows, span_title, toggle_to_measure
+from tui.pages.span import span_rows, toggle_to_measure
 from tui.view import View
 from tui.widgets.orders.trading import told_once
 from tui.widgets.panel import Panel, Part, Row, fold, titled_box
+from tui.widgets.spans import span_label
 from tui.widgets.waterfall import Lane, path_rows
 
 Page = Callable[[View, int], list[Row]]
@@ -141,7 +142,7 @@ def open_details(monitor: MonitorBase, kind: str, key: str | int, item: object =
         screen = DetailsScreen(monitor, f"Cycle {item.cycle:,}", partial(cycle_rows, record=item))
     elif kind == "span":
         toggle = toggle_to_measure(monitor.shown(), str(key))
-        title = span_title(monitor.shown(), str(key))
+        title = span_label(monitor.shown(), str(key))
         screen = DetailsScreen(monitor, title, partial(span_rows, name=str(key)), toggle=toggle)
     elif kind in ("path", "thread") and isinstance(item, Lane):
         screen = DetailsScreen(monitor, f"Time on path: {plain(item.label.strip())}", partial(path_rows, lane=item))

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from math import isfinite
 from statistics import median
 
-from core.analysis.stages import plain_name
 from core.analysis.statistics import SpanTable, in_condition, span_table, under
 from core.analysis.what_if import acts_on, family, shares
 from core.model.node_status import own_switches
@@ -20,6 +19,7 @@ from tui.trackers import WINDOW_CYCLES
 from tui.view import View
 from tui.widgets.compare import verdict_parts
 from tui.widgets.panel import Part, Row, fold, row_cells
+from tui.widgets.spans import span_label
 from tui.widgets.throughput import curve_rows, span_times_by_column
 from tui.widgets.toggles import value_name
 
@@ -44,11 +44,6 @@ def toggle_to_measure(view: View, name: str) -> str:
     return max(keys, key=lambda key: project(view, (key,)).ratio, default="")
 
 
-def span_title(view: View, name: str) -> str:
-    """Return the plain name of a span, or its identifier while the user has unfolded the spans."""
-    return plain(name if view.is_unfolded else plain_name(name))
-
-
 def _cost(table: SpanTable, name: str) -> list[Row]:
     """Return the sentence that says how long the span takes now; no row if it has not run under these toggles."""
     span = next((row for row in table.rows if row.name == name), None)
@@ -63,7 +58,7 @@ def _meaning(view: View, name: str, width: int) -> list[Row]:
         text = "the part of a cycle that no span covers"
     else:
         text = MEANING.get(name, "a part of your own strategy")
-    inside = [span_title(view, child) for child in NAMES if PARENT.get(child) == name]
+    inside = [span_label(view, child) for child in NAMES if PARENT.get(child) == name]
     rows = fold((Part(f"{text[0].upper()}{text[1:]}."),), width)
     if inside and name != ROOT:
         rows += fold((Part("Its parts: ", "muted"), Part(", ".join(inside), "muted")), width)

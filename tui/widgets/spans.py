@@ -71,6 +71,11 @@ def stage_spans(table: SpanTable) -> list[ShownSpan]:
     return [ShownSpan(row, row.inclusive_ms, row.inclusive_ms / wall_ms, 0) for row in stages]
 
 
+def span_label(view: View, name: str) -> str:
+    """Return the plain name of a span, or its identifier while the user has unfolded the spans."""
+    return plain(name if view.is_unfolded else plain_name(name, view.table.tree))
+
+
 def backlog_share(table: SpanTable) -> float:
     """Return the share of a swarm's cycle time in which the leader waits for the gateway's backlog to clear."""
     return table.rows[INDEX[BACKPRESSURE]].exclusive_share
@@ -166,7 +171,7 @@ class SpansPanel(TablePanel):
         return Table(
             lambda shown: RowKey("span", shown.span.name),
             (
-                Column("span", lambda shown: shown.span.name),
+                Column("span", lambda shown: shown.span.name, label=self._label),
                 Column("calls", lambda shown: shown.span.count / self._cycles),
                 Column("p50 ms", lambda shown: shown.span.p50_ms),
                 Column("p99 ms", lambda shown: shown.span.p99_ms),
@@ -175,6 +180,9 @@ class SpansPanel(TablePanel):
             ),
             is_small=lambda shown: shown.span.depth > 0 and shown.exclusive_share < HIDDEN_SHARE,
         )
+
+    def _label(self, shown: ShownSpan) -> str:
+        return shown.span.name if self._view is None else span_label(self._view, shown.span.name)
 
     def all_rows(self) -> Sequence[ShownSpan]:
         """Return all rows, including folded spans."""
@@ -207,12 +215,13 @@ class SpansPanel(TablePanel):
         if view.is_unfolded or table.is_arranged:
             has_all = table.is_arranged or table.cursor is not None
             spans = all_spans(view.table) if has_all else shown_spans(view.table, height - 1)
-            name_cells = min(34, width - 20)
             rows = [
-                _span_row(each, view.table, name_cells, width, not table.sorted_by, waiting)
+                _span_row(each, view, width, is_nested=not table.sorted_by, waiting=waiting)
                 for each in table.show(spans, 1, height - 1)
             ]
-            return [_span_header(table, name_cells, self._hint(" fold" * (width >= 56)), width), *rows]
+            effect = " fold" if view.is_unfolded else " unfold"
+            hint = self._hint(effect if width >= 51 + len(effect) else "")
+            return [_span_header(table, view, width, hint=hint), *rows]
         stages = stage_spans(view.table)
         has_header = height > len(stages)
         largest = max(stages, key=lambda stage: stage.exclusive_ms)
@@ -257,9 +266,13 @@ def _stage_row(
     )
 
 
-def _span_header(table: Table[ShownSpan], name_cells: int, hint: Row, width: int) -> Row:
-    heads = [table.head("span", "span".ljust(name_cells)), table.head("p50 ms", " p50 ms")]
-    if width >= WIDE_CELLS + PLAIN_NAME_CELLS:
+def _name_cells(width: int) -> int:
+    return min(34, width - 20)
+
+
+def _span_header(table: Table[ShownSpan], view: View, width: int, *, hint: Row) -> Row:
+    heads = [table.head("span", "span".ljust(_name_cells(width))), table.head("p50 ms", " p50 ms")]
+    if view.is_unfolded and width >= WIDE_CELLS + PLAIN_NAME_CELLS:
         heads.insert(1, Part("name".ljust(PLAIN_NAME_CELLS), "muted"))
     if width >= WIDE_CELLS:
         heads += [table.head("p99 ms", " p99 ms"), table.head("own share", "  self")]
@@ -273,20 +286,20 @@ def _percentile(row: SpanRow, time_ms: float) -> str:
     return milliseconds(time_ms) if time_ms else "rare"
 
 
-def _span_row(
-    shown: ShownSpan, table: SpanTable, name_cells: int, width: int, is_nested: bool, waiting: Mapping[str, float]
-) -> Row:
+def _span_row(shown: ShownSpan, view: View, width: int, *, is_nested: bool, waiting: Mapping[str, float]) -> Row:
     """Draw one span. `is_nested` means that the rows are in the cycle's order, and are indented by depth."""
     row = shown.span
     is_wide = width >= WIDE_CELLS
     ran = row.inclusive_ms > 0.0
-    share = row.inclusive_ms / (table.wall_ms or 1.0)
-    # A part of the user's own strategy is shown below that strategy.
-    name = plain(" " * row.depth + row.name.rpartition("/")[2] if is_nested else row.name)
+    share = row.inclusive_ms / (view.table.wall_ms or 1.0)
+    name_cells = _name_cells(width)
+    name = span_label(view, row.name)
+    if is_nested:  # a part of the user's own strategy is shown below that strategy
+        name = " " * row.depth + name.rpartition("/")[2]
     after = f" +{shown.folded}" if shown.folded else ""
     label = Part(shortened(name, name_cells - len(after)).rstrip(), "strong" if row.depth <= 1 else "plain")
     parts = [*fit((label, Part(after, "muted")), name_cells)]
-    if width >= WIDE_CELLS + PLAIN_NAME_CELLS:
+    if view.is_unfolded and width >= WIDE_CELLS + PLAIN_NAME_CELLS:
         meaning = plain_name(row.name)
         parts += fit((Part("" if meaning == row.name else meaning, label.style),), PLAIN_NAME_CELLS)
     parts.append(Part(f"{_percentile(row, row.p50_ms):>7}"))

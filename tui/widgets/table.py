@@ -30,6 +30,8 @@ class Column(NamedTuple, Generic[Item]):
     """Returns the raw value used to sort, copy and save: numbers stay numbers, and a missing value is None."""
     letters_min: int = 1
     """Shortest filter word that is matched against this column; shorter ones would match random ids by chance."""
+    label: Callable[[Item], str] | None = None
+    """Returns the text that is shown in place of the value. Rows are sorted by it, and a filter searches both."""
 
 
 _THOUSANDS = re.compile(r"(?<=\d),(?=\d)")
@@ -177,13 +179,15 @@ class Table(Generic[Item]):
             word = typed.removeprefix("!") or typed
             is_wanted = word == typed
             values = [column.value for column in self.columns if len(word) >= column.letters_min]
+            values += [column.label for column in self.columns if column.label is not None]
             items = [item for item in items if (word in _text(value(item) for value in values)) == is_wanted]
         return items
 
     def _sorted(self, items: Sequence[Item]) -> Sequence[Item]:
-        value = next((column.value for column in self.columns if column.name == self.sorted_by), None)
-        if value is None:
+        column = next((each for each in self.columns if each.name == self.sorted_by), None)
+        if column is None:
             return items
+        value: Callable[[Item], Value] = column.label or column.value
         known, unknown = list[tuple[Any, Item]](), list[Item]()
         for item in items:
             found = value(item)

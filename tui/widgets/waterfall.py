@@ -132,7 +132,7 @@ class WaterfallPanel(TablePanel):
         if shown is not None and shown.trace and shown.path:
             title += " from the bar's close"
         if zoomed is not None:
-            return f"{title}, zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
+            title += f", zoomed to {duration((zoomed[1] - zoomed[0]) / 1e6)}"
         return f"{title}, short pieces merged" if shown is not None and shown.trace else title
 
     def remark(self) -> str:

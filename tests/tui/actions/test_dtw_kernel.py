@@ -46,7 +46,8 @@ def test_an_experiment_with_plain_python_asks_first():
         client.session.toggles = replace(client.session.toggles, dtw_kernel=DtwKernel.AUTO)
         await settle(app, pilot)
         app.action_experiment("d")
-        await kernel_after(app, client, pilot, "enter")
+        assert "[SIMD] → [auto]" in await settle(app, pilot)
+        await kernel_after(app, client, pilot, "right", "enter")
         assert isinstance(app.screen, PlainPythonDialog)
         assert await kernel_after(app, client, pilot, "enter") == "auto"
         assert app._experiments.running is None

@@ -320,7 +320,7 @@ def test_every_table_is_sorted_by_every_column():
                         groups = [[row for row in panel.table.rows if row.key.kind in each] for each in kinds]
                         assert [row for group in groups for row in group] == panel.table.rows
                     for rows in groups:
-                        values = [column.value(row) for row in rows if column.value(row) is not None]
+                        values = [value for value in map(column.label or column.value, rows) if value is not None]
                         texts = any(isinstance(value, str) for value in values)
                         assert values == sorted(values, key=str.casefold if texts else None, reverse=not texts)
 

@@ -9,6 +9,7 @@ import pytest
 from core.analysis.stages import plain_name
 from core.model.orders.history import DeniedDecision
 from core.model.records import EventRow, OrderState, Severity
+from core.state.signed_changes import TradingState
 from tests.support.tui.fixtures import HISTORY
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, screen_text, settle
 from tui.dialogs.experiment import ExperimentDialog
@@ -211,7 +212,7 @@ def test_enter_opens_the_row_that_the_cursor_is_on():
         await pilot.press("down", "enter")
         await pilot.pause()
         assert isinstance(app.screen, DetailsScreen)
-        assert "market_data_ingestion" in screen_text(app)
+        assert "─ market data ─" in screen_text(app)
         await pilot.press("escape")
         instrument = client.snapshot().positions[-1].instrument
         app.screen.open_details("instrument", instrument)
@@ -249,3 +250,17 @@ def test_the_settings_of_an_experiment_on_several_toggles_are_told_in_words():
         assert "batching on, parallel orders on" in text
 
     drive(SIZES[1], body)
+
+
+@pytest.mark.slow
+def test_a_long_page_fits_below_a_banner_and_scrolls_to_its_end():
+    async def body(app, client, pilot):
+        client.fixed = replace(client.snapshot(), trading=TradingState.HALTED, trading_reason="a long reason " * 4)
+        words = await opened(app, pilot, "span", "trading_cycle_total")
+        await settle(app, pilot)
+        app.screen.action_scroll(100)
+        text = await settle(app, pilot)
+        assert text.index("ends it") < text.index("─ whole cycle ─") < text.index("escape closes")
+        assert words.endswith(" ".join(text.split("\n")[-2].split("│")[1].split()[:-1]))
+
+    drive(SIZES[0], body)

@@ -41,3 +41,16 @@ def test_work_after_the_cycle_shows_no_time_among_those_of_the_cycle():
         record.inclusive_ms[INDEX["order_confirmation"]] = 0.0
         record.background_ms[INDEX["order_confirmation"]] = 178.0
     assert unfolded_row(session, "order_confirmation", 82).split()[1:] == ["–", "–", "in", "background"]
+
+
+def test_sorting_and_filtering_keep_the_plain_names():
+    session = FakeSession(cycles=5)
+    panel = SpansPanel()
+    panel._view = ViewBuilder().update(session.snapshot(), session.now_ns)
+    panel.table.sort_by("span")
+    for words, names in (
+        ("voting", ["voting"]),
+        ("risk_", ["limit checks", "position sizing", "risk", "value at risk"]),
+    ):
+        panel.table.words = words
+        assert [row[0].text for row in panel.rows(panel._view, 116, 40)[1:]] == names

@@ -13,10 +13,7 @@ from core.analysis.what_if import amdahl, is_sequential
 from core.model.loop import UNTIMED, Loop, SpanTree
 from core.model.spans import DEPTH, INDEX
 from core.model.toggles import differences
-from core.report.experiment_words import (
-    interval_line,
-    reach_of,
-)
+from core.report.experiment_words import interval_line, reach_of
 from core.runtime.plain_text import duration
 from tui.figures import milliseconds, shortened
 from tui.view import View
@@ -24,6 +21,7 @@ from tui.widgets.compare.stages import BAR_LINES, StageRows
 from tui.widgets.compare.words import ExperimentWords
 from tui.widgets.panel import Part, Row
 from tui.widgets.program.words import name_cell
+from tui.widgets.spans import span_label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
@@ -62,7 +60,7 @@ class SpanRatiosPanel(TablePanel):
             self._left_out = max(0, len(result.cell_ms) - (height - 1))
             return _cells(result, height, loop)
         sides = ExperimentWords(state, loop).sides
-        self.table.columns = _columns(sides)
+        self.table.columns = _columns(view, sides)
         if not self._shows_all(view):
             return self._stage_rows(
                 main_changes(result, loop.spans), StageRows(result, loop.spans, sides, width), height
@@ -73,7 +71,7 @@ class SpanRatiosPanel(TablePanel):
         changed = changed_spans(result, loop.spans)
         if result.main.ratio.excludes_one:
             changed.add(loop.spans.root)
-        return _span_rows(spans, loop.spans, sides, width=width, height=height, table=self.table, changed=changed)
+        return _span_rows(spans, view, sides, width=width, height=height, table=self.table, changed=changed)
 
     def _stage_rows(self, changes: list[tuple[SpanResult, SpanResult]], stages: StageRows, height: int) -> list[Row]:
         room = max(1, height - 1)
@@ -120,10 +118,10 @@ def _figure(shown: ShownRatio, name: str) -> float | None:
     return None if shown.span.ratio is None else float(getattr(shown.span.ratio, name))
 
 
-def _columns(words: Sequence[str]) -> tuple[Column[ShownRatio], ...]:
+def _columns(view: View, words: Sequence[str]) -> tuple[Column[ShownRatio], ...]:
     first, second = words
     return (
-        Column("span", lambda shown: shown.span.name),
+        Column("span", lambda shown: shown.span.name, label=lambda shown: span_label(view, shown.span.name)),
         Column(f"ms, {first}", lambda shown: shown.span.first_ms),
         Column(f"ms, {second}", lambda shown: shown.span.second_ms),
         *(Column(name, partial(_figure, name=name)) for name in ("ratio", "low", "high")),
@@ -138,7 +136,7 @@ def _depth(tree: SpanTree, name: str) -> int:
 
 def _span_rows(
     spans: Sequence[SpanResult],
-    tree: SpanTree,
+    view: View,
     words: Sequence[str],
     *,
     width: int,
@@ -148,6 +146,7 @@ def _span_rows(
 ) -> list[Row]:
     """Return the table that compares each span's time under both settings. If it exceeds `height`, keep only the spans
     that changed most, unless the user has sorted or filtered it."""
+    tree = view.snapshot.loop.spans
     columns = table.columns
     place = {name: at for at, name in enumerate(tree.family(tree.root))} | {UNTIMED: len(tree.depths)}
     spans = sorted(spans, key=lambda span: place.get(span.name, place.get(OWN_PARENT, len(place)) + 0.5))
@@ -168,7 +167,7 @@ def _span_rows(
         Part(f"  {'95 % interval':<{_interval_cells(bar)}}{'alone':>6}", "muted"),
     )
     layout = _Layout(name=name, cells=cells, bar=bar, reach=reach)
-    rows = [_span_row(each, tree, layout, whole_ms=whole_ms, is_changed=each.span.name in changed) for each in shown]
+    rows = [_span_row(each, view, layout, whole_ms=whole_ms, is_changed=each.span.name in changed) for each in shown]
     return [header, *rows]
 
 
@@ -181,12 +180,13 @@ def _most_changed(spans: Sequence[SpanResult], tree: SpanTree, count: int) -> li
     return sorted(list(dict.fromkeys(k for path in paths for k in path))[:count])
 
 
-def _span_row(shown: ShownRatio, tree: SpanTree, layout: _Layout, *, whole_ms: float, is_changed: bool) -> Row:
+def _span_row(shown: ShownRatio, view: View, layout: _Layout, *, whole_ms: float, is_changed: bool) -> Row:
+    tree = view.snapshot.loop.spans
     span, depth = shown
     name, cells, bar, reach = layout
     times = span.first_ms, span.second_ms
     if tree.is_swarm:
-        label = " " * (2 if name >= 36 else 1) * depth + span.name
+        label = " " * (2 if name >= 36 else 1) * depth + span_label(view, span.name)
         parts = [Part(f"{shortened(label, name - 1)} ", "strong" if depth == 0 else "plain" if depth == 1 else "muted")]
         parts += [Part(f"{milliseconds(ms) if ms else '–':>{cells}}") for ms in times]
     else:

@@ -42,14 +42,14 @@ def speed_words(ratio: float, better: str = "faster", worse: str = "slower") -> 
 
 
 def range_words(ratio: PairedRatio) -> str:
-    """Describe a ratio's interval, as in `95 % sure: 2.25× to 2.38× faster`."""
+    """Describe a ratio's interval, as in `95 % interval: 2.25× to 2.38× faster`."""
     if isinf(ratio.high):
         return "no interval yet"
     if ratio.low > 1.0:
-        return f"95 % sure: {ratio.low:.2f}× to {speed_words(ratio.high)}"
+        return f"95 % interval: {ratio.low:.2f}× to {speed_words(ratio.high)}"
     if ratio.high < 1.0:
-        return f"95 % sure: {inverse(ratio).low:.2f}× to {speed_words(ratio.low)}"
-    return f"95 % sure: {speed_words(ratio.low)} to {speed_words(ratio.high)}"
+        return f"95 % interval: {inverse(ratio).low:.2f}× to {speed_words(ratio.low)}"
+    return f"95 % interval: {speed_words(ratio.low)} to {speed_words(ratio.high)}"
 
 
 def effect_parts(effect: ContrastResult) -> list[Part]:

@@ -100,7 +100,8 @@ def order_rows(
             )
         )
     for order, step, time, amount, price in zip(orders, steps[1:], times[1:], quantities[1:], prices[1:], strict=True):
-        row = _order_row(order, step + time, shortened(plain(order.instrument), name_width), amount, price)
+        name = shortened(plain(order.instrument), name_width)
+        row = _order_row(order, width, when=step + time, name=name, amount=amount, price=price)
         below = _reason(order, width)
         out += [row[:-1], *below] if below else [row]
     return out
@@ -134,16 +135,14 @@ def _when(orders: Sequence[OrderRow], width: int) -> tuple[list[str], list[str]]
     return steps if width >= 64 + cells else none, column
 
 
-def _order_row(order: OrderRow, when: str, name: str, amount: str, price: str) -> Row:
+def _order_row(order: OrderRow, width: int, *, when: str, name: str, amount: str, price: str) -> Row:
+    terms = (Part(when, "muted"), Part(f"{name} "), Part(f"{plain(order.side):<4.4}"), Part(amount), Part(f"{price}  "))
     state = str(order.state)
     if order.state is OrderState.PARTIALLY_FILLED:
-        state = f"filled {quantity(order.filled_quantity)} of {quantity(order.quantity)}"
+        texts = (f"filled {quantity(order.filled_quantity)} of {quantity(order.quantity)}", "partly filled")
+        state = next((text for text in texts if row_cells(terms) + len(text) <= width), "partial")
     return (
-        Part(when, "muted"),
-        Part(f"{name} "),
-        Part(f"{plain(order.side):<4.4}"),
-        Part(amount),
-        Part(f"{price}  "),
+        *terms,
         Part(state, _STATE_STYLE.get(order.state, "plain")),
         Part(f": {plain(order.reason)}" if order.reason else "", "muted"),
     )
