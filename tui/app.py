@@ -264,6 +264,7 @@ class MonitorApp(
             at_once=at_once or self.is_swarm,  # a program's table takes ten times as long
         )
         live = replace(self._with_responses(live), is_unfolded=self._is_unfolded)
+        live = replace(live, can_undo=self._can_undo(live.snapshot.toggles), is_own_load=self._is_own_load(live))
         if self.guide.is_running:
             self._builder.note_own_change()
             live = replace(live, tour=self.guide.line)

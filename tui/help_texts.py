@@ -61,7 +61,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             "dtw_kernel"),
         Key("0", "all off", "all toggles to the baseline; the DTW kernel stays", "preset_0"),
         Key("9", "all on", "all toggles to the optimised preset; the DTW kernel stays", "preset_9"),
-        Key("⌫", "undo", "backspace undoes your last toggle or preset; press it again to go further back", "undo"),
+        Key("⌫", "undo", "backspace undoes your last toggle, preset or kept setting; repeat it to undo more", "undo"),
         Key("t–w", "your own switches",
             "the switches that your own strategy defines, if any (docs/strategy.md)",
             "switch_t switch_u switch_v switch_w"),
@@ -185,7 +185,7 @@ TAIL: Final = (
 )
 WAITING_BARS: Final = (
     "The shaded part of a bar (░) is waiting, as for the disk, the network or another process; it is estimated from "
-    "recent traced cycles. The process's own wait for a CPU counts as computing."
+    "recent traced cycles. The solid part is CPU-bound: the process computes, or is queued for a CPU."
 )
 CYCLE: Final[Rows] = (
     ("Cycles", "“Overview” shows the slowest cycle of each column's range, on a square-root scale; in “detail”, "
@@ -218,7 +218,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "If the latest cycles waited for a CPU for over 20 % of their time, and "
          "clearly longer than they computed and than the swarm's own processes explain, it says "
          "instead that the machine is overloaded. If orders take longer than that wait, and most of the cycle, the "
-         "advice stays and the warning is below it. The bars show the mean cycle before the last key and after it, "
+         "advice stays and the warning is below it. It also stays if other programs use at most 10 % of the cores, "
+         "which takes 2 s to measure and is unknown in a replay or on several hosts. "
+         "The bars show the mean cycle before the last key and after it, "
          "divided into analysis (from market data to strategy), consensus, orders and other time."),
         ("To fill", "Beside the cycle time is the mean time from the cycle's start, or on a live market from the bar's "
          "close, until the gateway has an order's fill. ≥ means that some orders expired or were left waiting. They "
@@ -354,8 +356,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "orders” is the time of that stage outside its parts. “If halved” and “if removed” give the speed-up of the "
          "whole cycle if the part took half its time, or no time (Amdahl's law). “Try” has the key that the first "
          "screen advises, and other useful keys after “then”. “Worth it” marks 10 % of the cycle or more. A part "
-         "“stalls” if its p99 is over five times its p50 and it accounts for most of the delay of slow cycles. On an "
-         "overloaded machine no part gets a verdict."),
+         "“stalls” if its p99 is over five times its p50 and it accounts for most of the delay of slow cycles. No "
+         "part gets a verdict while the first screen blames an overloaded machine."),
         ("Percentiles", "U replaces the ranking with every span's identifier and percentiles, which include nested "
          "spans. They come from HDR histograms of all cycles under the current toggles since this monitor opened, "
          "whichever node was leader."),

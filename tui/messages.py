@@ -10,6 +10,7 @@ from textual.message import Message
 from core.client.quote_reading import QuoteReading
 from core.model.book_ladder import BookLadder
 from core.model.price_chart import PriceChart
+from core.model.toggles import Toggles
 from core.tracing.cycle_trace import SwarmTrace
 from tui.view import ProfileShown
 
@@ -118,3 +119,11 @@ class ExperimentEnded(Message):
     """The experiment is over. `reason` says why it failed or was stopped, and is empty if it ended normally."""
 
     reason: str
+
+
+@dataclass
+class SettingKept(Message):
+    """The user has chosen an experiment's faster setting `after` in place of `before`."""
+
+    before: Toggles
+    after: Toggles

@@ -158,6 +158,10 @@ class View:
     """The keys that are worth trying, the best first; None for a program, and until enough cycles have run."""
     is_unfolded: bool = False
     """True if the user wants every span with its identifier (key U), and not only the main stages by plain names."""
+    can_undo: bool = False
+    """True if the undo key would take back a toggle change."""
+    is_own_load: bool = False
+    """True if other programs were measured as nearly idle, so that the swarm itself causes `overload_share`."""
 
     @property
     def silent_s(self) -> float:

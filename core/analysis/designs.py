@@ -55,6 +55,11 @@ class Design:
     original: Toggles | None = None
     """The toggles to restore after the experiment; None if they are the first cell."""
 
+    @property
+    def restored(self) -> Toggles:
+        """The toggles that were in force before the experiment."""
+        return self.original or self.cells[0]
+
     def visits(self, random: np.random.Generator) -> tuple[int, ...]:
         """Return the cell order of one replicate: a random permutation, then its reverse, so that linear drift cancels.
 

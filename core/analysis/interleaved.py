@@ -312,7 +312,7 @@ class InterleavedExperiment:
     @property
     def toggles_after(self) -> Toggles:
         """The toggles to set after the experiment: the accepted setting, otherwise the original one."""
-        return self.accepted or self.design.original or self.design.cells[0]
+        return self.accepted or self.design.restored
 
     def observe(self, record: CycleRecord) -> None:
         """Process the next cycle, ignoring a record that was already seen."""

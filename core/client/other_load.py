@@ -1,4 +1,4 @@
-"""Measures the CPU time that other programs use during an experiment.
+"""Measures the CPU time that other programs use during an experiment or an overload.
 
 That time is the busy time of the cores that the session may use, minus the CPU time of the session's processes and of
 this process. It is known only for a supervised swarm, or a profiled program, on this machine.
@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Final, NamedTuple
 
 import psutil
@@ -21,6 +22,8 @@ from core.cores import usable_cores
 from core.runtime.session import Session
 
 PERIOD_S: Final = 2.0
+READING_AGE_MAX_S: Final = 30.0
+"""An older reading says too little about the present load."""
 ACCOUNTED_SHARE_MIN: Final = 0.5
 """If the cores report less than this share of our own CPU time, as in some sandboxes, their counters are useless."""
 
@@ -73,6 +76,29 @@ def load_between(first: CpuReading, last: CpuReading) -> OtherLoad | None:
     if own_s < 0.0 or busy_s <= ACCOUNTED_SHARE_MIN * own_s:
         return None
     return OtherLoad(max(0.0, busy_s - own_s) / (last.taken_s - first.taken_s), last.cores)
+
+
+class OwnLoadCheck:
+    """Finds out whether a session has its cores to itself."""
+
+    def __init__(self, source: ToggledSwarm) -> None:
+        self._source = source
+        self._checked_s = -inf
+        self._reading: CpuReading | None = None
+        self._load: OtherLoad | None = None
+
+    def is_alone(self, now_s: float) -> bool:
+        """Return whether other programs are known to be nearly idle. Reads the counters at most every `PERIOD_S`."""
+        elapsed_s = abs(now_s - self._checked_s)
+        if elapsed_s >= PERIOD_S:
+            self._checked_s = now_s
+            previous = self._reading
+            pids = _own_pids(self._source)
+            self._reading = read_cpu(pids) if pids else None
+            self._load = None
+            if previous is not None and self._reading is not None and elapsed_s <= READING_AGE_MAX_S:
+                self._load = load_between(previous, self._reading)
+        return self._load is not None and self._load.is_negligible
 
 
 @contextlib.contextmanager

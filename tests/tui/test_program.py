@@ -91,6 +91,25 @@ def test_every_screen_of_a_candle_bot_is_as_it_was_looked_at(size):
 
 
 @pytest.mark.slow
+def test_backspace_undoes_a_switch_and_asks_before_it_enables_differing_code():
+    program = FakeProgram().advance(24)
+    program.change(tries=(DIFFERING_TRY,))
+
+    async def body(app, press):
+        await press("t", "y")
+        await press("t")
+        await press("backspace")
+        assert isinstance(app.screen, NewCodeDialog)
+        assert program.toggles == BASELINE
+        await press("y")
+        assert program.toggles == pressed(BASELINE, "t")
+        await press("backspace")
+        assert program.toggles == BASELINE
+
+    drive(program, body)
+
+
+@pytest.mark.slow
 def test_the_keys_and_commands_of_a_swarm_do_nothing():
     program = FakeProgram().advance(24)
 

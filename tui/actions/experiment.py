@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
-from functools import partial
+from functools import cached_property, partial
 
 from textual import work
 from textual.worker import Worker, WorkerError
@@ -14,15 +14,16 @@ from core.analysis.before_after import Change
 from core.analysis.designs import chosen_design
 from core.analysis.experiment_log import ExperimentState, to_dict
 from core.analysis.experiment_run import STOPPED_BY_HAND, run_experiment
-from core.client.other_load import measuring_other_load
+from core.client.other_load import OwnLoadCheck, measuring_other_load
 from core.model.program import ProgramState
 from core.model.toggles import DtwKernel, Toggles
 from core.report.experiment_words import condition_hint, harm_of_keeping
 from tui.dialogs.experiment import ExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_switching_to
 from tui.experiments import Started, plan_words, project
-from tui.messages import ExperimentEnded
+from tui.messages import ExperimentEnded, SettingKept
 from tui.monitor_base import MonitorBase, said_of
+from tui.view import View
 from tui.widgets.compare.words import ExperimentWords
 from tui.widgets.toggles import preset_of
 
@@ -107,6 +108,14 @@ class ExperimentActions(MonitorBase):
             design = chosen_design(self._live.snapshot.toggles, keys, sides)
             self._launch_experiment(self._experiments.start_design(self._live, design, keys, self._clock_ns()))
 
+    @cached_property
+    def _own_load(self) -> OwnLoadCheck:
+        return OwnLoadCheck(self._client)
+
+    def _is_own_load(self, view: View) -> bool:
+        """Return whether `view` shows an overload that the swarm causes itself. Measures only during an overload."""
+        return view.overload_share is not None and self.is_swarm and self._own_load.is_alone(view.now_ns / 1e9)
+
     def _launch_experiment(self, started: Started) -> None:
         self._experiment_work = self._experiment(started)
         self.action_show("compare")
@@ -129,6 +138,8 @@ class ExperimentActions(MonitorBase):
                 self._client.keep_experiment(to_dict(self._experiments.end(self._clock_ns())))
             except OSError as error:
                 reason = f"could not save the result in the session: {error}"
+            if (accepted := started.experiment.accepted) is not None:
+                self.post_message(SettingKept(started.experiment.design.restored, accepted))
             self.post_message(ExperimentEnded(reason or started.experiment.failure))
 
     def action_accept_experiment(self) -> None:
@@ -172,8 +183,10 @@ class ExperimentActions(MonitorBase):
     @work(group="keys", exit_on_error=False)
     async def _keep(self, toggles: Toggles) -> None:
         async with self._press_order:
+            before = self._client.snapshot().toggles
             try:
                 self._say(await self._client.set_toggles(toggles))
+                self.post_message(SettingKept(before, toggles))
             except Exception as error:  # report any error and keep the monitor running
                 self._say(said_of(error))
 

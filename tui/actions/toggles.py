@@ -13,7 +13,7 @@ from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
 from tui.actions.trading import TradingActions
 from tui.actions.undo import REPORT_POLLS, UNDO, UndoStack
 from tui.dialogs.new_code import PlainPythonDialog, after_warning, warning_before
-from tui.messages import ControlAnswered, KeyAnswered, KeyFailed
+from tui.messages import ControlAnswered, KeyAnswered, KeyFailed, SettingKept
 from tui.monitor_base import said_of
 
 KEYS_WAITING = 32
@@ -76,6 +76,13 @@ class ToggleActions(TradingActions):
             after = pressed(before, key)
         self._undo_stack.add(before, after)
         return sentence
+
+    def on_setting_kept(self, message: SettingKept) -> None:
+        self._undo_stack.add(message.before, message.after)
+
+    def _can_undo(self, present: Toggles) -> bool:
+        is_busy = self._pairing or self._experiments.running is not None
+        return not is_busy and self._undo_stack.can_undo(present)
 
     async def _confirm_toggles(self, wanted: Toggles) -> bool:
         dialog = warning_before(self, wanted)

@@ -43,6 +43,10 @@ class UndoStack:
             self._changes.append(_Change(before, after))
             self._reported_by_ns = self._clock_ns() + int(self._reported_s * 1e9)
 
+    def can_undo(self, present: Toggles) -> bool:
+        """Return whether a change by this monitor has led to the toggles `present`."""
+        return not self._source.read_only and any(change.after == present for change in self._changes)
+
     async def undo(self, confirm: Callable[[Toggles], Awaitable[bool]]) -> str:
         """Restore the toggles before the last change if `confirm` agrees, and return a message. Raises SessionError."""
         if self._source.read_only:
@@ -54,7 +58,7 @@ class UndoStack:
         while self._changes and self._changes[-1].after != present:
             self._changes.pop()
         if not self._changes:
-            return "nothing to undo: the present toggles were not set by your toggle keys"
+            return "nothing to undo: the present toggles were not set in this monitor"
         wanted = self._changes[-1].before
         if not await confirm(wanted):
             return "undo cancelled: the toggles are unchanged"

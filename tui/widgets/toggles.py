@@ -93,7 +93,7 @@ class TogglesPanel(Panel):
 
     def heading(self, view: View) -> str:
         key = self.own_keys.get("app.press('undo')", "backspace" if self.size.width >= 40 else "⌫")
-        if view.change is None or view.tour is not None or view.snapshot.recorded_ns or key == NO_KEY:
+        if not view.can_undo or view.tour is not None or key == NO_KEY:
             return "Optimisations"
         return f"Optimisations: {key} undoes"
 

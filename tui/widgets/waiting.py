@@ -22,15 +22,16 @@ SLOW_MIN: Final = 3
 
 def waiting_legend(solid: str) -> str:
     """Return a suffix for a panel's title that explains bars drawn with the character `solid`."""
-    return f": {solid} computing {WAITING} waiting"
+    return f": {solid} CPU-bound {WAITING} waiting"
 
 
 def blames_overload(view: View) -> bool:
     """Return whether an overloaded machine is the answer, in place of a stage and a key.
 
     It is not if orders take most of a swarm's cycle, and longer than the wait for a CPU: a slow venue stays slow.
+    Nor is it if the swarm fills the cores itself, because then a faster stage is the remedy.
     """
-    if view.overload_share is None:
+    if view.overload_share is None or view.is_own_load:
         return False
     table = view.table
     if not table.tree.is_swarm:
@@ -38,10 +39,15 @@ def blames_overload(view: View) -> bool:
     return table.rows[INDEX[ORDERS.span]].inclusive_ms <= max(0.5, view.overload_share) * table.wall_ms
 
 
-def overload_line(share: float, width: int, *, is_blamed: bool = True) -> Row:
-    """Return the warning that cycles spend `share` of their time in the CPU queue; with a remedy if it `is_blamed`."""
-    waited = Part(f"The machine is overloaded: cycles wait {percent(share)} of their time for a CPU.", "warning")
-    if not is_blamed:
+def overload_line(view: View, width: int) -> Row:
+    """Return the sentence on a long wait for a CPU, with a remedy if that wait is to blame; nothing without one."""
+    if view.overload_share is None:
+        return ()
+    wait = f"cycles wait {percent(view.overload_share)} of their time for a CPU"
+    if view.is_own_load:
+        return (Part(f"The swarm itself fills the cores: {wait}.", "muted"),)
+    waited = Part(f"The machine is overloaded: {wait}.", "warning")
+    if not blames_overload(view):
         return (waited,)
     return first_fitting(width, (waited, Part(" Free a CPU before you tune a stage.", "muted")), (waited,))
 

@@ -61,6 +61,9 @@ def test_enter_asks_before_it_keeps_worse_fills(size):
         await pilot.press("enter", "y")
         await settle(app, pilot)
         assert client.session.toggles == BATCHED
+        await pilot.press("backspace")
+        await settle(app, pilot)
+        assert client.session.toggles == BASELINE
 
     drive(size, body)
 
@@ -120,3 +123,21 @@ def test_choosing_the_plain_python_kernel_asks_first():
         assert isinstance(app.screen, PlainPythonDialog)
 
     drive(SIZES[0], body)
+
+
+def test_a_setting_that_was_accepted_early_can_be_undone():
+    async def body(app, client, pilot):
+        await pilot.press("a", "b", "enter")
+        await settle(app, pilot)
+        experiment = app._experiments.running.experiment
+        for cycle in range(200):
+            experiment.observe(with_late_fills(cycle, experiment.wanted))
+        await pilot.press("enter", "y", "1")
+        await app._experiment_work.wait()
+        assert "undoes" in await settle(app, pilot)
+        assert client.session.toggles == BATCHED
+        await pilot.press("backspace")
+        assert "undoes" not in await settle(app, pilot)
+        assert client.session.toggles == BASELINE
+
+    drive(SIZES[1], body)

@@ -51,6 +51,14 @@ def test_another_operators_toggles_stay():
     assert client.session.toggles == OPTIMISED
 
 
+def test_undo_is_offered_only_for_an_own_change():
+    stack, client = stack_after("b")
+    assert stack.can_undo(parse_toggles("b"))
+    assert not stack.can_undo(OPTIMISED)
+    client.read_only = True
+    assert not stack.can_undo(parse_toggles("b"))
+
+
 def test_a_stored_binding_of_backspace_wins():
     assert parse_keys("help=backspace") == {"help": "backspace", "undo": UNBOUND}
 

@@ -256,11 +256,11 @@ def test_the_settings_of_an_experiment_on_several_toggles_are_told_in_words():
 def test_a_long_page_fits_below_a_banner_and_scrolls_to_its_end():
     async def body(app, client, pilot):
         client.fixed = replace(client.snapshot(), trading=TradingState.HALTED, trading_reason="a long reason " * 4)
-        words = await opened(app, pilot, "span", "trading_cycle_total")
+        await opened(app, pilot, "span", "trading_cycle_total")
         await settle(app, pilot)
         app.screen.action_scroll(100)
         text = await settle(app, pilot)
         assert text.index("ends it") < text.index("─ whole cycle ─") < text.index("escape closes")
-        assert words.endswith(" ".join(text.split("\n")[-2].split("│")[1].split()[:-1]))
+        assert app.screen.query_one(DetailsPanel).region.bottom == app.size.height - 1
 
     drive(SIZES[0], body)

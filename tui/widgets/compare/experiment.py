@@ -30,6 +30,7 @@ from tui.view import View
 from tui.widgets.compare.bars import paired_bars
 from tui.widgets.compare.words import ExperimentWords, effect_parts, range_words, speed_words, verdict_parts
 from tui.widgets.panel import EMPTY, Panel, Part, Row, first_fitting, fit, fold, key_part, row_cells, row_of
+from tui.widgets.waiting import blames_overload
 
 _PROGRESS_CELLS = 20
 _INTERVAL_CELLS = 34
@@ -101,7 +102,7 @@ def _invitation(view: View) -> Iterator[_Line]:
     yield _Need.ESSENTIAL, _key("a", "choose what to compare", "app.experiment")
     if view.change is not None:
         yield _Need.FIGURE, _key("A", "compare the settings before and after the last key", "app.settle")
-    if view.advice and view.overload_share is None:
+    if view.advice and not blames_overload(view):
         best = view.advice[0]
         advice = f"Next to try: {best.key}, to {best.purpose}."
         yield _Need.FIGURE, (Part(advice, "strong", f"app.experiment('{best.key}')"),)

@@ -70,17 +70,17 @@ class HeadlinePanel(Panel):
 
 
 def _trouble_line(view: View, width: int) -> Row:
-    """Return a warning about lost orders, overload or a missed pace, which matter more than slow cycles."""
+    """Return a warning about lost orders, a missed pace or overload, which matter more than slow cycles."""
     fills = None if view.fills is None else view.fills.summary
     if fills is not None and fills.lost:
         text = (
             f"Of the last {fills.orders:,} orders, {fills.expired:,} expired and {fills.waiting:,} were left waiting."
         )
         return (Part(text, "warning"),)
-    if view.overload_share is not None and view.cycles_per_s and not blames_overload(view):
-        return overload_line(view.overload_share, width, is_blamed=False)
     if is_behind(view) and view.cycles_per_s:
         return pace_line(view, width)
+    if view.cycles_per_s and not blames_overload(view):
+        return overload_line(view, width)
     return ()
 
 
@@ -100,8 +100,8 @@ def headline(view: View, mode: Mode, width: int) -> Row:
         return (Part(f"No cycle has run yet ({trading_word(view)}).", "warning"),)
     if program is None and not view.cycles_per_s:
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
-    if view.overload_share is not None and blames_overload(view):
-        return overload_line(view.overload_share, width)
+    if blames_overload(view):
+        return overload_line(view, width)
     if not table.cycles:
         return (Part("Waiting for the first cycle with these toggles…", "muted"),)
     step = view.advice[0] if view.advice else None

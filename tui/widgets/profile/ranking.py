@@ -91,8 +91,8 @@ def largest_part(view: View, ranked: Sequence[SpanRow]) -> SpanRow | None:
 
 def answer_line(view: View, row: SpanRow, name: str, width: int) -> Row:
     """Return the sentence that names the largest part `row` as `name`, or that says why no part is to blame."""
-    if view.overload_share is not None and blames_overload(view):
-        return overload_line(view.overload_share, width)
+    if blames_overload(view):
+        return overload_line(view, width)
     if not row.exclusive_ms:
         return (Part("Waiting for the first cycle with these settings…", "muted"),)
     found = Part(f"Largest part: {name}, {percent(row.exclusive_share)} of the cycle.", "strong")
@@ -132,7 +132,7 @@ class RankingPanel(TablePanel):
             columns = _own_time_columns(view, width, largest)
             above.append(_next_key_line(view))
         if view.overload_share is not None and not blames_overload(view):
-            above.append(overload_line(view.overload_share, width, is_blamed=False))
+            above.append(overload_line(view, width))
         rows = table_rows(self.table, columns, ranked, height - 1, above)
         return [*rows, self._last_line(view, len(rows) - len(above) - 1, width)]
 

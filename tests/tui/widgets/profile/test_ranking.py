@@ -79,3 +79,10 @@ def test_a_slow_venue_keeps_its_verdict_on_an_overloaded_machine(view):
     assert lines[0].startswith("Largest part: ")
     assert lines[2].startswith("The machine is overloaded")
     assert "start here" in lines[4]
+
+
+def test_a_swarm_that_fills_the_cores_itself_keeps_its_verdicts(view):
+    lines = lines_of(RankingPanel(), replace(view, overload_share=0.55, is_own_load=True))
+    assert lines[0].startswith("Largest part: ")
+    assert lines[2] == "The swarm itself fills the cores: cycles wait 55% of their time for a CPU."
+    assert "start here" in lines[4]

@@ -12,7 +12,7 @@ import pytest
 
 from core.analysis.overload import OtherLoad
 from core.client import other_load
-from core.client.other_load import CpuReading, load_between, measuring_other_load, read_cpu
+from core.client.other_load import CpuReading, OwnLoadCheck, load_between, measuring_other_load, read_cpu
 from core.runtime.session import Session
 from tests.support.program import FakeProgram
 from tests.support.tui.fixtures import empty_snapshot
@@ -66,3 +66,11 @@ def test_only_a_session_on_this_machine_is_measured(monkeypatch, kind, pids):
     else:
         read.assert_called_with(pids)
         experiment.observe_load.assert_called_with(OtherLoad(0.5, 2))
+
+
+def test_a_session_is_alone_only_by_two_recent_readings(monkeypatch):
+    readings = [CpuReading(0, 0, 0, 2), CpuReading(2, 4, 4, 2), CpuReading(4, 8, 6, 2), CpuReading(99, 198, 196, 2)]
+    monkeypatch.setattr(other_load, "read_cpu", Mock(side_effect=readings))
+    session = Mock(Session, running=lambda: SimpleNamespace(supervisor_pid=7))
+    check = OwnLoadCheck(SimpleNamespace(session=session, snapshot=empty_snapshot))
+    assert [check.is_alone(now_s) for now_s in (0, 2, 3, 4, 99)] == [False, True, True, False, False]
