@@ -73,7 +73,7 @@ def test_the_sentence_accounts_for_the_whole_difference(fields, expected):
 
 def test_a_reason_without_room_is_still_named_and_a_cut_is_marked():
     assert "No-trade band: a gap" in sentence(width=200)
-    assert sentence(height=3).endswith("Also applied: no-trade band (Targets(rebalance=False)).")
+    assert sentence(width=100, height=2).endswith("Also applied: no-trade band (Targets(rebalance=False)).")
     assert sentence(height=2).endswith("Also applied: no-trade band.")
     assert sentence(height=1).endswith("…")
 
