@@ -215,9 +215,9 @@ class GuardedStrategy:
         self._told: set[str] = set()
         self._steps = self._silent = self._lines = self._bytes = 0
         self._watch: StateWatch | None = None
-        self._waited = 0
         self.is_warming_up = False
         """Whether the last step had fewer bars than the strategy's `history`."""
+        self._waited = 0
         """Number of steps at which there were fewer bars than `history`."""
         self.history = 0
         """Number of bars that the strategy declares in `Strategy.history`, or 0."""
