@@ -20,7 +20,6 @@ from core.model.toggles import ANY_FIELD_OF_KEY, TOGGLE_KEYS
 from core.runtime.session import sessions_root
 from core.runtime.settings import ENVIRONMENT_PREFIX, ConfigError, as_text, read_toml
 from net.bounded import KIB, LimitError, read_text, shorten
-from tui.actions.undo import UNDO
 from tui.help_texts import Key
 from tui.monitor_base import MonitorBase
 from tui.panel_screen import PanelScreen
@@ -28,6 +27,8 @@ from tui.screens import KEY_OF_SCREEN, modes_of
 from tui.widgets.panel import NO_KEY
 from tui.widgets.table_panel import TablePanel
 
+UNDO: Final = "undo"
+"""Stands for the undo key among the toggle keys, whose queue and restrictions it shares."""
 BINDINGS: Final = (
     *(
         Binding(key, f"press('{key}')", f"toggle {key}", show=False, id=ANY_FIELD_OF_KEY.get(key, f"preset_{key}"))

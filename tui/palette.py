@@ -9,8 +9,7 @@ from textual.app import SystemCommand
 
 from core.model.records import SwarmSnapshot
 from core.model.toggles import name_of
-from tui.actions.undo import UNDO
-from tui.keys import UNBOUND, shown
+from tui.keys import UNBOUND, UNDO, shown
 from tui.monitor_base import MonitorBase
 from tui.screens import KEY_OF_SCREEN, MonitorScreen, modes_of
 from tui.widgets.toggles import value_name

@@ -11,8 +11,9 @@ from textual import work
 from core.model.records import InControl
 from core.model.toggles import SWITCH_OF_KEY, DtwKernel, Toggles, pressed
 from tui.actions.trading import TradingActions
-from tui.actions.undo import REPORT_POLLS, UNDO, UndoStack
+from tui.actions.undo import REPORT_POLLS, UndoStack
 from tui.dialogs.new_code import PlainPythonDialog, after_warning, warning_before
+from tui.keys import UNDO
 from tui.messages import ControlAnswered, KeyAnswered, KeyFailed, SettingKept
 from tui.monitor_base import said_of
 
@@ -86,7 +87,10 @@ class ToggleActions(TradingActions):
 
     async def _confirm_toggles(self, wanted: Toggles) -> bool:
         dialog = warning_before(self, wanted)
-        return dialog is None or bool(await self.push_screen_wait(dialog))
+        if dialog is None:
+            return True
+        is_confirmed: bool = await self.push_screen_wait(dialog)
+        return is_confirmed
 
     async def _next_kernel(self) -> str:
         """Switch to the next DTW kernel, and return a status message. If that is the slow plain Python kernel, first

@@ -10,8 +10,6 @@ from typing import Final, NamedTuple
 from core.client.source import CycleSource
 from core.model.toggles import Toggles
 
-UNDO: Final = "undo"
-"""Stands for the undo key among the toggle keys, whose queue and restrictions it shares."""
 CHANGES_KEPT: Final = 100
 REPORT_POLLS: Final = 40
 

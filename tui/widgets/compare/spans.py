@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple
 
-from core.analysis.experiments.changes import changed_spans, main_changes
+from core.analysis.changed_spans import changed_spans, main_changes
 from core.analysis.interleaved import Result, SpanResult
 from core.analysis.statistics import OWN_PARENT
 from core.analysis.what_if import amdahl, is_sequential

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from core.analysis.experiments.changes import change_ms, enclosing_spans
+from core.analysis.changed_spans import change_ms, enclosing_spans
 from core.analysis.interleaved import Result, SpanResult
 from core.analysis.stages import plain_name
 from core.model.loop import UNTIMED, SpanTree, function_of

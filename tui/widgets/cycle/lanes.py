@@ -67,7 +67,7 @@ def needs_letters(panel: Widget) -> bool:
 
 def symbol(cause: CycleCause, cells: int = 1, *, has_letters: bool, is_on_path: bool = True) -> Part:
     """Draw `cells` cells of a cause, as its letter or as a block of its colour."""
-    on_path, off_path = SYMBOLS[cause if has_letters else CycleCause.COMPUTING]
+    on_path, off_path = list(SYMBOLS[cause if has_letters else CycleCause.COMPUTING])
     if not is_on_path:
         return Part(off_path * cells, str(cause))
     return Part(on_path * cells, f"{cause}-path" if on_path.isalpha() else str(cause))

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from core.analysis.bootstrap import PairedRatio, paired_ratios
+from core.analysis.changed_spans import changed_spans, main_changes
 from core.analysis.designs import toggle_design
-from core.analysis.experiments.changes import changed_spans, main_changes
 from core.analysis.interleaved import ContrastResult, Result, SpanResult
 from core.model.loop import SWARM_SPANS
 from core.model.spans import NAMES, ROOT
