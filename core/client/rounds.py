@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Final
 
 import msgspec
@@ -26,6 +26,14 @@ STALLED_NS: Final = 2_000_000_000
 UNKNOWN_RETRY_S: Final = 60.0
 """How long a node that refused is left alone. An unknown request ends the rest of an earlier release's node."""
 _RESPONSE: Final = msgspec.msgpack.Decoder(RoundsResponse)
+
+
+def _newer(found: Round | None, known: Round | None, responding: Container[int]) -> Round | None:
+    """Choose between two rounds. When a leader is lost, a former leader's old round must not replace the known one."""
+    if found is None or known is None:
+        return found or known
+    is_outdated = known.leader not in responding and found.started_unix_ns < known.started_unix_ns
+    return known if is_outdated else found
 
 
 class RoundReader:
@@ -53,18 +61,22 @@ class RoundReader:
             headers.sort(key=self._started_ns, reverse=True)
             trading = [each for each in headers if each.batch is not None]
             last = self._last
-            latest = await self._first_ready(trading) or last.latest
+            latest = _newer(await self._first_ready(trading), last.latest, responses)
             previous = None
+            veto = last.veto
             if latest is not None:
+                if latest.leader in responses:
+                    veto = responses[latest.leader].veto
                 others = [each for each in trading if each.toggles.consensus is not latest.mode]
                 previous = await self._first_ready(each for each in others if each.unix_ns < latest.started_unix_ns)
                 known = (each for each in (last.latest, last.previous) if each and each.mode is not latest.mode)
                 previous = previous or next(known, None)
-            election = await self._first_ready(each for each in headers if each.batch is None) or last.election
+            election = await self._first_ready(each for each in headers if each.batch is None)
+            election = _newer(election, last.election, responses)
             absence = Absence.NOT_YET if responses else Absence.UNREACHABLE
             if LaneState.UNKNOWN in self._absent.values():
                 absence = Absence.UNKNOWN
-            self._last = MeasuredRounds(latest=latest, previous=previous, election=election, absence=absence)
+            self._last = MeasuredRounds(latest=latest, previous=previous, election=election, absence=absence, veto=veto)
             return self._last
 
     def _started_ns(self, header: Header) -> int:
@@ -83,7 +95,8 @@ class RoundReader:
             if found is None:
                 continue
             is_over = found.length_ns is not None or found.is_cut
-            if is_over and age_ns >= (found.length_ns or 0) + STALLED_NS:
+            is_complete = is_over and LaneState.UNREACHABLE not in self._absent.values()
+            if is_complete and age_ns >= (found.length_ns or 0) + STALLED_NS:
                 self._settled[header.id] = found
             if is_over or age_ns >= STALLED_NS:
                 return found

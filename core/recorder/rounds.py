@@ -52,7 +52,7 @@ class RoundsTable:
                 return MeasuredRounds(absence=Absence.NOT_RECORDED)
             row = self._database().execute(query, (at_ns,)).fetchone()
             if row is None:
-                return MeasuredRounds(absence=Absence.NOT_YET)
+                return MeasuredRounds(absence=Absence.RECORDED_LATER)
             unpacked = zlib.decompressobj().decompress(row[0], UNPACKED_BYTES_MAX)
             return msgspec.msgpack.decode(unpacked, type=MeasuredRounds)
         except (duckdb.Error, zlib.error, msgspec.MsgspecError, TypeError):
@@ -68,6 +68,7 @@ class RoundSchedule:
         self._last_cycle = 0
         self._epoch_and_term = (0, 0)
         self._due_s = 0.0
+        self._kept: MeasuredRounds | None = None
         self._task: asyncio.Task[None] | None = None
 
     def fetch_if_due(self, snapshot: SwarmSnapshot) -> None:
@@ -85,7 +86,8 @@ class RoundSchedule:
     async def _fetch_soon(self) -> None:
         await asyncio.sleep(SAMPLED_S)
         rounds = await self._fetch()
-        if rounds.latest is not None:
+        if rounds.latest is not None and rounds != self._kept:
+            self._kept = rounds
             self._keep(rounds)
 
     async def close(self) -> None:

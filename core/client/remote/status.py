@@ -47,6 +47,10 @@ def swarm_state(snapshot: SwarmSnapshot) -> tuple[TradingStatus, str]:
     leader = next((node for node in nodes if node.node == snapshot.leader), None)
     if leader is None or not _has_quorum(leader):
         return _without_leader(nodes)
+    voters = len(leader.replica.voters) if leader.replica else 0
+    needed = byzantine_quorum(voters)
+    if _linked_voters(leader) < needed:  # Raft commits with fewer nodes than a decision needs opinions
+        return TradingStatus.NOT_TRADING, f"no quorum: {needed} of {voters} voting nodes must check each decision"
     if leader.duty not in (Duty.LEADING, Duty.RECONCILING, Duty.SWITCHING):
         return TradingStatus.NOT_TRADING, leader.activity
     if snapshot.gateway_connected and snapshot.venue in (VenueState.DOWN, VenueState.RECONCILING):
@@ -92,8 +96,12 @@ def _quorum(node: NodeStatus) -> int:
 
 
 def _has_quorum(node: NodeStatus) -> bool:
+    return node.replica is not None and _linked_voters(node) >= _quorum(node)
+
+
+def _linked_voters(node: NodeStatus) -> int:
     linked = {node.node, *(link.peer for link in node.links if link.connected)}
-    return node.replica is not None and len(linked.intersection(node.replica.voters)) >= _quorum(node)
+    return 0 if node.replica is None else len(linked.intersection(node.replica.voters))
 
 
 def member_status(contact: Contact, snapshot: SwarmSnapshot) -> MemberStatus:

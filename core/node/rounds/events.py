@@ -10,12 +10,11 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
-import numpy as np
 
 from core.model.proposals import OPINION_DTYPE
 from core.node.opinions import OpinionKind
 from core.state.entries import Applied, DecisionBatch
-from core.tracing.rounds.evidence import CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
+from core.tracing.rounds.evidence import VETOES_MAX, CommitRow, ElectionId, Label, LeaderRow, MessageRow, Row, WorkRow
 from core.tracing.rounds.model import MessageKind
 from net.consensus.effects import Commit, Effect, LeaderChanged, Send
 from net.messages import (
@@ -40,6 +39,11 @@ RAFT_TYPES: Final[frozenset[type]] = frozenset(
     {AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply, TimeoutNow}
 )
 VOTING_TYPES: Final[frozenset[type]] = RAFT_TYPES | {Propose, Vote, CertificateNotice, Forward}
+_OBJECT_BYTES: Final = 128
+"""The approximate overhead of each entry, payload or signature in a message."""
+_LABEL_MAX: Final = (1 << 64) - 1
+_VETO_OFFSET: Final = (OPINION_DTYPE.fields or {})["veto"][1]
+_VETO_COLUMN: Final = slice(_VETO_OFFSET, VETOES_MAX * OPINION_DTYPE.itemsize, OPINION_DTYPE.itemsize)
 
 
 class Sent(msgspec.Struct, gc=False):
@@ -75,6 +79,31 @@ class Elected(msgspec.Struct, gc=False):
 Event = Sent | Received | Handled | EntryApplied | Elected | WorkRow
 
 
+def held_bytes(event: Event) -> int:
+    """Estimate the memory that an event keeps alive beyond its fixed size. Shared contents count for each event."""
+    if isinstance(event, (Received, Sent, Handled)):
+        return _message_bytes(event.message)
+    return len(event.entry.entry.payload) if isinstance(event, EntryApplied) else 0
+
+
+def _message_bytes(message: Message) -> int:
+    if type(message) is Vote:
+        return len(message.digest) + len(message.signature)
+    if type(message) is Application:
+        return len(message.records) + len(message.body)
+    if type(message) is AppendEntries:
+        return sum([len(each.payload) + _OBJECT_BYTES for each in message.entries])
+    if type(message) is Propose:
+        return len(message.payload) + len(message.parent) + len(message.signature)
+    if type(message) is CertificateNotice:
+        proof = message.certificate
+        parts = (proof.context, proof.parent, proof.digest, *proof.signatures)
+        return sum(map(len, parts)) + _OBJECT_BYTES * (len(parts) + len(proof.signers))
+    if type(message) is Forward:
+        return sum(map(len, message.payloads)) + _OBJECT_BYTES * len(message.payloads)
+    return 0
+
+
 def rows_of(events: Sequence[Event]) -> list[Row]:
     """Describe the events, and link each message, commit and change of leader to the message that caused it."""
     rows: list[Row] = []
@@ -85,10 +114,10 @@ def rows_of(events: Sequence[Event]) -> list[Row]:
             case Received(at_ns, peer, message):
                 if (label := label_of(message)) is not None:
                     receipts[id(message)] = len(rows)
-                    rows.append(MessageRow(at_ns, is_sent=False, peer=peer, label=label, vetoes=_vetoes_in(message)))
+                    rows.append(MessageRow(at_ns, is_sent=False, peer=peer, label=label, vetoes=vetoes_in(message)))
             case Sent(at_ns, peers, message):
                 if (label := label_of(message)) is not None:
-                    vetoes = _vetoes_in(message)
+                    vetoes = vetoes_in(message)
                     for peer in peers:
                         cause = causes.pop((Send, id(message), peer), None)
                         rows.append(MessageRow(at_ns, is_sent=True, peer=peer, label=label, cause=cause, vetoes=vetoes))
@@ -133,17 +162,19 @@ def _commit_row(event: EntryApplied, cause: int | None) -> CommitRow:
     )
 
 
-def _vetoes_in(message: Message) -> bytes:
+def vetoes_in(message: Message) -> bytes:
+    """Return an opinion's veto code for each proposal; empty for any other message."""
     if not isinstance(message, Application) or message.kind != OpinionKind.ANSWER:
         return b""
-    count = len(message.records) // OPINION_DTYPE.itemsize
-    return bytes(np.frombuffer(message.records, OPINION_DTYPE, count)["veto"].tobytes())
+    return message.records[_VETO_COLUMN]
 
 
 def label_of(message: Message) -> Label | None:
     """Return the label of a message, or None if it belongs to no round, like a heartbeat."""
     if not isinstance(message, Application):
-        return _raft_label(message) if type(message) in RAFT_TYPES else _byzantine_label(message)
+        label = _raft_label(message) if type(message) in RAFT_TYPES else _byzantine_label(message)
+        # A faulty peer may send the largest term or index, whose successor cannot be encoded.
+        return label if label is not None and label.last <= _LABEL_MAX else None
     if message.kind in CHECK_REQUESTS:
         return Label(MessageKind.CHECK_REQUEST, message.request_id, message.request_id, tag=message.step)
     if message.kind == OpinionKind.ANSWER:

@@ -3,6 +3,7 @@
 All nodes must sample the same round without a message for that purpose. A request for opinions carries the leader's
 time, so each node samples the first request of each of the leader's seconds. If that has no order, the first with an
 order replaces it. A sample is a fixed number of events around that request. An election is sampled when it ends.
+Samples would miss a rare veto, so the latest one is kept separately.
 """
 
 from __future__ import annotations
@@ -29,8 +30,10 @@ from core.node.rounds.events import (
     Event,
     Received,
     Sent,
+    held_bytes,
     label_of,
     rows_of,
+    vetoes_in,
 )
 from core.state.entries import Applied
 from core.state.machine import SwarmState
@@ -45,7 +48,7 @@ from core.tracing.rounds.evidence import (
     SampleId,
     WorkRow,
 )
-from core.tracing.rounds.model import ELECTION_KINDS, WorkKind
+from core.tracing.rounds.model import ELECTION_KINDS, LatestVeto, WorkKind
 from net.messages import Application, Channel, Committed, Message
 
 EVENTS_PER_VOTER: Final = 64
@@ -55,6 +58,8 @@ EVENTS_BEFORE_REQUEST: Final = 16
 """A sample begins before its request, because the log entry may overtake the request."""
 SAMPLES_KEPT: Final = 4
 SAMPLES_KEPT_OF_OTHER_MODE: Final = 2
+SAMPLE_BYTES_MAX: Final = 4 << 20
+"""The limit on the `held_bytes` of one sample, and of the recent events."""
 _OPINION: Final = Channel.OPINION
 
 
@@ -83,6 +88,9 @@ class _Capture:
     header: Header
     events: list[Event]
     events_max: int
+    size_bytes: int
+    is_stray: bool
+    """Whether the request came from a node that was not known to lead."""
     full_at_ns: int | None = None
 
 
@@ -94,6 +102,10 @@ class RoundSampler(LogFollower):
         self._state = state
         self._epoch_and_term = epoch_and_term
         self._recent: deque[Event] = deque(maxlen=EVENTS_BEFORE_ELECTION)
+        self._recent_bytes = 0
+        """An upper bound on the `held_bytes` of `_recent`: events that fall out of it are not subtracted."""
+        self._leader: int | None = None
+        self._veto: LatestVeto | None = None
         self._captures: dict[SampleId, _Capture] = {}
         """The kept samples, oldest first."""
         self._open: list[_Capture] = []
@@ -105,12 +117,24 @@ class RoundSampler(LogFollower):
     # Recording
 
     def add(self, event: Event) -> None:
+        size_bytes = held_bytes(event)
         self._recent.append(event)
+        self._recent_bytes += size_bytes
+        if self._recent_bytes > SAMPLE_BYTES_MAX:
+            self._trim_recent()
         for capture in self._open:
-            capture.events.append(event)
-            if len(capture.events) >= capture.events_max:
+            capture.size_bytes += size_bytes
+            fits = capture.size_bytes <= SAMPLE_BYTES_MAX
+            if fits:
+                capture.events.append(event)
+            if not fits or len(capture.events) >= capture.events_max:
                 capture.full_at_ns = time.perf_counter_ns()
                 self._open = [each for each in self._open if each.full_at_ns is None]
+
+    def _trim_recent(self) -> None:
+        self._recent_bytes = sum(map(held_bytes, self._recent))
+        while self._recent_bytes > SAMPLE_BYTES_MAX // 2:
+            self._recent_bytes -= held_bytes(self._recent.popleft())
 
     def sent(self, event: Sent) -> None:
         self.add(event)
@@ -123,6 +147,8 @@ class RoundSampler(LogFollower):
             self.add(Received(time.perf_counter_ns(), peer, message))
             if type(message) is Application:
                 self._sample_if_due(peer, message)
+                if codes := vetoes_in(message).lstrip(b"\0"):
+                    self._veto = LatestVeto(node=peer, unix_ns=time.time_ns(), step=message.step, code=codes[0])
 
     def checked(self, start_ns: int, request: Application) -> None:
         """Record that this node has judged a request from `start_ns` until now."""
@@ -134,6 +160,7 @@ class RoundSampler(LogFollower):
 
     def leader_changed(self, leader: int, term: int) -> None:
         """Sample the election that has just ended, if any: an epoch's first leader is usually appointed."""
+        self._leader = leader
         epoch, _ = self._epoch_and_term()
         election = ElectionId(leader, epoch, term)
         labels = (label_of(each.message) for each in self._recent if isinstance(each, Sent | Received))
@@ -177,16 +204,25 @@ class RoundSampler(LogFollower):
             opinion_quorum=state.opinion_quorum,
             batch=batch,
         )
-        self._captures[sample_id] = _Capture(header, events, len(events) + EVENTS_PER_VOTER * len(header.voters))
+        self._captures[sample_id] = _Capture(
+            header=header,
+            events=events,
+            events_max=len(events) + EVENTS_PER_VOTER * len(header.voters),
+            size_bytes=sum(map(held_bytes, events)),
+            is_stray=self._leader is not None and sample_id.leader not in (self._leader, self._node),
+        )
         self._drop_old_samples()
         self._open = [each for each in self._captures.values() if each.full_at_ns is None]
 
     def _drop_old_samples(self) -> None:
-        """Keep the last election, and the last trading rounds of each consensus mode."""
+        """Keep the last election, and the last trading rounds of each mode. Strays displace only each other."""
         room: dict[Consensus | None, int] = dict.fromkeys(Consensus, SAMPLES_KEPT_OF_OTHER_MODE)
         room[self._state.toggles.consensus] = SAMPLES_KEPT
         room[None] = 1
-        for capture in reversed(list(self._captures.values())):
+        strays = [each for each in self._captures.values() if each.is_stray]
+        for capture in strays[:-1]:
+            del self._captures[capture.header.id]
+        for capture in reversed([each for each in self._captures.values() if not each.is_stray]):
             header = capture.header
             mode = None if header.batch is None else header.toggles.consensus
             room[mode] -= 1
@@ -209,7 +245,7 @@ class RoundSampler(LogFollower):
         now_ns = time.perf_counter_ns()
         if sample_id is None:
             own = (each.header for each in self._captures.values() if each.header.id.leader == self._node)
-            return RoundsResponse(now_ns, headers=tuple(own))
+            return RoundsResponse(now_ns, headers=tuple(own), veto=self._veto)
         capture = self._captures.get(sample_id)
         if capture is None:
             return RoundsResponse(now_ns)

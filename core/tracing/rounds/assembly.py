@@ -13,6 +13,10 @@ from core.tracing.rounds.model import Lane, LaneState, MessageKind, Quorum, Roun
 from core.tracing.rounds.transfers import CHECK_KINDS, End, Transfer, ends_on, of_batch, of_election, pair
 
 LOST_AFTER_NS: Final = 1_000_000_000
+MESSAGES_MAX: Final = 2_000
+"""A larger round would take too long to draw. Ten nodes send about a hundred messages."""
+_DISTANCE_NS_MAX: Final = 1 << 56
+"""The plausible distance of an event from its round: two years. Sums of such times still fit into 64 bits."""
 _VETO_CODES: Final = frozenset(each.value for each in Veto if each is not Veto.NONE)
 
 
@@ -32,9 +36,21 @@ def assemble(header: Header, records: Mapping[int, Sample | LaneState], offsets:
     """Return the round that the leader's `header` describes.
 
     `records` has each node's sample, or the reason why it has none. `offsets` has an estimate for each sample. Raises
-    LookupError or ValueError if the leader's sample does not hold the round.
+    LookupError or ValueError if the leader's sample does not hold the round, or the round is too large.
     """
-    return _Assembly(header, records, offsets).round()
+    checked = dict(records)
+    for node, record in records.items():
+        if isinstance(record, Sample) and not _is_near(record, header.at_ns + offsets[node].ahead_ns):
+            checked[node] = LaneState.UNKNOWN
+    return _Assembly(header, checked, offsets).round()
+
+
+def _is_near(sample: Sample, round_ns: int) -> bool:
+    for row in sample.rows:
+        times_ns = [row.start_ns, row.end_ns] if isinstance(row, WorkRow) else [row.at_ns]
+        if any(abs(at_ns - round_ns) > _DISTANCE_NS_MAX for at_ns in times_ns):
+            return False
+    return True
 
 
 def _outcome_in(sample: Sample, header: Header) -> _Outcome | None:
@@ -63,6 +79,8 @@ class _Assembly:
         self._samples = {node: each for node, each in records.items() if isinstance(each, Sample)}
         self._outcomes = {node: found for node, each in self._samples.items() if (found := _outcome_in(each, header))}
         self._transfers = self._select()
+        if len(self._transfers) > MESSAGES_MAX:
+            raise ValueError(f"the round has more than {MESSAGES_MAX:,} messages")
         self._offsets = {node: self._narrow(node, offsets[node]) for node in self._samples}
         starters = list(self._samples) if header.batch is None else [self._leader]
         self._origin_ns = min(

@@ -9,10 +9,11 @@ import msgspec
 from core.model.conditions import Condition
 from core.model.toggles import Toggles
 from core.tracing.causes.evidence import Bounded
-from core.tracing.rounds.model import MessageKind, WorkKind
+from core.tracing.rounds.model import LatestVeto, MessageKind, WorkKind
 
 ROWS_MAX: Final = 16_384
 HEADERS_MAX: Final = 32
+VETOES_MAX: Final = 65_536
 
 
 class BatchId(msgspec.Struct, frozen=True, tag="batch"):
@@ -79,7 +80,7 @@ class MessageRow(msgspec.Struct, frozen=True, array_like=True, tag=0):
     label: Label
     cause: int | None = None
     """The index of the row whose message made the replica send this message; None for a timer or the application."""
-    vetoes: bytes = b""
+    vetoes: Annotated[bytes, msgspec.Meta(max_length=VETOES_MAX)] = b""
     """An opinion's veto code for each proposal."""
 
 
@@ -127,3 +128,5 @@ class RoundsResponse(msgspec.Struct, frozen=True):
     now_ns: Bounded
     headers: Annotated[tuple[Header, ...], msgspec.Meta(max_length=HEADERS_MAX)] = ()
     sample: Sample | None = None
+    veto: LatestVeto | None = None
+    """The latest veto that the node has received; sent with the headers."""

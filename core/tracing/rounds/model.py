@@ -147,13 +147,24 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
         return self.toggles.consensus
 
 
+class LatestVeto(msgspec.Struct, frozen=True):
+    """The latest opinion with a veto, whether or not its round was sampled."""
+
+    node: int
+    unix_ns: int
+    step: int
+    code: int
+    """The `core.model.proposals.Veto` code of the opinion's first veto."""
+
+
 class Absence(StrEnum):
     """Why there is no round to show. The value is the explanation for the user."""
 
     NOT_YET = "no vote has been measured yet"
     UNREACHABLE = "no node responds"
-    UNKNOWN = "unknown: some nodes run a release that measures no votes"
+    UNKNOWN = "unknown: some nodes run a release that measures no votes, or sent an invalid sample"
     NOT_RECORDED = "not recorded"
+    RECORDED_LATER = "not recorded: the recording's first vote comes later"
 
 
 class MeasuredRounds(msgspec.Struct, frozen=True):
@@ -166,3 +177,5 @@ class MeasuredRounds(msgspec.Struct, frozen=True):
     """The last election that a node has won."""
     absence: Absence = Absence.NOT_YET
     """Why `latest` is None; meaningless otherwise."""
+    veto: LatestVeto | None = None
+    """The latest veto that the leader of `latest` has received."""

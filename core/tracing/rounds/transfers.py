@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -101,34 +101,35 @@ def of_batch(transfers: Sequence[Transfer], leader: int, batch: Batch, commit: C
         proposal = next((row.label for row in later if row.label.kind is MessageKind.PROPOSAL), None)
         if proposal is None:
             return checks
-        select = _of_block if proposal.is_byzantine else _of_raft_entry
-        return checks + select(transfers, proposal.epoch, proposal.last)
+        if proposal.is_byzantine:
+            return checks + _of_blocks(transfers, proposal.epoch, {proposal.last})
+        return checks + _of_raft_entry(transfers, proposal.epoch, proposal.last)
     selected = checks + _of_raft_entry(transfers, commit.epoch, commit.index)
     if commit.height is not None:
         forwards = {row.label for row in later if row.label.kind is MessageKind.FORWARD and row.at_ns < commit.at_ns}
         selected += [each for each in transfers if each.label in forwards]
-        for height in _heights_sent_with(commit.height, later):
-            selected += _of_block(transfers, commit.epoch, height)
+        selected += _of_blocks(transfers, commit.epoch, _heights_sent_with(commit.height, later))
     return selected
 
 
-def _heights_sent_with(height: int, sent: Sequence[MessageRow]) -> list[int]:
+def _heights_sent_with(height: int, sent: Sequence[MessageRow]) -> set[int]:
     """Return `height`, and the lower ones that were proposed in the same transmission and must be committed first.
 
     The previous orders' fills get a Byzantine block of their own, whereas Raft sends both entries in one message.
     """
     blocks = [row for row in sent if row.label.kind is MessageKind.PROPOSAL and row.label.is_byzantine]
     sent_ns = next((row.at_ns for row in blocks if row.label.first == height), None)
-    return sorted({height, *(row.label.first for row in blocks if row.at_ns == sent_ns and row.label.first < height)})
+    return {height, *(row.label.first for row in blocks if row.at_ns == sent_ns and row.label.first < height)}
 
 
-def _of_block(transfers: Sequence[Transfer], epoch: int, height: int) -> list[Transfer]:
+def _of_blocks(transfers: Sequence[Transfer], epoch: int, heights: set[int]) -> list[Transfer]:
     return [
         each
         for each in transfers
         if each.label.is_byzantine
         and each.label.kind not in ELECTION_KINDS
-        and (each.label.epoch, each.label.first) == (epoch, height)
+        and each.label.epoch == epoch
+        and each.label.first in heights
     ]
 
 
@@ -138,16 +139,14 @@ def _of_raft_entry(transfers: Sequence[Transfer], epoch: int, index: int) -> lis
     proposals = [each for each in covering if each.label.kind is MessageKind.PROPOSAL]
     selected = proposals + [each for each in covering if each.label.kind is MessageKind.COMMIT_NOTICE]
     # Replies to heartbeats also acknowledge the entry, so take one reply for each proposal.
-    replies = [each for each in raft if each.label.kind in _REPLY_KINDS]
-    for proposal in proposals:
-        reply = next((each for each in replies if _is_reply(each, proposal)), None)
-        if reply is not None:
-            replies.remove(reply)
-            selected.append(reply)
+    replies: defaultdict[tuple[int, int, int, int | None], deque[Transfer]] = defaultdict(deque)
+    for each in raft:
+        if each.label.kind in _REPLY_KINDS:
+            stored = None if each.label.kind is MessageKind.REFUSAL else each.label.last
+            replies[each.receiver, each.sender, each.label.tag, stored].append(each)
+    for each in proposals:
+        acknowledgements = replies[each.sender, each.receiver, each.label.tag, each.label.last]
+        refusals = replies[each.sender, each.receiver, each.label.tag, None]
+        if waiting := acknowledgements or refusals:
+            selected.append(waiting.popleft())
     return selected
-
-
-def _is_reply(reply: Transfer, proposal: Transfer) -> bool:
-    if (reply.sender, reply.receiver, reply.label.tag) != (proposal.receiver, proposal.sender, proposal.label.tag):
-        return False
-    return reply.label.kind is MessageKind.REFUSAL or reply.label.last == proposal.label.last

@@ -160,6 +160,7 @@ def test_faults_and_an_election_are_visible(tmp_path: Path, toggles: str, last_v
             assert not any(each.is_on_path for each in found.messages if each.sender == slow)
             assert 0 < found.vetoed <= found.lanes[liars[0]].vetoes
             assert found.lanes[liars[0]].veto_codes == (Veto.MEMORY,)
+            assert (await swarm.client.rounds()).veto.step >= found.step
 
             for node in (slow, *liars):
                 await swarm.client.set_fault(node, Fault.NONE)
@@ -183,5 +184,6 @@ def test_the_last_round_of_each_mode_outlasts_a_pause_although_no_monitor_asked(
             rounds = await swarm.client.rounds()
             assert (rounds.latest.step, rounds.latest.delays) == (swarm.client.cycles[-1].step, 4)
             assert (rounds.previous.mode, rounds.previous.delays) == (Consensus.BFT, 6)
+            assert {lane.state for lane in (*rounds.previous.lanes, *rounds.latest.lanes)} == {LaneState.MEASURED}
 
     asyncio.run(trade())

@@ -29,8 +29,10 @@ class MarginPanel(Panel):
             reached = sum(node.reachable for node in snapshot.nodes)
             return _unknown(f"It reaches {reached} of {len(snapshot.nodes)} nodes; the others may be down, or trading.")
         exceptions = _exceptions(margin)
-        if snapshot.leader is None and margin.spare >= 0:
-            exceptions.insert(0, Part("No leader is known. ", "warning"))
+        can_elect = len(margin.nodes(Standing.VOTING, Standing.ABSTAINING)) + margin.doubtful >= margin.needed
+        if snapshot.leader is None and can_elect:
+            election = "" if margin.nodes(Standing.HIDDEN) else "The nodes are electing one. "  # a hidden node may lead
+            exceptions.insert(0, Part(f"No leader is known. {election}", "warning"))
         rules = [(*exceptions, Part(rule, "muted")) for rule in _rules(margin)]
         return [_answer(margin), first_fitting(width, *rules, tuple(exceptions))]
 

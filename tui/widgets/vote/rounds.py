@@ -58,6 +58,8 @@ class VotePanel(Panel):
         has_losses = any(message.is_lost for each in rounds for message in each.messages)
         below = [legend(width, has_losses=has_losses)]
         vetoes = words.veto_line(rounds[-1])
+        if not vetoes and self.response is not None and not rounds[-1].is_election:
+            vetoes = words.latest_veto_line(self.response.rounds.veto, view.now_ns)
         if vetoes or height >= _ROOMY_ROWS:
             below.insert(0, vetoes)
         room = height - len(above) - len(below)

@@ -9,13 +9,13 @@ from typing import Final
 from core.model.proposals import Veto
 from core.model.toggles import Consensus
 from core.runtime.plain_text import duration
-from core.tracing.rounds.model import Lane, LaneState, MessageKind, Round
+from core.tracing.rounds.model import Lane, LaneState, LatestVeto, MessageKind, Round
 from tui.figures import age
 from tui.widgets.panel import Part, Row, first_fitting
 from tui.widgets.vote.margin import node_names
 
 SLOW_NS: Final = 10_000_000
-"""A node is called slow if each of its replies arrives this much later than the median node's."""
+"""A node is called slow if each of its replies leaves or arrives this much later than the median node's."""
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
 
@@ -48,11 +48,11 @@ def troubles(vote: Round, lane: Lane) -> list[Part]:
     notes = []
     if lane.has_equivocated:
         notes.append(Part(" lied: voted twice", "error"))
-    has_replied = any(each.sender == lane.node and each.received_ns is not None for each in vote.messages)
+    replies = [each for each in vote.messages if each.sender == lane.node]
     if lane.state is not LaneState.MEASURED:
         notes.append(Part(f" {lane.state}", "warning"))
-    elif lane.node != vote.leader and not has_replied:
-        notes.append(Part(" no reply", "warning"))
+    elif lane.node != vote.leader and all(each.is_lost for each in replies):
+        notes.append(Part(" no reply" if replies else " no reply seen", "warning"))
     late_ns = _lateness_ns(vote, lane.node)
     if late_ns >= SLOW_NS and not vote.is_election:
         notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
@@ -73,14 +73,31 @@ def lane_notes(vote: Round, lane: Lane) -> Row:
 def _lateness_ns(vote: Round, node: int) -> int:
     """Return the least time by which a follower's replies trailed the median reply of their kind.
 
-    A single late reply proves little: the leader may have been too busy to read it.
+    A single late reply proves little: the leader may have been too busy to read it. A busy leader also reads early and
+    late replies together, so departures count too, beyond the error of the clocks.
     """
     arrivals_ns: dict[MessageKind, dict[int, int]] = {}
+    departures_ns: dict[MessageKind, dict[int, int]] = {}
     for each in vote.messages:
-        if each.sender != vote.leader and each.received_ns is not None:
-            arrivals_ns.setdefault(each.kind, {}).setdefault(each.sender, each.received_ns)
-    replied = (by_node for by_node in arrivals_ns.values() if node in by_node)
-    return min((by_node[node] - median_low(by_node.values()) for by_node in replied if len(by_node) > 1), default=0)
+        for times_ns, at_ns in ((arrivals_ns, each.received_ns), (departures_ns, each.sent_ns)):
+            if each.sender != vote.leader and at_ns is not None:
+                times_ns.setdefault(each.kind, {}).setdefault(each.sender, at_ns)
+    error_ns = 2 * max(lane.clock_error_ns or 0 for lane in vote.lanes)
+    return max(_least_lag_ns(arrivals_ns, node), _least_lag_ns(departures_ns, node) - error_ns)
+
+
+def _least_lag_ns(times_ns: dict[MessageKind, dict[int, int]], node: int) -> int:
+    compared = (by_node for by_node in times_ns.values() if node in by_node and len(by_node) > 1)
+    return min((by_node[node] - median_low(by_node.values()) for by_node in compared), default=0)
+
+
+def latest_veto_line(veto: LatestVeto | None, now_ns: int) -> Row:
+    """Describe a veto that the drawn round does not show; empty if there was none."""
+    if veto is None:
+        return ()
+    ago = age(max(0, now_ns - veto.unix_ns) / 1e9)
+    reason = _VETO_NAMES.get(veto.code, "unknown")
+    return (Part(f"Latest veto, not drawn: node {veto.node} at step {veto.step:,}, {ago} ago ({reason})."),)
 
 
 def veto_line(vote: Round) -> Row:
@@ -109,12 +126,25 @@ def explanation(vote: Round, mode_key: str) -> Row:
     """Explain a round that is shown alone. `mode_key` switches the mode, and is empty if the user cannot."""
     if vote.is_election:
         return (Part(f"Node {vote.leader} became leader. The wait for the former leader is not shown."),)
+    if vote.is_cut:
+        return (Part("The sample was full before this vote ended, so its outcome is unknown.", "warning"),)
     if vote.length_ns is None:
-        return (Part("The leader proposed, but no commit was seen.", "warning"),)
+        return (Part("The leader proposed, but the commit or a quorum of opinions was not seen.", "warning"),)
     text = Part(f"The nodes check the leader's decisions, and commit them after {_method(vote)}. ")
     if not mode_key:
         return (text,)
     return text, Part(f"Key {mode_key} switches the mode.", "muted")
+
+
+def _other_change(previous: Round, latest: Round) -> str:
+    """Name what differs between two rounds besides the mode; empty if nothing is known to."""
+    if previous.condition is not latest.condition:
+        return f"The condition changed too, from {previous.condition} to {latest.condition}"
+    if replace(previous.toggles, consensus=latest.mode) != latest.toggles:
+        return "Other toggles changed too"
+    if [lane.node for lane in previous.lanes] != [lane.node for lane in latest.lanes]:
+        return "The members changed too"
+    return ""
 
 
 def comparison(previous: Round, latest: Round) -> Row:
@@ -122,20 +152,18 @@ def comparison(previous: Round, latest: Round) -> Row:
     fewer, more = sorted((latest, previous), key=lambda vote: vote.delays or 0)
     if fewer.delays is None or more.delays is None or fewer.length_ns is None or more.length_ns is None:
         return (Part("One of these votes was not measured completely, so they cannot be compared."),)
-    caveat = ""
-    if previous.condition is not latest.condition:
-        caveat = f" The condition changed too, from {previous.condition} to {latest.condition}."
-    elif replace(previous.toggles, consensus=latest.mode) != latest.toggles:
-        caveat = " Other toggles changed too."
+    if change := _other_change(previous, latest):
+        counts = f"Message delays: {previous.delays} before, {latest.delays} now. "
+        return Part(counts, "strong"), Part(f"{change}, so these votes do not compare the modes alone.", "warning")
     name = _MODE_NAMES[fewer.mode]
     waits = f"waits for {fewer.delays} message delays instead of {more.delays}"
     if fewer.delays == more.delays:
         answer = f"Both votes wait for {fewer.delays} message delays. "
     elif fewer.length_ns < more.length_ns:
-        answer = f"{name} is faster: it {waits}. "
+        answer = f"{name} was faster: it {waits}. "
     else:
         answer = f"{name} {waits}, but was no faster this time. "
     reason = ""
     if _is_signed(more) and not _is_signed(fewer):
         reason = f"Raft trusts the nodes, so {_method(fewer)} replaces {_method(more)}."
-    return Part(answer, "strong"), Part(reason), Part(caveat, "warning")
+    return Part(answer, "strong"), Part(reason)

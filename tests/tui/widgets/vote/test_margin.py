@@ -42,7 +42,7 @@ def headline(snapshot, later_ns=0):
             {"accusations": dict.fromkeys((0, 2), (Accusation(1, "two votes", True, 1),))},
             "may stop it. Node 1: caught lying",
         ),
-        ({"leader": None}, "No leader is known."),
+        ({"leader": None}, "No leader is known. The nodes are electing one."),
     ],
 )
 def test_the_count_follows_the_nodes(attributes, expected):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from core.model.conditions import Condition
 from core.model.proposals import Veto
 from core.model.toggles import BASELINE, pressed
-from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds
+from core.tracing.rounds.model import Absence, LaneState, LatestVeto, MeasuredRounds
 from tests.support.tui.fixtures import START_NS, FakeSession
 from tests.support.tui.rounds import invented_round
 from tui.view import ViewBuilder
@@ -40,7 +40,7 @@ def with_last_lane(vote, **changes):
 
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
-    assert text.startswith("Raft is faster: it waits for 4 message delays instead of 6. Raft trusts")
+    assert text.startswith("Raft was faster: it waits for 4 message delays instead of 6. Raft trusts")
     assert text.index("6 message delays, 18 messages, 4.80 ms") < text.index("4 message delays, 12 messages, 3.20 ms")
     (axis,) = lanes(text, "time")
     zero = axis.index("╵0 ms")
@@ -50,9 +50,8 @@ def test_two_modes_share_one_scale_and_the_difference_is_explained():
 
 
 def test_the_comparison_claims_only_what_was_measured():
-    text = drawn(250, latest=replace(RAFT, length_ns=10**8, condition=Condition.CONTINENTS), previous=BYZANTINE)
+    text = drawn(250, latest=replace(RAFT, length_ns=10**8), previous=BYZANTINE)
     assert "was no faster this time" in text
-    assert "The condition changed too" in text
     text = drawn(latest=replace(RAFT, length_ns=None, delays=None), previous=BYZANTINE)
     assert "cannot be compared" in text
     assert text.count("✓ committed") == 1
@@ -111,3 +110,32 @@ def test_only_a_recent_change_of_leader_displaces_the_previous_mode():
 
 def test_an_older_recording_says_that_it_has_no_votes():
     assert drawn(absence=Absence.NOT_RECORDED) == "not recorded"
+
+
+@pytest.mark.parametrize(
+    ("latest", "change"),
+    [
+        (replace(RAFT, condition=Condition.CONTINENTS), "The condition changed too"),
+        (replace(RAFT, toggles=pressed(RAFT.toggles, "o")), "Other toggles changed too"),
+        (invented_round(RAFT.toggles, START_NS, nodes=5), "The members changed too"),
+    ],
+)
+def test_no_mode_is_called_faster_if_something_else_changed(latest, change):
+    text = drawn(latest=latest, previous=BYZANTINE)
+    assert text.startswith(f"Message delays: 6 before, 4 now. {change}")
+    assert "faster" not in text
+
+
+def test_a_veto_outside_the_sample_is_named():
+    text = drawn(76, 17, latest=RAFT, veto=LatestVeto(3, START_NS - 9 * 10**9, 3300, Veto.MEMORY))
+    assert "Latest veto, not drawn: node 3 at step 3,300, 9 s ago (memory)." in text
+
+
+def test_replies_that_leave_after_the_leaders_sample_are_slow_unless_the_clock_may_be_wrong():
+    messages = tuple(
+        replace(each, sent_ns=each.sent_ns + 20_000_000, received_ns=None) if each.sender == 3 else each
+        for each in RAFT.messages
+    )
+    vote = replace(RAFT, messages=messages)
+    assert lanes(drawn(latest=vote), "node 3")[0].endswith("─ slow: +20.1 ms")
+    assert "slow" not in drawn(latest=with_last_lane(vote, clock_error_ns=20_000_000))

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import time
+import tracemalloc
 from collections import Counter
+from dataclasses import replace
 from unittest.mock import Mock
 
 import msgspec
@@ -13,13 +15,14 @@ import pytest
 
 from core.client.rounds import RoundReader
 from core.model.messages import Control, application, unpack
-from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE
+from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.node.opinions import OpinionKind
 from core.node.rounds.events import Sent
-from core.node.rounds.sampler import EVENTS_PER_VOTER, SAMPLES_KEPT, RoundSampler
+from core.node.rounds.sampler import EVENTS_PER_VOTER, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
+from core.tracing.rounds.assembly import MESSAGES_MAX
 from core.tracing.rounds.evidence import RoundsResponse
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds
-from net.messages import Application, Channel, Message, Phase, Propose, Vote
+from net.messages import AppendEntries, Application, Channel, Entry, Forward, Message, Phase, Propose, TimeoutNow, Vote
 from tests.support.state.machine import make_state
 
 MS = 1_000_000
@@ -129,3 +132,70 @@ def test_samples_are_bounded_and_a_repeated_request_begins_none(hosts: Hosts) ->
 
 def test_a_malformed_request_is_refused(hosts: Hosts) -> None:
     assert asyncio.run(hosts.ask(0, Control.ROUNDS, {"sample": 3}, 1))["refused"]
+
+
+@pytest.mark.parametrize(
+    "carrying",
+    [
+        lambda content: replace(OPINION, body=content),
+        lambda content: Propose(1, 0, 5, b"", 0, content, 0, b""),
+        lambda content: AppendEntries(1, 1, 3, 0, 0, 0, 1, (Entry(1, 1, 0, content),)),
+        lambda content: Forward(1, 0, (content,)),
+    ],
+)
+def test_large_messages_end_a_sample_instead_of_filling_the_memory(hosts: Hosts, carrying) -> None:
+    hosts.send(0, 1, request())
+    tracemalloc.start()
+    try:
+        for _ in range(40):
+            hosts.samplers[0].received(3, carrying(bytes(SAMPLE_BYTES_MAX // 4)))
+        held_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held_bytes < 2 * SAMPLE_BYTES_MAX
+    assert hosts.read_an_hour_later().latest.is_cut
+
+
+def test_odd_messages_of_a_follower_neither_spoil_nor_displace_the_leaders_sample(hosts: Hosts) -> None:
+    leader = hosts.samplers[0]
+    leader.leader_changed(0, 1)
+    hosts.send(0, 1, request())
+    leader.received(3, TimeoutNow(1, 2**64 - 1, 3))
+    for size in range(2 * PROPOSAL_DTYPE.itemsize):
+        leader.received(3, replace(request(size + 2, second=size), records=b"\xff" * size))
+    for records in (b"", b"\xff", b"\xff" * 99):
+        leader.received(3, replace(OPINION, records=records))
+        leader.received(3, replace(request(1_000 + len(records)), records=records, body=b""))
+    leader.leader_changed(0, 2)
+    assert hosts.read_an_hour_later().latest.lanes[0].state is LaneState.MEASURED
+
+
+def test_a_veto_in_a_round_that_is_not_sampled_is_reported(hosts: Hosts) -> None:
+    opinions = np.zeros(3, OPINION_DTYPE)
+    opinions["veto"][1] = Veto.MEMORY
+    hosts.send(0, 1, request())
+    hosts.send(2, 0, replace(OPINION, request_id=2, step=8, records=opinions.tobytes()))
+    hosts.send(1, 0, OPINION)
+    found = hosts.read_an_hour_later()
+    assert not any(lane.vetoes for lane in found.latest.lanes)
+    assert (found.veto.node, found.veto.step, found.veto.code) == (2, 8, Veto.MEMORY)
+
+
+def test_impossible_times_spoil_only_their_own_lane(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    hosts.samplers[1].sent(Sent(1 << 62, [0], OPINION))
+    states = [lane.state for lane in hosts.read_an_hour_later().latest.lanes[:2]]
+    assert states == [LaneState.MEASURED, LaneState.UNKNOWN]
+
+
+def test_a_round_with_too_many_messages_is_not_drawn(hosts: Hosts) -> None:
+    hosts.samplers[0].sent(Sent(hosts.clock_ns(), [1] * (MESSAGES_MAX + 1), request()))
+    assert hosts.read_an_hour_later() == MeasuredRounds(absence=Absence.UNKNOWN)
+
+
+def test_the_loss_of_the_leader_does_not_bring_back_a_former_leaders_round(hosts: Hosts) -> None:
+    hosts.send(1, 2, request(), delay_ms=1_000)
+    hosts.send(0, 2, request(second=2))
+    assert hosts.read_an_hour_later().latest.leader == 0
+    hosts.replies = {0: "node 0 cannot be reached"}
+    assert hosts.read_an_hour_later().latest.leader == 0
