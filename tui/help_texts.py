@@ -112,7 +112,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("F y", "close all positions",
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "guided tour",
-            "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about a minute,"
+            "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about 80 s,"
             " like `tradetui tour`. Between the measured steps it shows a vote (3) and the signals (7)."
             " Escape stops the tour, and the toggles are restored either way. It asks first on a"
             " session that this command did not create, and refuses a swarm on other hosts or at an outside venue. Its"
@@ -311,9 +311,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
          "to the last election."),
-        ("Notes on a lane", "“Slow” marks a node whose replies all came at least 10 ms after the median node's. "
-         "“Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that the "
-         "others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
+        ("Notes on a lane", "“Slow” marks a node whose replies all left or came at least 10 ms after the median "
+         "node's. “Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that "
+         "the others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
          "shifted against the leader's, so a message can seem to arrive before it left."),
         ("Nodes", "The leader shows its last committed entry, and each follower how far it was behind the leader when "
          "it last reported; enter shows its own indices. ● leader, ○ follower, × unreachable, ! caught lying or not "

@@ -49,7 +49,7 @@ from core.strategy.trader import Trader
 from core.tracing.old_records import drop_old_records
 from net.consensus.membership import byzantine_quorum
 from net.consensus.replica.core import Replica
-from net.messages import Application, Channel, Mode
+from net.messages import Application, Channel
 from net.transport.endpoint import Endpoint
 
 RECORDS_KEPT = 4_096
@@ -230,7 +230,7 @@ class NodeReporter:
         """Return why this node takes no part in consensus; empty if it does."""
         status = self.replica.status()
         linked = sum(voter == self.node or self.endpoint.connected(voter) for voter in status.voters)
-        needed = len(status.voters) // 2 + 1 if status.mode is Mode.RAFT else byzantine_quorum(len(status.voters))
+        needed = byzantine_quorum(len(status.voters))  # also in Raft mode, a decision needs this many opinions
         if linked < needed:
             return f"no quorum: {linked} of {len(status.voters)} voters are reachable, and {needed} are needed"
         if status.leader is None:

@@ -100,7 +100,7 @@ def _parser_of(needed: Collection[str]) -> argparse.ArgumentParser:
 def _add_monitor_commands(commands: Commands) -> None:
     for name, text in (
         ("monitor", "open the monitor on the running swarm, or start one; the default"),
-        ("tour", "tour the optimisations of a new swarm, or of the one given by --session, in a minute"),
+        ("tour", "tour the optimisations of a new swarm, or of the one given by --session, in 80 s"),
     ):
         command = commands.add_parser(name, help=text)
         add_monitor_arguments(command, "a new session" if name == "tour" else "the running session")

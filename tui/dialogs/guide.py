@@ -20,7 +20,7 @@ from tui.widgets.overview.headline import legend, stacked_bar
 from tui.widgets.panel import Part, Row, fold, row_cells, titled_box
 
 QUESTION: Final = (
-    "For about a minute, the tour switches this swarm's optimisations, also to Raft, and then kills its leader. The "
+    "For about 80 s, the tour switches this swarm's optimisations, also to Raft, and then kills its leader. The "
     "swarm keeps trading, and the session records all of it. The toggles are restored afterwards."
 )
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
 from typing import Final
 
+from textual import work
 from textual.containers import Container, Horizontal
 from textual.widget import Widget
 
@@ -61,7 +61,7 @@ class SwarmScreen(PanelScreen):
     def draw(self, live: View, shown: View, mode: Mode, at_once: bool) -> None:
         is_source_at_view = mode.frozen_at_ns is None or mode.replaying
         if self.is_active and live.started and is_source_at_view and self._poll.claim_request(shown):
-            self.run_worker(partial(self._request_rounds, shown.now_ns), group="rounds")
+            self._request_rounds(shown.now_ns)
         self._shown_ns = shown.now_ns
         self._vote.mode = mode
         self._vote.response = self._poll.at(shown.now_ns)
@@ -69,6 +69,7 @@ class SwarmScreen(PanelScreen):
         self.set_class(not known_faults(shown.snapshot), "-faultless")
         super().draw(live, shown, mode, at_once)
 
+    @work(group="rounds")
     async def _request_rounds(self, now_ns: int) -> None:
         await self._poll.request(self._source, now_ns)
         self._vote.response = self._poll.at(self._shown_ns)

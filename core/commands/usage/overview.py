@@ -10,7 +10,7 @@ USAGE: Final = "tradetui [options] [COMMAND ...]"
 DESCRIPTION = "A terminal monitor for a swarm of trading nodes that agree on every order."
 COMMON: Final = {
     "monitor": "watch the running swarm, or start one (the default)",
-    "tour": "see in a minute what each optimisation does",
+    "tour": "see in 80 s what each optimisation does",
     "run": "trade without the monitor",
     "stop": "stop the running swarm",
     "experiment": "measure what a toggle gains, such as `batching`",

@@ -7,6 +7,7 @@ from unittest.mock import MagicMock
 import numpy as np
 
 from core.node.telemetry import NodeReporter
+from net.messages import Mode
 from tests.support.state.machine import make_state
 from tests.support.state.venue_rules import READ_MS, publish, rules
 
@@ -58,3 +59,10 @@ def test_a_node_is_not_ready_while_it_abstains():
     for abstains, reason in ((True, "not voting"), (False, "")):
         parts["replica"].abstains = abstains
         assert reporter.why_not_ready() == reason
+
+
+def test_three_of_five_raft_nodes_are_not_ready():
+    parts = {field.name: MagicMock() for field in fields(NodeReporter)}
+    parts["replica"].status.return_value = SimpleNamespace(voters=(0, 1, 2, 3, 4), mode=Mode.RAFT)
+    parts["endpoint"].connected = lambda node: node < 3
+    assert "3 of 5 voters are reachable, and 4 are needed" in NodeReporter(**parts | {"node": 0}).why_not_ready()

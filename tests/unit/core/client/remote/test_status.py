@@ -9,6 +9,7 @@ import pytest
 from core.client.remote.status import TradingStatus, swarm_state
 from core.model.node_status import PeerLink, StrategyStatus
 from core.model.records import SwarmSnapshot, VenueState
+from net.messages import Mode
 from tests.support.sessions.node_reports import SESSION
 
 ALL = (0, 1, 2, 3)
@@ -57,3 +58,10 @@ def test_a_leader_whose_strategy_never_works_does_not_trade(silent: int, state: 
     snapshot, strategy = swarm(), StrategyStatus("idea.py", "", 9, silent, "No module named 'model'", 0)
     nodes = (replace(snapshot.nodes[0], strategies=(strategy,)), *snapshot.nodes[1:])
     assert swarm_state(replace(snapshot, nodes=nodes))[0] is state
+
+
+@pytest.mark.parametrize(("linked", "state"), [(ALL, TradingStatus.TRADING), (ALL[:3], TradingStatus.NOT_TRADING)])
+def test_five_raft_nodes_need_four_to_trade(linked: tuple[int, ...], state: TradingStatus) -> None:
+    snapshot = swarm(seen=linked, linked=linked)
+    nodes = [replace(each, replica=replace(each.replica, mode=Mode.RAFT, voters=(*ALL, 4))) for each in snapshot.nodes]
+    assert swarm_state(replace(snapshot, nodes=tuple(nodes)))[0] is state
