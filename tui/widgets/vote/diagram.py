@@ -112,6 +112,9 @@ class Diagram:
         names = [f"{number} {each.kind}  " for number, each in enumerate(self._path, 1)]
         if self._scale.cells < max(_FULL_NAMES_CELLS, len("".join(names))):
             names = [f"{number} {_SHORT_NAMES.get(each.kind, each.kind)} " for number, each in enumerate(self._path, 1)]
+        if self._scale.cells < len("".join(names).rstrip()):
+            cells = max(3, self._scale.cells // len(names))
+            names = [name if len(name) <= cells else f"{name[: cells - 2]}… " for name in names]
         text = ""
         for at, message in enumerate(self._path):
             last_column = self._scale.cells - len("".join(names[at:]))

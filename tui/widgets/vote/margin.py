@@ -79,6 +79,8 @@ def _rules(margin: Margin) -> list[str]:
     """Return what the consensus mode tolerates, in several lengths, the longest first."""
     total = len(margin.standings)
     liars = f"{byzantine_faults(total)} of {total}"
+    if margin.mode is Mode.BFT and margin.voting < total:
+        return []  # the number of liars tolerated would read as a further margin
     if margin.mode is Mode.BFT:
         return [f"Byzantine voting stays correct even if {liars} nodes should lie."]
     trust = "Raft survives crashes, but trusts every node not to lie."

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
 
+from core.analysis.captions import CaptionKind
 from core.tracing.rounds.model import MeasuredRounds, Round
 from tui.figures import plain
 from tui.view import View
@@ -51,13 +52,14 @@ class VotePanel(Panel):
         if not rounds:
             return fold((Part(self._absence(), "muted"),), width, 0)
         if len(rounds) == 2 and not rounds[0].is_election:
-            sentence = words.comparison(rounds[0], rounds[1])
+            has_fault = any(CaptionKind.FAULT.among(view.snapshot.captions))
+            sentence = words.comparison(rounds[0], rounds[1], has_fault=has_fault)
         else:
             sentence = words.explanation(rounds[0], self._mode_key(view))
         above = fold(sentence, width, 0)
         has_losses = any(message.is_lost for each in rounds for message in each.messages)
         below = [legend(width, has_losses=has_losses)]
-        vetoes = words.veto_line(rounds[-1])
+        vetoes = words.veto_line(rounds[-1], width)
         if not vetoes and self.response is not None and not rounds[-1].is_election:
             vetoes = words.latest_veto_line(self.response.rounds.veto, view.now_ns)
         if vetoes or height >= _ROOMY_ROWS:

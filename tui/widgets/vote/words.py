@@ -18,6 +18,7 @@ SLOW_NS: Final = 10_000_000
 """A node is called slow if each of its replies leaves or arrives this much later than the median node's."""
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
+_VETO_NAMES[Veto.MEMORY.value] = "bad precedents"  # as on the signals screen
 
 
 def _counted(count: int, noun: str) -> str:
@@ -100,7 +101,7 @@ def latest_veto_line(veto: LatestVeto | None, now_ns: int) -> Row:
     return (Part(f"Latest veto, not drawn: node {veto.node} at step {veto.step:,}, {ago} ago ({reason})."),)
 
 
-def veto_line(vote: Round) -> Row:
+def veto_line(vote: Round, width: int) -> Row:
     """Say who vetoed, why, and with what effect; empty without a veto."""
     lanes = [lane for lane in vote.lanes if lane.vetoes]
     if not lanes:
@@ -109,7 +110,12 @@ def veto_line(vote: Round) -> Row:
     effect = "Too few vetoes to deny a decision"
     if vote.vetoed:
         effect = f"Vetoes denied {vote.vetoed:,} of {_counted(vote.proposals, 'decision')}"
-    return (Part(f"{effect}: {node_names([lane.node for lane in lanes])} objected ({', '.join(reasons)}).", "warning"),)
+    objection = f"{effect}: {node_names([lane.node for lane in lanes])} objected"
+    why = f" ({', '.join(reasons)})"
+    overruled = [lane.node for lane in lanes if (lane.vetoes or 0) > vote.vetoed]
+    rest = f"; other vetoes of {node_names(overruled)} were outvoted" if vote.vetoed and overruled else ""
+    texts = (objection + why + rest, effect + why + rest, effect + rest if rest else objection)
+    return first_fitting(width, *((Part(f"{text}.", "warning"),) for text in texts))
 
 
 def _is_signed(vote: Round) -> bool:
@@ -125,7 +131,10 @@ def _method(vote: Round) -> str:
 def explanation(vote: Round, mode_key: str) -> Row:
     """Explain a round that is shown alone. `mode_key` switches the mode, and is empty if the user cannot."""
     if vote.is_election:
-        return (Part(f"Node {vote.leader} became leader. The wait for the former leader is not shown."),)
+        result = f"Node {vote.leader} became leader."
+        if vote.mode is Consensus.BFT:
+            result = f"The nodes voted to give up on their leader, and node {vote.leader} took over."
+        return (Part(f"{result} The wait for the former leader is not shown."),)
     if vote.is_cut:
         return (Part("The sample was full before this vote ended, so its outcome is unknown.", "warning"),)
     if vote.length_ns is None:
@@ -147,22 +156,23 @@ def _other_change(previous: Round, latest: Round) -> str:
     return ""
 
 
-def comparison(previous: Round, latest: Round) -> Row:
+def comparison(previous: Round, latest: Round, *, has_fault: bool) -> Row:
     """Explain how the rounds of two modes differ, claiming only what both samples show."""
     fewer, more = sorted((latest, previous), key=lambda vote: vote.delays or 0)
     if fewer.delays is None or more.delays is None or fewer.length_ns is None or more.length_ns is None:
         return (Part("One of these votes was not measured completely, so they cannot be compared."),)
-    if change := _other_change(previous, latest):
+    change = "A fault is injected" if has_fault else _other_change(previous, latest)
+    if change:
         counts = f"Message delays: {previous.delays} before, {latest.delays} now. "
         return Part(counts, "strong"), Part(f"{change}, so these votes do not compare the modes alone.", "warning")
     name = _MODE_NAMES[fewer.mode]
-    waits = f"waits for {fewer.delays} message delays instead of {more.delays}"
+    needs = f"needs {fewer.delays} message delays instead of {more.delays}"
     if fewer.delays == more.delays:
         answer = f"Both votes wait for {fewer.delays} message delays. "
     elif fewer.length_ns < more.length_ns:
-        answer = f"{name} was faster: it {waits}. "
+        answer = f"{name} {needs}, and was faster. "
     else:
-        answer = f"{name} {waits}, but was no faster this time. "
+        answer = f"{name} {needs}, but was no faster. "
     reason = ""
     if _is_signed(more) and not _is_signed(fewer):
         reason = f"Raft trusts the nodes, so {_method(fewer)} replaces {_method(more)}."

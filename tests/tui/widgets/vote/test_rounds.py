@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
@@ -21,10 +23,10 @@ BYZANTINE = invented_round(BASELINE, START_NS)
 RAFT = invented_round(pressed(BASELINE, "m"), START_NS)
 
 
-def drawn(width=116, height=26, **rounds):
+def drawn(width=116, height=26, view=VIEW, **rounds):
     panel = VotePanel()
     panel.response = Response(START_NS, MeasuredRounds(**rounds))
-    rows = panel.rows(VIEW, width, height)
+    rows = panel.rows(view, width, height)
     assert len(rows) <= height
     assert max(map(row_cells, rows)) <= width
     return "\n".join("".join(part.text for part in row) for row in rows)
@@ -40,7 +42,7 @@ def with_last_lane(vote, **changes):
 
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
-    assert text.startswith("Raft was faster: it waits for 4 message delays instead of 6. Raft trusts")
+    assert text.startswith("Raft needs 4 message delays instead of 6, and was faster. Raft trusts")
     assert text.index("6 message delays, 18 messages, 4.80 ms") < text.index("4 message delays, 12 messages, 3.20 ms")
     (axis,) = lanes(text, "time")
     zero = axis.index("╵0 ms")
@@ -51,7 +53,7 @@ def test_two_modes_share_one_scale_and_the_difference_is_explained():
 
 def test_the_comparison_claims_only_what_was_measured():
     text = drawn(250, latest=replace(RAFT, length_ns=10**8), previous=BYZANTINE)
-    assert "was no faster this time" in text
+    assert "was no faster" in text
     text = drawn(latest=replace(RAFT, length_ns=None, delays=None), previous=BYZANTINE)
     assert "cannot be compared" in text
     assert text.count("✓ committed") == 1
@@ -74,8 +76,9 @@ def test_a_lane_ends_with_what_stands_out(changes, note):
 
 def test_a_veto_is_shown_with_its_reason_and_effect():
     vote = with_last_lane(RAFT, vetoes=2, veto_codes=(Veto.MEMORY,))
-    assert "Too few vetoes to deny a decision: node 3 objected (memory)" in drawn(latest=vote)
+    assert "Too few vetoes to deny a decision: node 3 objected (bad precedents)" in drawn(latest=vote)
     assert "Vetoes denied 2 of 20 decisions" in drawn(latest=replace(vote, vetoed=2))
+    assert "other vetoes of node 3 were outvoted" in drawn(76, latest=replace(vote, vetoed=1))
 
 
 @pytest.mark.parametrize(
@@ -128,7 +131,7 @@ def test_no_mode_is_called_faster_if_something_else_changed(latest, change):
 
 def test_a_veto_outside_the_sample_is_named():
     text = drawn(76, 17, latest=RAFT, veto=LatestVeto(3, START_NS - 9 * 10**9, 3300, Veto.MEMORY))
-    assert "Latest veto, not drawn: node 3 at step 3,300, 9 s ago (memory)." in text
+    assert "Latest veto, not drawn: node 3 at step 3,300, 9 s ago (bad precedents)." in text
 
 
 def test_replies_that_leave_after_the_leaders_sample_are_slow_unless_the_clock_may_be_wrong():
@@ -139,3 +142,15 @@ def test_replies_that_leave_after_the_leaders_sample_are_slow_unless_the_clock_m
     vote = replace(RAFT, messages=messages)
     assert lanes(drawn(latest=vote), "node 3")[0].endswith("─ slow: +20.1 ms")
     assert "slow" not in drawn(latest=with_last_lane(vote, clock_error_ns=20_000_000))
+
+
+def test_no_mode_is_called_faster_during_an_injected_fault():
+    snapshot = dataclasses.replace(VIEW.snapshot, captions=("fault: node 1 sends 20 ms late",))
+    text = drawn(view=dataclasses.replace(VIEW, snapshot=snapshot), latest=RAFT, previous=BYZANTINE)
+    assert "A fault is injected" in text
+    assert "faster" not in text
+
+
+def test_every_delay_of_a_long_chain_is_named_in_a_narrow_window():
+    messages = tuple(replace(each, is_on_path=True) for each in BYZANTINE.messages[:9])
+    assert "9 pro…" in drawn(76, latest=replace(BYZANTINE, messages=messages))
