@@ -47,7 +47,8 @@ class Replay:
         self._since_s = clock()
         self._read_ns = -1
         self._snapshot: SwarmSnapshot | None = None
-        self.signals: SignalSource = SignalReader(RecordedArchive(recording.signals, lambda: self.now_ns))
+        self._steps = RecordedArchive(recording.signals, lambda: self.now_ns)
+        self.signals: SignalSource = SignalReader(self._steps)
 
     @property
     def now_ns(self) -> int:
@@ -63,6 +64,19 @@ class Replay:
     def seek_to_cycle(self, cycle: int) -> None:
         """Continue playing from the end of `cycle`. Raises RecordingError if it was not recorded."""
         self.seek(self._recording.end_of_cycle_ns(cycle))
+
+    def end_of_step_ns(self, step: int, *, after: int) -> int | None:
+        """Return the Unix time at which the first kept step from `step` on, or else the last one, is complete.
+
+        Return None if no step later than `after` is kept. Raises ValueError or RecordingError for damage.
+        """
+        located = self._steps.locate(step, after=after)
+        if located is None:
+            return None
+        decided_ns, cycle = located
+        if cycle is None:
+            return decided_ns
+        return max(decided_ns, self._recording.end_of_cycle_ns(cycle))
 
     def toggle_marks(self) -> list[tuple[int, str]]:
         """Return (Unix ns, key) for each toggle change. `key` is the one key press that causes it, or else ""."""

@@ -1,6 +1,7 @@
 """Writes and reads a recording's table of kept steps, which recordings of earlier releases lack.
 
-A row is a `StoredStep`. Rows are only appended: a step gets another row when more is known of it.
+A `StoredStep` takes one or more consecutive rows, each with a piece of its two parts. Rows are only appended: a step
+is written again when more is known of it.
 """
 
 from __future__ import annotations
@@ -17,8 +18,12 @@ from core.model.signals.stored import Find, Found, StoredStep, best_copy
 
 SIGNALS_TABLE: Final = "signals"
 WAITING_BYTES_MAX: Final = 16_000_000
+PIECE_BYTES_MAX: Final = 12_000
+"""DuckDB loads 2,048 values at once to write a checkpoint, and fails if they exceed the recorder's memory limit."""
 
-_COLUMNS: Final = "step BIGINT, decided_ns BIGINT, progress BIGINT, decisions BLOB, reasoning BLOB, is_breach BOOLEAN"
+_COLUMNS: Final = (
+    "step BIGINT, decided_ns BIGINT, progress BIGINT, decisions BLOB, reasoning BLOB, is_breach BOOLEAN, piece INTEGER"
+)
 _ROWS_PER_INSERT: Final = 100
 _STEPS_KNOWN: Final = 8_192
 """Number of written steps that are remembered, so that the other nodes' copies are not written too."""
@@ -72,18 +77,37 @@ class SignalsTable:
         """Append those of `steps` that add something to the rows written so far."""
         if steps and not self._written:
             self.query(f"CREATE TABLE IF NOT EXISTS {SIGNALS_TABLE} ({_COLUMNS})")
-        rows = []
+        rows: list[tuple[object, ...]] = []
         for step in steps:
             progress, has_reasoning = self._written.get(step.step, (-1, False))
             if step.progress > progress or (step.reasoning and not has_reasoning):
-                rows.append(msgspec.structs.astuple(step))
+                rows += _rows_of(step)
                 self._written[step.step] = (max(progress, step.progress), has_reasoning or bool(step.reasoning))
+            if len(rows) >= _ROWS_PER_INSERT:  # One statement has all pieces of a step, so a crash cannot part them.
+                self._insert(rows)
+                rows = []
+        self._insert(rows)
         while len(self._written) > _STEPS_KNOWN:
             del self._written[next(iter(self._written))]
-        for first in range(0, len(rows), _ROWS_PER_INSERT):
-            chunk = rows[first : first + _ROWS_PER_INSERT]
-            marks = ", ".join(["(?, ?, ?, ?, ?, ?)"] * len(chunk))
-            self.query(f"INSERT INTO {SIGNALS_TABLE} VALUES {marks}", *(value for row in chunk for value in row))
+
+    def _insert(self, rows: Sequence[tuple[object, ...]]) -> None:
+        if rows:
+            marks = ", ".join(["(?, ?, ?, ?, ?, ?, ?)"] * len(rows))
+            self.query(f"INSERT INTO {SIGNALS_TABLE} VALUES {marks}", *(value for row in rows for value in row))
+
+    def copies_of(self, step: int) -> list[StoredStep]:
+        """Return every written copy of a step. Raises msgspec.ValidationError for a damaged row."""
+        copies: list[StoredStep] = []
+        query = f"SELECT kept, piece FROM {SIGNALS_TABLE} AS kept WHERE step = ? ORDER BY rowid"
+        for row, piece in self.query(query, step):
+            stored = msgspec.convert(row, StoredStep)
+            if piece and copies:
+                start = copies.pop()
+                stored = msgspec.structs.replace(
+                    start, decisions=start.decisions + stored.decisions, reasoning=start.reasoning + stored.reasoning
+                )
+            copies.append(stored)
+        return copies
 
     def copy_newer_half(self) -> None:
         """Copy to the attached database `half` the steps that are not older than its cycles."""
@@ -118,14 +142,30 @@ class RecordedArchive:
         if request.seek is Seek.AT_OR_BEFORE:
             nearest = f"SELECT max(step) FROM {SIGNALS_TABLE} WHERE step <= ?"
         (step,) = query(nearest, min(max(request.step, first), last))[0]
-        rows = query(f"SELECT kept FROM {SIGNALS_TABLE} AS kept WHERE step = ?", step)
         breaches, tested = query(
             f"SELECT count(DISTINCT step) FILTER (is_breach), count(DISTINCT step) FROM {SIGNALS_TABLE}"
             " WHERE step <= ? AND is_breach IS NOT NULL",
             step,
         )[0]
-        stored = best_copy([msgspec.convert(row, StoredStep) for (row,) in rows])
+        stored = best_copy(self._table.copies_of(step))
         return Found(stored=stored, first_step=first, last_step=last, breaches=breaches, tested_steps=tested)
+
+    def locate(self, step: int, *, after: int) -> tuple[int, int | None] | None:
+        """Return the Unix time of the decision, and the cycle if recorded, of the first kept step from `step` on.
+
+        Beyond the last kept step, that one is used. Return None if no step later than `after` is kept.
+        """
+        query = self._table.query
+        try:
+            if not self._table.exists():
+                return None
+            nearest = "coalesce(min(step) FILTER (step >= ?), max(step))"
+            (kept,) = query(f"SELECT {nearest} FROM {SIGNALS_TABLE} WHERE step > ?", step, after)[0]
+            (decided_ns,) = query(f"SELECT min(decided_ns) FROM {SIGNALS_TABLE} WHERE step = ?", kept)[0]
+            (cycle,) = query("SELECT min(cycle) FROM cycles WHERE step = ?", kept)[0]
+        except duckdb.Error as error:
+            raise _unreadable(error) from None
+        return None if decided_ns is None else (decided_ns, cycle)
 
     def orders(self, names: Sequence[str]) -> Mapping[str, OrderRow]:
         if not names:
@@ -136,6 +176,16 @@ class RecordedArchive:
         except (duckdb.Error, msgspec.ValidationError) as error:
             raise _unreadable(error) from None
         return {row.client_order_id: row for row in rows}
+
+
+def _rows_of(step: StoredStep) -> list[tuple[object, ...]]:
+    rows: list[tuple[object, ...]] = []
+    longest_bytes = max(len(step.decisions), len(step.reasoning))
+    for piece, start in enumerate(range(0, longest_bytes, PIECE_BYTES_MAX)):
+        decisions = step.decisions[start : start + PIECE_BYTES_MAX]
+        reasoning = step.reasoning[start : start + PIECE_BYTES_MAX]
+        rows.append((step.step, step.decided_ns, step.progress, decisions, reasoning, step.is_breach, piece))
+    return rows
 
 
 def _unreadable(error: Exception) -> ValueError:

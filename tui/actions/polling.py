@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import sys
 from dataclasses import replace
 
@@ -27,8 +26,6 @@ TRACE_INTERVAL_NS = 2_000_000_000
 BOOK_LEVELS = 25
 ALL_STEPS = sys.maxsize
 """A move that reaches the end of any history."""
-ADVANCE_S = 1.0
-"""How far a replay moves on if the time of its next step is unknown."""
 _SIDES = ("earlier", "later")
 
 
@@ -105,19 +102,17 @@ class Asking(MonitorBase):
         replay: object = self.source
         if not isinstance(replay, Replay):
             return
-        if replay.now_ns >= replay.last_ns:
+        step = shown.last_step + steps
+        try:
+            until_ns = replay.end_of_step_ns(step, after=shown.last_step)
+        except (RecordingError, ValueError) as error:
+            self._say(str(error))
+            return
+        if until_ns is None:
             self._say("no later step was recorded")
             return
-        step = shown.last_step + steps
-        began_ns = replay.now_ns
-        until_ns = began_ns + int(max(ADVANCE_S, 2 * shown.sample_interval_s) * 1e9)
-        if replay.cycles and not shown.sample_interval_s:
-            latest = replay.cycles[-1]
-            with contextlib.suppress(RecordingError):
-                replay.seek_to_cycle(latest.cycle + step - latest.step)
-                if replay.now_ns > began_ns:
-                    until_ns = replay.now_ns
-        await self.run_action(f"seek_to({until_ns})")
+        if until_ns > replay.now_ns:
+            await self.run_action(f"seek_to({until_ns})")
         selection.go_to(StepRequest(step, Seek.AT_OR_AFTER))
         self._say("")
 
