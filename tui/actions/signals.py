@@ -38,6 +38,8 @@ class SignalFetch:
         step: StepSignals | Missing | Failure
         try:
             step = await self._source.step(request.step, request.seek)
+            if request.step is None and isinstance(step, StepSignals) and self._selection.defer_if_unfinished(step):
+                step = await self._source.step(step.step - 1)
         except Exception as error:  # report any error and keep the monitor running
             step = Failure(said_of(error))
 

@@ -42,7 +42,8 @@ def instrument_signal(
     position: InstrumentDecisions | InstrumentReasoning = logged if own is None else own
     trade = Trade(outcome=Outcome.UNDECIDED)
     if decision is not None:
-        reasons = [why(code) for code in _planning_codes(decision, position)]
+        codes = _planning_codes(decision, position)
+        reasons = [_band_reason(decision, own, logged.lot_size) if code is Cut.BAND else why(code) for code in codes]
         if reasoning is not None and own is not None and not decision.cause:
             reasons = _with_strategy_state(reasons, reasoning, own)
         trade = _trade(decision, reasons, logged.lot_size, orders)
@@ -83,14 +84,34 @@ def _exit_codes(decision: Decision) -> list[Code]:
     return [_EXITS[decision.reason]] if decision.reason in _EXITS else []
 
 
+def _band_reason(decision: Decision, own: InstrumentReasoning | None, lot_size: float) -> Why:
+    reason = why(Cut.BAND)
+    if Cut.BAND not in cuts_in(decision.cut_mask):
+        reason = replace(reason, setting="")  # The log omits the built-in agents' band, which no setting controls.
+    if own is not None and own.band_lots:
+        width = Decimal(f"{own.band_lots * lot_size:.3g}")
+        reason = replace(reason, meaning=f"{reason.meaning}, here about {width:,f}")
+    return reason
+
+
+def _awaits_purchase(decision: Decision, own: InstrumentReasoning) -> bool:
+    """Return whether a sale stopped at what a spot account holds. The planner reports no cut for that."""
+    excess_lots = own.held_lots + own.pending_lots - decision.target_lots
+    sold_lots = -decision.ordered_lots
+    return sold_lots == own.sellable_lots and sold_lots < excess_lots
+
+
 def _planning_codes(decision: Decision, position: InstrumentDecisions | InstrumentReasoning) -> list[Code]:
     """Return why the proposal differs from the signal, the decisive reason first."""
     if decision.cause:
         return [Cause(decision.cause)]
     own = position if isinstance(position, InstrumentReasoning) else None
     mask = decision.cut_mask if own is None else decision.cut_mask | own.cut_mask
-    cuts = sorted(map(Cut, cuts_in(mask)), key=lambda cut: _rank(cut, has_order=bool(decision.ordered_lots)))
+    passed_band = bool(decision.ordered_lots) or (own is not None and own.exceeds_band)
+    cuts = sorted(map(Cut, cuts_in(mask)), key=lambda cut: _rank(cut, passed_band=passed_band))
     codes: list[Code] = [*_exit_codes(decision), *cuts]
+    if own is not None and _awaits_purchase(decision, own):
+        return [Idle.OPEN_PURCHASE, *codes]
     if decision.ordered_lots:
         return codes
     is_at_target = decision.target_lots == position.held_lots + position.pending_lots
@@ -107,10 +128,10 @@ def _planning_codes(decision: Decision, position: InstrumentDecisions | Instrume
     return [Idle.ZERO_SIZE if own.signal else Idle.NO_SIGNAL]
 
 
-def _rank(cut: Cut, *, has_order: bool) -> int:
+def _rank(cut: Cut, *, passed_band: bool) -> int:
     if cut in _ORDER_CUTS:
         return _ORDER_CUTS.index(cut)
-    if cut is Cut.BAND and not has_order:
+    if cut is Cut.BAND and not passed_band:
         return len(_ORDER_CUTS)
     return len(_ORDER_CUTS) + cut
 

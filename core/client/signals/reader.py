@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Final, Protocol
 
 import numpy as np
 
+from core.client.signals.alignment import alignment
 from core.client.signals.outcomes import instrument_signal, own_reasoning
 from core.model.records import OrderRow
 from core.model.signals import Breaches, Contribution, Missing, PatternMatch, Seek, SignalDetail, StepSignals
@@ -24,6 +25,9 @@ from core.model.signals.stored import (
     Reasoning,
     unpack_part,
 )
+
+_MAGNITUDE_MAX: Final = 1e100
+"""Larger numbers count as damaged, so that no arithmetic of the screen overflows."""
 
 
 class StepArchive(Protocol):
@@ -90,6 +94,8 @@ class SignalReader:
                 match = await asyncio.to_thread(_aligned, own.match, reasoning.band_steps)
         is_weighted = own.memory is not None and len(reasoning.agents) > 1
         rows = np.frombuffer(own.agents, AGENTS_DTYPE).reshape(-1, 3).tolist()
+        for numbers in rows:
+            _check_numbers(*numbers)
         contributions = tuple(
             Contribution(agent=agent, vote=vote, share=share, memory_factor=factor if is_weighted else None)
             for agent, (vote, share, factor) in zip(reasoning.agents, rows, strict=True)
@@ -109,6 +115,7 @@ class SignalReader:
             reasoning = cached.reasoning
         elif stored.reasoning:
             reasoning = unpack_part(stored.reasoning, Reasoning)
+            _check_reasoning(reasoning)
         parts = _Step(stored.step, unpack_part(stored.decisions, Decisions), reasoning)
         if reasoning is not None:
             if len(reasoning.instruments) != len(parts.decisions.instruments):
@@ -117,21 +124,37 @@ class SignalReader:
         return found, parts
 
 
+def _check_numbers(*numbers: float | None) -> None:
+    """Raise ValueError for a number that cannot be drawn, such as NaN."""
+    if not all(each is None or abs(each) <= _MAGNITUDE_MAX for each in numbers):
+        raise ValueError("the signals of this step are damaged: a number is out of range")
+
+
+def _check_reasoning(reasoning: Reasoning) -> None:
+    for row in reasoning.instruments:
+        _check_numbers(row.signal, row.wanted_lots)
+    for gauge in reasoning.gauges:
+        _check_numbers(gauge.value)
+        if not gauge.limit > 0:
+            raise ValueError(f"the signals of this step are damaged: {gauge.kind.value} is not positive")
+
+
 def _aligned(match: Match, band_steps: int) -> PatternMatch:
     """Unpack a match, and compute its DTW path."""
-    from kernels.dtw_path import dtw_path, sakoe_chiba  # imported late, so that a monitor starts without numba
-
-    window = np.frombuffer(match.window, SERIES_DTYPE).astype(np.float64)
-    pattern = np.frombuffer(match.pattern, SERIES_DTYPE).astype(np.float64)
-    _, path = dtw_path(window, pattern, sakoe_chiba(len(window), len(pattern), band_steps))
+    window = tuple(np.frombuffer(match.window, SERIES_DTYPE).tolist())
+    pattern = tuple(np.frombuffer(match.pattern, SERIES_DTYPE).tolist())
+    followed = tuple(np.frombuffer(match.followed, SERIES_DTYPE).tolist())
+    _check_numbers(*window, *pattern, *followed, match.distance, match.expected_return, match.deviation)
+    if len(window) != len(pattern):
+        raise ValueError("the signals of this step are damaged: the window and its pattern differ in length")
     return PatternMatch(
-        window=tuple(window.tolist()),
-        pattern=tuple(pattern.tolist()),
-        alignment=tuple((row, column) for row, column in path.tolist()),
+        window=window,
+        pattern=pattern,
+        alignment=alignment(window, pattern, band_steps),
         distance=match.distance,
         source_symbol=match.source_symbol,
         source_ns=match.source_ns,
-        followed=tuple(np.frombuffer(match.followed, SERIES_DTYPE).tolist()),
+        followed=followed,
         expected_return=match.expected_return,
         deviation=match.deviation,
     )

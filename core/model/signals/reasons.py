@@ -13,13 +13,14 @@ from core.model.trade_changes import CUT, ChangeCount, kind_of_veto
 
 
 class Idle(Enum):
-    """Why there was nothing to order. The value is the explanation."""
+    """Why nothing, or nothing more, was ordered. The value is the explanation."""
 
     NO_SIGNAL = "the strategy gave no signal"
     WARM_UP = "the strategy waits for as many bars as its history needs"
     ZERO_SIZE = "the position's size is 0: the strategy set it so, or the price has not moved yet"
     AT_TARGET = "the position is already at its target"
-    OPEN_ORDER = "an earlier order that is still open covers the difference"
+    OPEN_ORDER = "an earlier order, not yet booked as filled, covers the difference"
+    OPEN_PURCHASE = "a spot account cannot sell what an open order has yet to buy"
     STRATEGY_ERROR = "the strategy failed at this step"
     NOT_RECORDED = "only the node that led this step knows the reason"
 

@@ -25,7 +25,7 @@ SERIES_DTYPE: Final = "<f2"
 """Series are only drawn, so three significant digits suffice."""
 AGENTS_DTYPE: Final = "<f4"
 
-_Series: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=2_048)]
+_Series: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=2, max_length=2_048)]
 _Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=LATEST)]
 _Part = TypeVar("_Part")
 
@@ -50,7 +50,7 @@ class Decision(msgspec.Struct, array_like=True):
 
 class InstrumentDecisions(msgspec.Struct, array_like=True):
     symbol: str
-    lot_size: float
+    lot_size: Annotated[float, msgspec.Meta(gt=0.0, le=1e18)]
     held_lots: int
     pending_lots: int
     decision: Decision | None = None
@@ -60,7 +60,7 @@ class InstrumentDecisions(msgspec.Struct, array_like=True):
 class Decisions(msgspec.Struct):
     market_ns: int
     sample_interval_s: float
-    instruments: list[InstrumentDecisions]
+    instruments: Annotated[list[InstrumentDecisions], msgspec.Meta(min_length=1)]
 
 
 class Match(msgspec.Struct, array_like=True, frozen=True, kw_only=True):
@@ -89,6 +89,12 @@ class InstrumentReasoning(msgspec.Struct, array_like=True, frozen=True, kw_only=
     match: Match | None
     news: News | None
     memory: Memory | None
+    sellable_lots: int | None = None
+    """On a spot account with an open purchase, how much may be sold before that purchase is filled."""
+    exceeds_band: bool = False
+    """Whether the gap to the target is certainly too wide for the no-trade band to have dropped the order."""
+    band_lots: int | None = None
+    """The width of the no-trade band, to within 1 %; None if unknown."""
 
 
 class Reasoning(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,7 +102,7 @@ class Reasoning(msgspec.Struct, frozen=True, kw_only=True):
     agents: tuple[str, ...]
     instruments: list[InstrumentReasoning]
     gauges: tuple[Gauge, ...]
-    band_steps: int | None
+    band_steps: _Count | None
     """The DTW band; None if the strategy uses no patterns."""
     is_warming_up: bool
     fault: str

@@ -45,7 +45,7 @@ class KeptSteps:
         self._keeps_all = keeps_all
         self._planned: KeptStep | None = None
         self._latest: KeptStep | None = None
-        """The newest step with a decision."""
+        """The newest step with a decision, if that step is kept."""
         self._orders: dict[str, tuple[KeptStep, Decision]] = {}
         """The open orders by client order id. The state machine limits their number."""
         self._changed: dict[int, KeptStep] = {}
@@ -65,6 +65,9 @@ class KeptSteps:
         if step is None:
             step = self._new_step(facts.plan.step)
             step.facts = facts
+            for at, row in enumerate(step.instruments):  # The state already includes `entries`.
+                row.held_lots = facts.books.held_lots[at]
+                row.pending_lots = facts.books.expected_lots[at] - row.held_lots
             self._planned = step
             earlier_orders = self._orders  # These have had the reports in `entries` already.
             self._orders = {}
@@ -106,6 +109,7 @@ class KeptSteps:
     def _add_decisions(self, batch: DecisionBatch, part: Applied, entry: Applied) -> None:
         step = self._find(batch.step)
         if step is None and not self._keeps_all:
+            self._latest = None  # Later exits follow this step, not the last sample.
             return
         rows = [row for row, veto in enumerate(part.vetoes) if veto != Veto.DUPLICATE]
         if not rows:

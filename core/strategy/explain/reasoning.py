@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.events import MarketData
+from core.model.cuts import Cut
 from core.model.signals import Memory, News
 from core.model.signals.stored import AGENTS_DTYPE, SERIES_DTYPE, InstrumentReasoning, Match, Reasoning
 from core.runtime.masking import mask_text
@@ -21,6 +22,7 @@ from core.strategy.patterns.library import PatternLibrary
 from core.strategy.patterns.matcher import Neighbours
 from core.strategy.planner import Wishes
 from core.strategy.sizing import Windows
+from core.strategy.step.orders import HEADROOM, ROUNDING_REPORTED_FRACTION
 from kernels.dtw import z_normalise
 
 TEXT_CHARACTERS_MAX: Final = 300
@@ -59,6 +61,9 @@ class Explainer:
                 match=matches[at],
                 news=_news(facts, at),
                 memory=memories[at],
+                sellable_lots=_sellable_lots(facts, at),
+                exceeds_band=_exceeds_band(facts, at, signals[at]),
+                band_lots=_band_lots(facts, at, signals[at]),
             )
             for at in range(len(symbols))
         ]
@@ -143,6 +148,33 @@ def _wanted_lots(facts: StepFacts) -> list[float]:
             if keeps_target:
                 wanted[at] = float(books.tracks.targets[at])
     return wanted
+
+
+def _sellable_lots(facts: StepFacts, at: int) -> int | None:
+    books = facts.books
+    if facts.limits.short_max_bps or not books.buying_lots[at]:
+        return None
+    return max(books.held_lots[at] - books.selling_lots[at], 0)
+
+
+def _exceeds_band(facts: StepFacts, at: int, signal: float) -> bool:
+    """Return True only if `Orders.rebalance` must have left an order. The plan does not record that."""
+    if not signal or at in facts.plan.cut_instruments.get(Cut.SHORT_LIMIT, ()):
+        return False  # The target then says nothing about the size of a full position.
+    target = facts.plan.targets[at]
+    full_lots_max = (abs(target) + 1) / abs(signal)
+    dropped_lots_max = (facts.config.rebalance_fraction + facts.config.order_fraction_min) * full_lots_max + 1
+    return abs(target - facts.books.expected_lots[at]) > dropped_lots_max
+
+
+def _band_lots(facts: StepFacts, at: int, signal: float) -> int | None:
+    """Return the width of the no-trade band, unless the target is too coarse to derive a full position from."""
+    target = abs(facts.plan.targets[at])
+    is_coarse = target * ROUNDING_REPORTED_FRACTION < 1
+    if not signal or is_coarse or at in facts.plan.cut_instruments.get(Cut.SHORT_LIMIT, ()):
+        return None
+    allowed_lots = HEADROOM * facts.limits.position_notional_max / facts.books.closes[at]
+    return round(facts.config.rebalance_fraction * min(target / abs(signal), allowed_lots))
 
 
 def _memories(facts: StepFacts, shares: NDArray[np.float64]) -> Sequence[Memory | None]:

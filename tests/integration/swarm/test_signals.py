@@ -249,7 +249,9 @@ def test_200_steps_agree_with_the_log_the_journal_and_numpy(tmp_path, monkeypatc
         assert details[-1].memory.similar == 8
 
 
-def test_slow_steps_outlive_their_leader_and_the_recorder_and_reach_a_later_monitor(tmp_path):
+def test_slow_steps_outlive_their_leader_and_the_recorder_and_reach_a_later_monitor(tmp_path, monkeypatch):
+    monkeypatch.setattr(keeper, "INSTRUMENTS_PER_S", 10)  # 20 instruments then keep the matches of every other step.
+
     async def trade():
         async with virtual_swarm(tmp_path, toggles="b,p,o,c,m=raft", pace="1/s", cycles=8, pattern_count=50) as swarm:
             await swarm.cycles(3)
@@ -264,12 +266,15 @@ def test_slow_steps_outlive_their_leader_and_the_recorder_and_reach_a_later_moni
             async with attached(swarm.session, 10, read_only=True) as later:
                 await until(lambda: later.has_heard_all, what="every member")
                 steps = await every_step(later.signals)
+                details = [await later.signals.detail(step, "AAPL") for step in range(8)]
+            assert [each.step for each in details if each.match is Missing.NOT_RECORDED] == [1, 3, 5, 7]
             for logged, row in zip(from_followers.instruments, steps[1].instruments, strict=True):
                 assert (logged.target, logged.trade.filled) == (row.target, row.trade.filled)
             return swarm.session, steps
 
     session, steps = asyncio.run(trade())
     assert [(each.step, each.sample_interval_s) for each in steps] == [(step, 0.0) for step in range(8)]
+    assert steps[-1].breaches.steps == sum(any(row.held for row in each.instruments) for each in steps)
     check_against_records(session, steps)
     assert replayed(session, every_step) == steps
 

@@ -149,7 +149,7 @@ def _reason_names(row: InstrumentSignal) -> list[str]:
     for reason in row.trade.reasons:
         if reason.code is not Cut.BAND:
             names.append(reason_name(reason))
-        elif not row.trade.ordered:
+        elif not row.trade.ordered and reason is row.trade.reasons[0]:
             names.append("gap too small")
     return [*names, *(f"then {exit_text(each)}" for each in row.exits)]
 

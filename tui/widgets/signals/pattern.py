@@ -32,7 +32,8 @@ class PatternPanel(SelectionPanel):
         if detail.match is None:
             return [(Part("no pattern was matched at this step", "muted"),)]
         if isinstance(detail.match, Missing):
-            return absence(detail.match, width)
+            note = "not recorded: with this many instruments, only some steps keep their matches; try an earlier step"
+            return fold((Part(note, "muted"),), width, indent=0)
         return list(_match_rows(detail.symbol, detail.match, width=width, height=height))
 
 
@@ -63,8 +64,11 @@ def _source(match: PatternMatch) -> str:
 def _followed(match: PatternMatch, width: int) -> list[Row]:
     rose = sum(each > 0 for each in match.followed)
     fell = sum(each < 0 for each in match.followed)
+    counts = f"{rose} rose, {fell} fell"
+    if flat := len(match.followed) - rose - fell:
+        counts += f", {flat} flat"
     parts = (
-        Part(f"After the {len(match.followed)} closest, {rose} rose, {fell} fell:"),
+        Part(f"After the {len(match.followed)} closest, {counts}:"),
         Part(f" next step {small_percent(match.expected_return, '+')},", "strong"),
         Part(f" spread ±{small_percent(match.deviation)}"),
     )

@@ -96,5 +96,5 @@ def _money(amount: float) -> str:
 def _breaches(breaches: Breaches, *, is_sampled: bool) -> str:
     if not breaches.steps:
         return "No loss has been compared with the value at risk yet."
-    steps = f"{breaches.count:,} of {breaches.steps:,} {'sampled steps' if is_sampled else 'steps'}"
-    return f"Losses exceeded the value at risk in {steps}; {breaches.expected:,.1f} expected."
+    steps = f"{breaches.count:,} of {breaches.steps:,} {'sampled' if is_sampled else 'kept'} steps"
+    return f"Loss exceeded value at risk in {steps}; {breaches.expected:,.1f} expected."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from core.model.signals import InstrumentSignal, Missing, Seek, SignalDetail, StepSignals
+from core.model.signals import InstrumentSignal, Missing, Outcome, Seek, SignalDetail, StepSignals
 from tui.view import View
 
 STEP_INTERVAL_NS: Final = 1_000_000_000
@@ -43,6 +43,7 @@ class SignalSelection:
         self._detail_of: tuple[int, str] | None = None
         self._requested_ns: int | None = None
         self._frozen_ns: int | None = None
+        self._unfinished_step: int | None = None
 
     @property
     def is_following(self) -> bool:
@@ -113,6 +114,14 @@ class SignalSelection:
 
     def note_request(self, now_ns: int) -> None:
         self._requested_ns = now_ns
+
+    def defer_if_unfinished(self, latest: StepSignals) -> bool:
+        """Return whether to show the step before `latest`. A step is deferred only once, because it may be stuck."""
+        is_unfinished = any(each.trade.outcome is Outcome.UNDECIDED for each in latest.instruments)
+        if not is_unfinished or latest.step in (latest.first_step, self._unfinished_step):
+            return False
+        self._unfinished_step = latest.step
+        return True
 
     def receive_step(self, request: StepRequest, response: StepSignals | Missing | Failure) -> None:
         """Keep `response`, unless the user has moved on since `request`."""

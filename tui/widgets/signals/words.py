@@ -162,7 +162,8 @@ def _sentences(row: InstrumentSignal, explained: int, name_of: Callable[[Why], s
         parts += reason_sentence(reason)
     if reasons[explained:]:
         parts.append(Part(f" Also applied: {', '.join(map(name_of, reasons[explained:]))}."))
-    if not reasons and row.trade.outcome is Outcome.FILLED:
+    knows_all_reasons = row.signal is not None  # The log alone lacks some.
+    if knows_all_reasons and not reasons and row.trade.outcome is Outcome.FILLED:
         parts.append(Part(" No rule reduced the order."))
     if row.exits:
         parts.append(Part(f" Before the next bar: {'; '.join(map(exit_text, row.exits))}."))

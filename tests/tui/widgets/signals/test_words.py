@@ -90,3 +90,9 @@ def test_small_and_large_figures_keep_their_digits():
     quantities = (None, -0.0, 1e-8, 0.1 + 0.2, 90_148_564_830.1)
     assert list(map(units, quantities)) == ["–", "0", "0.00000001", "0.3", "90,148,564,830.1"]
     assert list(map(small_percent, (0.0, 0.000012, -0.25))) == ["0%", "0.0012%", "-25%"]
+
+
+def test_only_the_leaders_reasoning_shows_that_no_rule_applied():
+    filled = trade(Outcome.FILLED, ordered=5, filled=5)
+    assert "No rule" in sentence(trade=filled)
+    assert "No rule" not in sentence(trade=filled, signal=None, wanted=None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import numpy as np
 import pytest
 
 from core.model.toggles import DtwKernel
@@ -68,3 +69,29 @@ def test_several_strategies_with_their_own_sizes_add_up_to_the_planned_signal(tm
     assert [each.signal for each in reasoning.instruments] == pytest.approx(facts.plan.signals)
     assert [int(each.wanted_lots) for each in reasoning.instruments] == facts.plan.targets
     assert all(each.match is not None and each.news is None for each in reasoning.instruments)
+
+
+@pytest.mark.parametrize(("symbols", "source"), [({"symbols": ["X", "Y"]}, "Y"), ({}, None)])
+def test_the_built_in_agents_band_and_a_mined_patterns_source(tmp_path, symbols, source):
+    patterns = np.random.default_rng(0).normal(size=(40, 64)).astype(np.float32)
+    columns = {"forward_return": np.full(40, 0.01), "instrument": np.full(40, 1), "end_row": np.full(40, 10**7)}
+    np.savez(tmp_path / "mined.npz", patterns=patterns, horizon=1, **columns, **symbols)
+    settings = load_settings(patterns=str(tmp_path / "mined.npz"))
+    state = session_genesis(create_session(settings, tmp_path / "session"), settings, DATA.spec)
+    trader = ExplainingTrader(settings, DATA, state, tmp_path, lambda *event: None)
+    explainer = Explainer(0, DATA, settings)
+    facts = asyncio.run(plan(trader, 0, DtwKernel.BATCH))
+    reasoning = explainer.reasoning(facts, with_matches=True)
+    asyncio.run(plan(trader, 1, DtwKernel.BATCH))
+    trader.close()
+    assert explainer.reasoning(facts, with_matches=True) == reasoning
+
+    rows = reasoning.instruments
+    assert {(row.match.source_symbol, row.match.source_ns) for row in rows} == {(source, None)}
+    assert [row.exceeds_band for row in rows] == list(map(bool, facts.plan.sides))
+    assert facts.plan.orders
+    for _, lots, _, target, _, at, _, _ in facts.plan.orders:
+        assert rows[at].band_lots == pytest.approx(abs(target) - lots, rel=0.01, abs=1)
+    skipped = explainer.reasoning(facts, with_matches=False)
+    assert {row.match for row in skipped.instruments} == {None}
+    assert skipped.band_steps == settings.band_steps
