@@ -98,6 +98,9 @@ def test_what_is_unused_is_left_out_and_what_is_missing_is_named():
         signals = client.signals
         signals.match = Missing.NOT_RECORDED
         assert "│ not recorded" in await press(pilot, "7")
+        signals.match = replace(MATCH, age_steps=2)
+        text = await later(client, pilot)
+        assert f"The last kept match, of step {step_in(text) - 2:,}" in text
         signals.match = signals.news = signals.memory = None
         signals.shares = {"mine": 1.0}
         await later(client, pilot)

@@ -30,7 +30,9 @@ _ENDS: Final = {
     OrderState.UNKNOWN: (Outcome.IN_DOUBT, End.IN_DOUBT),
 }
 _ORDER_CUTS: Final = (Cut.BACKLOG, Cut.CLOSING_ONLY, Cut.VENUE_RULE, Cut.LIMIT_PRICE, Cut.CASH, Cut.ORDER_LIMIT)
-"""The cuts of an order, from the last applied to the first. The others reduce its target, or round it."""
+"""The cuts of an order, from the last applied to the first."""
+_TARGET_CUTS: Final = (Cut.SHORT_LIMIT, Cut.POSITION_LIMIT, Cut.EXPOSURE_LIMIT, Cut.VALUE_AT_RISK, Cut.LEVERAGE)
+"""The cuts of a target, also in reverse. The last one applied binds: relaxing an earlier one changes nothing."""
 
 
 def instrument_signal(
@@ -129,11 +131,10 @@ def _planning_codes(decision: Decision, position: InstrumentDecisions | Instrume
 
 
 def _rank(cut: Cut, *, passed_band: bool) -> int:
-    if cut in _ORDER_CUTS:
-        return _ORDER_CUTS.index(cut)
-    if cut is Cut.BAND and not passed_band:
-        return len(_ORDER_CUTS)
-    return len(_ORDER_CUTS) + cut
+    ranking = [*_ORDER_CUTS, *_TARGET_CUTS, Cut.BAND]
+    if not passed_band:
+        ranking = [*_ORDER_CUTS, Cut.BAND, *_TARGET_CUTS]
+    return ranking.index(cut) if cut in ranking else len(ranking)
 
 
 def _with_strategy_state(reasons: list[Why], reasoning: Reasoning, own: InstrumentReasoning) -> list[Why]:

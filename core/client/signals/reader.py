@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
 import numpy as np
@@ -53,6 +53,9 @@ class SignalReader:
     def __init__(self, archive: StepArchive) -> None:
         self._archive = archive
         self._cached: _Step | None = None
+        self._matches: dict[str, Match | None] = {}
+        """The matches of `_matches_step` by symbol, shown for the later steps that keep none."""
+        self._matches_step: int | None = None
 
     async def step(self, step: int | None = None, seek: Seek = Seek.AT_OR_BEFORE) -> StepSignals | Missing:
         loaded = await self._load(LATEST if step is None else step, seek)
@@ -90,8 +93,12 @@ class SignalReader:
         match: PatternMatch | Missing | None = None
         if reasoning.band_steps is not None:
             match = Missing.NOT_RECORDED
-            if own.match is not None:
-                match = await asyncio.to_thread(_aligned, own.match, reasoning.band_steps)
+            stored = own.match
+            if 0 < reasoning.match_age_steps <= step:
+                stored = await self._earlier_match(step - reasoning.match_age_steps, symbol)
+            if stored is not None:
+                aligned = await asyncio.to_thread(_aligned, stored, reasoning.band_steps)
+                match = replace(aligned, age_steps=reasoning.match_age_steps)
         is_weighted = own.memory is not None and len(reasoning.agents) > 1
         rows = np.frombuffer(own.agents, AGENTS_DTYPE).reshape(-1, 3).tolist()
         for numbers in rows:
@@ -103,6 +110,17 @@ class SignalReader:
         return SignalDetail(
             step=step, symbol=symbol, contributions=contributions, match=match, news=own.news, memory=own.memory
         )
+
+    async def _earlier_match(self, step: int, symbol: str) -> Match | None:
+        if step != self._matches_step:
+            found = await self._archive.find(Find(step, Seek.AT_OR_BEFORE))
+            if isinstance(found, Missing) or found.stored.step != step or not found.stored.reasoning:
+                return None
+            logged = unpack_part(found.stored.decisions, Decisions).instruments
+            explained = unpack_part(found.stored.reasoning, Reasoning).instruments
+            self._matches = {row.symbol: own.match for row, own in zip(logged, explained, strict=True)}
+            self._matches_step = step
+        return self._matches.get(symbol)
 
     async def _load(self, step: int, seek: Seek) -> tuple[Found, _Step] | Missing:
         cached = self._cached

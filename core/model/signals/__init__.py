@@ -164,6 +164,8 @@ class PatternMatch:
     expected_return: float
     deviation: float
     """With `expected_return`, the standard deviation and mean of `followed`, weighted by distance."""
+    age_steps: int = 0
+    """How many steps earlier the match was made. With many instruments, not every step keeps its own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

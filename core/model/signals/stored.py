@@ -107,6 +107,8 @@ class Reasoning(msgspec.Struct, frozen=True, kw_only=True):
     is_warming_up: bool
     fault: str
     """The error of a strategy that failed at this step."""
+    match_age_steps: _Count = 0
+    """If this step keeps no matches, how many steps earlier they were last due."""
 
 
 class StoredStep(msgspec.Struct, frozen=True):

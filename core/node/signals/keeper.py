@@ -195,7 +195,9 @@ class SignalKeeper(LogFollower):
             return stored
 
     def _explain(self, stored: StoredStep, facts: StepFacts) -> StoredStep:
-        reasoning = self._explainer.reasoning(facts, with_matches=stored.step % self._steps_per_match == 0)
+        match_age_steps = stored.step % self._steps_per_match
+        reasoning = self._explainer.reasoning(facts, with_matches=match_age_steps == 0)
+        reasoning = msgspec.structs.replace(reasoning, match_age_steps=match_age_steps)
         return msgspec.structs.replace(stored, reasoning=pack_part(reasoning), is_breach=is_breach(facts))
 
     async def _in_thread(self, work: Callable[[], _Result]) -> _Result:

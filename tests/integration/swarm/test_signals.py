@@ -267,7 +267,8 @@ def test_slow_steps_outlive_their_leader_and_the_recorder_and_reach_a_later_moni
                 await until(lambda: later.has_heard_all, what="every member")
                 steps = await every_step(later.signals)
                 details = [await later.signals.detail(step, "AAPL") for step in range(8)]
-            assert [each.step for each in details if each.match is Missing.NOT_RECORDED] == [1, 3, 5, 7]
+            assert [each.match.age_steps for each in details] == [0, 1] * 4
+            assert details[2].match.window == details[3].match.window != details[4].match.window
             for logged, row in zip(from_followers.instruments, steps[1].instruments, strict=True):
                 assert (logged.target, logged.trade.filled) == (row.target, row.trade.filled)
             return swarm.session, steps

@@ -23,6 +23,9 @@ BINS_PER_SIDE_MAX: Final = 14
 
 class PatternPanel(SelectionPanel):
     def heading(self, view: View) -> str:
+        detail = self._selection.detail
+        if isinstance(detail, SignalDetail) and isinstance(detail.match, PatternMatch) and detail.match.age_steps:
+            return f"The last kept match, of step {detail.step - detail.match.age_steps:,}"
         return "The closest pattern in the past"
 
     def rows(self, view: View, width: int, height: int) -> list[Row]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from core.model.cuts import Cut
@@ -142,12 +143,18 @@ def reason_sentence(reason: Why) -> Row:
 
 
 def explanation(row: InstrumentSignal, width: int, height: int) -> list[Row]:
-    """Return the screen's leading sentences. If they do not fit, the less decisive reasons are only named."""
+    """Return the screen's leading sentences. If they do not fit, the lesser reasons are only named or counted."""
     for explained in range(len(row.trade.reasons), 0, -1):
         lines = fold(_sentences(row, explained, _name_with_setting), width, indent=0)
         if len(lines) <= height:
             return lines
-    return folded(_sentences(row, 1, reason_name), width, height)
+    named = _sentences(row, 1, reason_name)
+    others = len(row.trade.reasons) - 1
+    if others > 0 and len(fold(named, width, indent=0)) > height:
+        decisive = replace(row, trade=replace(row.trade, reasons=row.trade.reasons[:1]))
+        count = Part(f" {others} more rule{'s' if others > 1 else ''} applied.")
+        return folded((*_sentences(decisive, 1, reason_name), count), width, height)
+    return folded(named, width, height)
 
 
 def _name_with_setting(reason: Why) -> str:

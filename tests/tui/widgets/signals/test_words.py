@@ -96,3 +96,8 @@ def test_only_the_leaders_reasoning_shows_that_no_rule_applied():
     filled = trade(Outcome.FILLED, ordered=5, filled=5)
     assert "No rule" in sentence(trade=filled)
     assert "No rule" not in sentence(trade=filled, signal=None, wanted=None)
+
+
+def test_reasons_whose_names_do_not_fit_are_counted():
+    filled = trade(Outcome.FILLED, *Cut, ordered=5, filled=5)
+    assert sentence(trade=filled).endswith(f"(see position_notional_max). {len(Cut) - 1} more rules applied.")

@@ -97,6 +97,7 @@ def test_values_that_cannot_be_drawn_count_as_damage(damage):
     ("fields", "code"),
     [
         ({"cut_mask": BAND | EXPOSURE}, Cut.BAND),
+        ({"cut_mask": 1 << Cut.LEVERAGE - 1 | 1 << Cut.VALUE_AT_RISK - 1, "ordered_lots": 10}, Cut.VALUE_AT_RISK),
         ({"cut_mask": BAND | EXPOSURE, "exceeds_band": True}, Cut.EXPOSURE_LIMIT),
         ({"pending_lots": 50, "sellable_lots": 0}, Idle.OPEN_PURCHASE),
         ({"held_lots": 5, "pending_lots": 50, "sellable_lots": 5, "ordered_lots": -5}, Idle.OPEN_PURCHASE),
