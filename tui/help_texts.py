@@ -396,7 +396,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "“Planned value at risk” is that of the targets, which are scaled down to its limit. “Value at risk” is that "
          "of the positions held; orders that would exceed its limit are vetoed. Both, and today's loss, are shares of "
          "equity. Losses should exceed the value at risk in 2.5 % of steps, or 25 of 1,000; many more mean that it "
-         "understates the risk."),
+         "understates the risk. The value at risk is the larger of two estimates from the last 252 closes, or fewer in "
+         "a short recording: the 97.5 % quantile of the one-step losses, without interpolation (the seventh largest of "
+         "251), and that of a normal distribution fitted to them."),
     ),
 }  # fmt: skip
 """The help for each panel, by screen."""

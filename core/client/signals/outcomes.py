@@ -16,7 +16,7 @@ from core.model.orders import FINAL
 from core.model.orders.ends import LATE_VETOES, classify_end
 from core.model.proposals import Reason, Veto
 from core.model.records import OrderRow, OrderState
-from core.model.signals import InstrumentSignal, Outcome, Trade
+from core.model.signals import GaugeKind, InstrumentSignal, Outcome, Trade
 from core.model.signals.reasons import Code, End, Exit, Idle, Why, why
 from core.model.signals.stored import Decision, InstrumentDecisions, InstrumentReasoning, Reasoning
 from core.model.trade_changes import ChangeCount
@@ -47,6 +47,7 @@ def instrument_signal(
         codes = _planning_codes(decision, position)
         reasons = [_band_reason(decision, own, logged.lot_size) if code is Cut.BAND else why(code) for code in codes]
         if reasoning is not None and own is not None and not decision.cause:
+            reasons = [_with_exceeded_limits(each, reasoning) for each in reasons]
             reasons = _with_strategy_state(reasons, reasoning, own)
         trade = _trade(decision, reasons, logged.lot_size, orders)
     exits = [_trade(each, list(map(why, _exit_codes(each))), logged.lot_size, orders) for each in logged.exits]
@@ -94,6 +95,17 @@ def _band_reason(decision: Decision, own: InstrumentReasoning | None, lot_size: 
         width = Decimal(f"{own.band_lots * lot_size:.3g}")
         reason = replace(reason, meaning=f"{reason.meaning}, here about {width:,f}")
     return reason
+
+
+def _with_exceeded_limits(reason: Why, reasoning: Reasoning) -> Why:
+    """Name the exceeded limits for a reversal that only closed. The plan does not record which check refused it."""
+    if reason.code is not Cut.CLOSING_ONLY:
+        return reason
+    vetoing = [each for each in reasoning.gauges if each.kind in (GaugeKind.VALUE_AT_RISK, GaugeKind.DAILY_LOSS)]
+    exceeded = [each.kind.value for each in vetoing if (each.used_fraction or 0.0) > 1.0]
+    if not exceeded:
+        return reason
+    return replace(reason, meaning="the order only closes: a risk limit was exceeded", setting=", ".join(exceeded))
 
 
 def _awaits_purchase(decision: Decision, own: InstrumentReasoning) -> bool:

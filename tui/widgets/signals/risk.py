@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from core.model.cuts import Cut
 from core.model.signals import Breaches, Gauge, GaugeKind, Missing
 from tui.figures import percent, plain
 from tui.view import View
@@ -47,6 +48,10 @@ class RiskPanel(SelectionPanel):
         breaches = fold((Part(_breaches(step.breaches, is_sampled=step.sample_interval_s > 0)),), width, indent=0)
         if nearest is not None and width < SETTINGS_FROM_CELLS and len(rows) + len(breaches) < height:
             rows.append((Part(" The nearest limit is set by ", "muted"), Part(nearest.kind.value, "accent")))
+        capped = sum(reason.code is Cut.ORDER_LIMIT for row in step.instruments for reason in row.trade.reasons)
+        if capped and len(rows) + len(breaches) < height:
+            note = f" The size of {capped:,} order{'s' if capped > 1 else ''} reached its own limit, "
+            rows.append((Part(note, "muted"), Part("order_notional_max", "accent")))
         if len(rows) + len(breaches) < height:
             rows.append(())
         return [*rows, *breaches]

@@ -118,3 +118,9 @@ def test_the_band_has_a_width_and_only_a_users_strategy_can_turn_it_off(logged_m
 
 def test_a_skipped_match_is_not_recorded():
     assert read(match=None)[1].match is Missing.NOT_RECORDED
+
+
+@pytest.mark.parametrize(("value", "setting"), [(0.11, "var_budget_fraction"), (0.09, "")])
+def test_an_order_that_only_closes_names_an_exceeded_limit(value, setting):
+    (reason,), _ = read(cut_mask=1 << Cut.CLOSING_ONLY - 1, gauges=(Gauge(GaugeKind.VALUE_AT_RISK, value, 0.1),))
+    assert reason.setting == setting
