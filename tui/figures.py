@@ -6,6 +6,8 @@ import re
 import time
 from collections.abc import Iterable, Sequence
 
+from rich.cells import cell_len, set_cell_size
+
 from core.runtime.plain_text import age as age
 from core.runtime.plain_text import duration, is_plain_ms
 from core.runtime.plain_text import plain as plain
@@ -66,8 +68,10 @@ def decimal_places(prices: Iterable[float]) -> int:
 
 
 def shortened(text: str, width: int) -> str:
-    """Pad `text` to exactly `width` characters, or truncate it with `…`."""
-    return f"{text:<{width}}" if len(text) <= width else f"{text[: width - 1]}…"
+    """Pad `text` to exactly `width` cells, or truncate it with `…`."""
+    if cell_len(text) <= width:
+        return set_cell_size(text, width)
+    return f"{set_cell_size(text, max(0, width - 1))}…"
 
 
 def clock(time_ns: int) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from rich.cells import cell_len
+
 from core.client.alerts import instruments_out
 from tui.figures import bar_scale, plain, shortened
 from tui.view import View
@@ -22,7 +24,7 @@ class PositionBarsPanel(PositionsPanel):
             return [(Part("no position yet", "muted"),)]
         shown = self.table.show(positions, 1, height - 2)
         states = {each.symbol: f" {plain(each.state)}" for each in instruments_out(snapshot)}
-        longest = max(len(row.instrument + states.get(row.instrument, "")) for row in positions)
+        longest = max(cell_len(plain(row.instrument) + states.get(row.instrument, "")) for row in positions)
         name_cells = min(width // 3, longest)
         form = "+z,.0f" if snapshot.equity >= 100_000 else "+z,.2f"
         values = figure_column("value", 9, (format(position_value(row), form) for row in shown))

@@ -37,9 +37,9 @@ class ProfitPanel(Panel):
         history = snapshot.results.history if snapshot.results is not None else None
         held = history.buy_and_hold if history is not None else None
         head = (
-            Part(f"{money(total)}  {total / start:+.2%}", sign_style(total)),
+            Part(f"{money(total)}  {total / start:+z.2%}", sign_style(total)),
             *stale_count(snapshot),
-            Part(f"   • buy and hold {'unknown' if held is None else f'{held:+,.2%}'}", "own"),
+            Part(f"   • buy and hold {'unknown' if held is None else f'{held:+z,.2%}'}", "own"),
             Part(" (equal weights)" if held is not None else "", "muted"),
         )
         above, below = fold(head, width, 0), results_rows(snapshot, width)
@@ -126,7 +126,7 @@ def _benchmark_lines(benchmark: NDArray[np.float64], lines: int) -> list[Row]:
     is_known = ~np.isnan(benchmark)
     values = np.interp(np.arange(len(benchmark)), np.flatnonzero(is_known), benchmark[is_known])
     decimals = 0 if np.abs(values).max() >= 0.1 else 2
-    labels = {0: f"{values.max():+,.{decimals}%}", lines - 1: f"{values.min():+,.{decimals}%}"}
+    labels = {0: f"{values.max():+z,.{decimals}%}", lines - 1: f"{values.min():+z,.{decimals}%}"}
     rows: list[Row] = []
     for at, masks in enumerate((braille_line(values, 1, lines) * is_known).tolist()):
         text = "".join(chr(0x2800 + mask) if mask else " " for mask in masks)

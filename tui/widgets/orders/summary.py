@@ -49,6 +49,8 @@ def _buy_and_hold(snapshot: SwarmSnapshot) -> str:
     history = None if snapshot.results is None else snapshot.results.history
     if history is None or history.buy_and_hold is None:
         return ""
+    if round(history.buy_and_hold, 4) == 0.0:
+        return " Buy and hold broke even."
     return f" Buy and hold {_verb(history.buy_and_hold)} {abs(history.buy_and_hold):,.2%}."
 
 

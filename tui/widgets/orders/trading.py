@@ -9,6 +9,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
+from rich.cells import cell_len
+
 from core.client.alerts import instruments_out
 from core.model.market_time import is_date, market_time
 from core.model.records import EventRow, OrderRow, OrderState, PositionRow, Severity, SwarmSnapshot
@@ -48,7 +50,7 @@ def _places(snapshot: SwarmSnapshot) -> defaultdict[str, int]:
 
 def _name_width(rows: Sequence[OrderRow | PositionRow], width: int) -> int:
     """Return the width of the instrument column: that of the longest name, limited by the available room."""
-    return min(12 if width >= 66 else 9, max((6, *(len(row.instrument) for row in rows))))
+    return min(12 if width >= 66 else 9, max((6, *(cell_len(plain(row.instrument)) for row in rows))))
 
 
 def order_table() -> Table[OrderRow]:
@@ -201,7 +203,7 @@ def position_rows(
     name_width = _name_width(shown, width)
     for row in shown:
         if row.instrument in states:
-            name_width = max(name_width, min(len(row.instrument) + len(states[row.instrument]) + 1, width // 2))
+            name_width = max(name_width, min(cell_len(plain(row.instrument) + states[row.instrument]) + 1, width // 2))
     for spared in (prices, marks):  # drop these columns rather than truncate a profit
         if name_width + len(quantities[0] + prices[0] + marks[0]) + len("  unrealised") > width:
             spared[:] = [""] * len(spared)
@@ -221,7 +223,7 @@ def position_rows(
     for row, *figures in zip(shown, quantities[1:], prices[1:], marks[1:], strict=True):
         name = shortened(plain(row.instrument), name_width)
         if state := states.get(row.instrument, ""):
-            name = (shortened(plain(row.instrument), name_width - len(state)).rstrip() + state).ljust(name_width)
+            name = shortened(shortened(plain(row.instrument), name_width - len(state)).rstrip() + state, name_width)
         out.append(_position_row(row, width, name, *figures, is_stale=bool(state)))
     out.append(_total_row(snapshot, width))
     return out

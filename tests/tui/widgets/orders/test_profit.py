@@ -16,7 +16,7 @@ from tui.view import ViewBuilder
 from tui.widgets.orders.position_bars import PositionBarsPanel
 from tui.widgets.orders.profit import ProfitPanel, profit_lines
 from tui.widgets.orders.summary import ProfitHeadline
-from tui.widgets.orders.trading import profit
+from tui.widgets.orders.trading import OrdersPanel, PositionsPanel, profit
 
 SNAPSHOT = FakeSession(seed=5, cycles=30).snapshot()
 
@@ -148,3 +148,22 @@ def test_enter_on_a_position_turns_a_small_window_to_its_prices():
         assert f"Price of {client.snapshot().positions[1].instrument}" in await settle(app, pilot)
 
     drive(SIZES[0], body)
+
+
+@pytest.mark.parametrize("panel", [PositionBarsPanel, PositionsPanel, OrdersPanel])
+@pytest.mark.parametrize("width", [32, 50, 90])
+def test_a_wide_symbol_leaves_the_other_columns_in_place(panel, width):
+    def without_symbol(symbol):
+        positions = (replace(SNAPSHOT.positions[0], instrument=symbol),)
+        orders = (replace(SNAPSHOT.orders[0], instrument=symbol),)
+        text = "\n".join(drawn(panel(), width, positions=positions, orders=orders))
+        assert symbol[:3] in text
+        return text.replace("币", "  ").replace("#", " ")
+
+    assert without_symbol("币" * 6) == without_symbol("#" * 12)
+
+
+def test_a_benchmark_that_rounds_to_zero_is_no_loss():
+    results = results_with([(0.0, 0.0, 0.0)] * 3, -1e-6)
+    assert "Buy and hold broke even." in drawn(ProfitHeadline(), 120, results=results)[0]
+    assert "buy and hold +0.00%" in "".join(drawn(ProfitPanel(), results=results))
