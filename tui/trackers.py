@@ -420,14 +420,16 @@ class MarkTracker:
         self._faults, self._reachable = set(faults), reachable
         for record in fresh:
             last, self._last = self._last or record, record
-            if missing := _missing_cycles(last, record):
-                text = profiled_cycles_text(missing)
-                if any(event.text == text for event in snapshot.events):
-                    self._add(_end_ns(last), "profile", is_fault=False)
-                elif record.started_ns - _end_ns(last) >= 1_000_000_000:
-                    self._add(_end_ns(last), "averaged", is_fault=False)
+            missing = _missing_cycles(last, record)
+            is_profiled = bool(missing) and any(each.text == profiled_cycles_text(missing) for each in snapshot.events)
             if record.toggles != last.toggles and not is_experiment:
-                self._add(record.started_ns, key_between(last.toggles, record.toggles), is_fault=False)
+                # Profiled cycles have no records, so a change among them shares the profile's mark.
+                changed_ns = _end_ns(last) if is_profiled else record.started_ns
+                self._add(changed_ns, key_between(last.toggles, record.toggles), is_fault=False)
+            if is_profiled:
+                self._add(_end_ns(last), "profile", is_fault=False)
+            elif missing and record.started_ns - _end_ns(last) >= 1_000_000_000:
+                self._add(_end_ns(last), "averaged", is_fault=False)
             if record.condition is not last.condition:
                 label = "no condition" if record.condition is Condition.NONE else record.condition.value
                 self._add(record.started_ns, label, is_fault=False)
@@ -436,4 +438,5 @@ class MarkTracker:
         return self._marks
 
     def _add(self, time_ns: int, label: str, *, is_fault: bool) -> None:
-        self._marks = tuple(sorted((*self._marks[1 - MARKS_KEPT :], Mark(time_ns // 1_000_000_000, label, is_fault))))
+        marks = (*self._marks[1 - MARKS_KEPT :], Mark(time_ns // 1_000_000_000, label, is_fault))
+        self._marks = tuple(sorted(marks, key=lambda mark: mark.second))

@@ -47,6 +47,8 @@ CYCLES_FINAL = 240
 LOOKS = {CYCLES_NEEDED: 0.999, 60: 0.998, 120: 0.99, 240: 0.955}
 """Confidence levels for calling `effect` four times with a joint error rate of 5 %, by the number of cycles."""
 WARM_UP_CYCLES = 3
+BRIDGED_GAP_NS = 10_000_000_000
+"""The longest gap in the cycles, such as a profile leaves, across which a new change is still measured."""
 _RUNS_KEPT = 16
 _GROWTH = 1.15
 
@@ -208,6 +210,8 @@ class Change:
     """The injected condition under which both sides ran."""
     links: LinkChange | None = None
     """The figures of the links, which a monitor adds from the nodes' status."""
+    passed_over: Toggles | None = None
+    """The setting just before the last key, if it ran too briefly to compare with, so `before` is an earlier one."""
 
     @property
     def is_measuring(self) -> bool:
@@ -275,7 +279,8 @@ class EffectTracker:
 
     The baseline is the cycles before the change. If changes came too quickly to collect a baseline, earlier cycles are
     used and the changes' joint effect is reported. A new leader, a fault, another condition or profiling ends the
-    comparison and freezes its result. The result does not depend on `seed`.
+    comparison and freezes its result, except for a profile right after the change. The result does not depend on
+    `seed`.
     """
 
     def __init__(self, seed: int = 0) -> None:
@@ -291,6 +296,7 @@ class EffectTracker:
         """
         for record in newer_than(cycles, self._last_cycle):
             skipped = record.tree.is_swarm and 0 < self._last_cycle < record.cycle - 1  # a fast program is sampled
+            skipped = skipped and not self._bridges_gap(record)
             if self._runs and (ended := _interruption(self._runs[-1], record, faults, skipped)):
                 self._end(ended, record)
             self._last_cycle = record.cycle
@@ -308,6 +314,14 @@ class EffectTracker:
         if (change := self._judge()) is not None and not change.ended:
             self._change = replace(change, ended=reason)
         self._runs.clear()
+
+    def _bridges_gap(self, record: CycleRecord) -> bool:
+        """Return whether the gap before `record` is short, and would leave the last change without a measurement."""
+        if not self._runs:
+            return False
+        run = self._runs[-1]
+        is_unmeasured = record.toggles != run.toggles or (len(self._runs) > 1 and len(run.timed) < EARLY_CYCLES)
+        return is_unmeasured and record.started_ns - run.shown[-1].started_ns <= BRIDGED_GAP_NS
 
     def _end(self, ended: str, record: CycleRecord) -> None:
         """Stop measuring for the reason `ended`, and freeze the result of the last change.
@@ -356,6 +370,8 @@ class EffectTracker:
             return None
         if self._change is None or _is_outdated(self._change, len(now.timed)):
             self._change = _compare_runs(before, now)
+            if before.toggles != earlier[-1].toggles:
+                self._change = replace(self._change, passed_over=earlier[-1].toggles)
         return self._change
 
 

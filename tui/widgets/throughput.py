@@ -11,6 +11,7 @@ from core.analysis.statistics import span_time_ms
 from core.model.records import CycleRecord
 from core.runtime.plain_text import duration
 from tui.figures import rate, sparkline
+from tui.trackers import Mark
 from tui.view import View
 from tui.widgets.panel import Panel, Part, Row, first_fitting
 
@@ -86,7 +87,8 @@ def _marks(view: View, width: int) -> list[Part]:
     """Draw the row below the chart: a labelled arrow at each toggle change, fault or change of leader."""
     cells = [Part(" ")] * width
     running = view.snapshot.taken_ns // 1_000_000_000
-    marks = {at: mark for mark in view.marks if (at := min(width - 1, width - (running - mark.second))) >= 0}
+    columns = groupby(view.marks, lambda mark: min(width - 1, width - (running - mark.second)))
+    marks = {at: _joined(list(same)) for at, same in columns if at >= 0}
     for at, mark in marks.items():
         cells[at] = Part("↑", "warning" if mark.is_fault else "strong")
     for at, mark in sorted(marks.items(), key=lambda each: (each[1].is_fault, -each[0])):
@@ -97,6 +99,12 @@ def _marks(view: View, width: int) -> list[Part]:
                 cells[start : start + len(label)] = [cells[at]._replace(text=letter) for letter in label]
                 break
     return [Part("".join(cell.text for cell in same), style) for style, same in groupby(cells, lambda cell: cell.style)]
+
+
+def _joined(marks: Sequence[Mark]) -> Mark:
+    """Return one mark for all `marks` of a column: the first fault, or else their labels in order, as `m+profile`."""
+    labels = dict.fromkeys(mark.label for mark in marks)
+    return next((mark for mark in marks if mark.is_fault), marks[0]._replace(label="+".join(labels)))
 
 
 def _totals(view: View) -> Row:

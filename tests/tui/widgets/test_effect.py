@@ -149,3 +149,15 @@ def test_the_bar_from_before_the_key_is_not_shown_under_another_condition():
     later = builder.build(replace(session.snapshot(), condition=Condition.REGION), session.now_ns)
     assert "before b" in text_of(HeadlinePanel().rows(view, 80, 5))
     assert "before b" not in text_of(HeadlinePanel().rows(later, 80, 5))
+
+
+@pytest.mark.parametrize(("unbatched_cycles", "is_named"), [(2, True), (10, False)])
+def test_a_baseline_from_before_an_undone_key_is_named(unbatched_cycles, is_named):
+    session, builder, _ = after_a_key(10)
+    session.press("b")
+    session.advance(unbatched_cycles)
+    session.press("9")
+    session.advance(10)
+    view = builder.build(session.snapshot(), session.now_ns)
+    assert view.change.before.batching is is_named
+    assert ("Compared with batching on: off ran too briefly." in text_of(EffectPanel().rows(view, 51, 6))) is is_named

@@ -7,18 +7,18 @@ from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
 from core.analysis.advice import condition_to_try, unmet_condition
-from core.analysis.before_after import EARLY_CYCLES, Change, KeyFigures
+from core.analysis.before_after import EARLY_CYCLES, Change, KeyFigures, changed_keys
 from core.analysis.stages import WHOLE
 from core.analysis.verdict.links import LinkChange, LinkFigures
 from core.analysis.verdict.means import Timing
 from core.analysis.verdict.outcome import Outcome, speed
-from core.model.toggles import BASELINE, word_of
+from core.model.toggles import BASELINE, Toggles, name_of, word_of
 from core.runtime.plain_text import byte_count, duration
-from tui.figures import percent, time_change
+from tui.figures import percent, plain, time_change
 from tui.view import View
 from tui.widgets.chrome import Mode
 from tui.widgets.panel import NO_KEY, Panel, Part, Row, first_fitting, fold, key_part, row_cells
-from tui.widgets.toggles import change_label, settle_offer, speed_parts
+from tui.widgets.toggles import NAME_OF_KEY, change_label, settle_offer, speed_parts, value_name
 
 NAME_CELLS: Final = 12
 SMALL_SHARE: Final = 0.1
@@ -257,6 +257,8 @@ def _notes(view: View, change: Change, may_press: bool) -> Iterator[tuple[Rank, 
     figures = change.figures
     if outcome is None or figures is None:
         return
+    if change.passed_over is not None:
+        yield Rank.OWN_FIGURE, (Part(_earlier_baseline(view, change.before, change.passed_over), "warning"),)
     warnings = []
     if figures.is_compiling:
         warnings.append("Kernels were still compiling: times are rough.")
@@ -277,6 +279,17 @@ def _notes(view: View, change: Change, may_press: bool) -> Iterator[tuple[Rank, 
         yield Rank.DETAIL, (Part("Messages also vary with the machine's load.", "muted"),)
     sizes = f"Mean times of {figures.before.cycles} → {figures.after.cycles} cycles (95 % interval)."
     yield Rank.METHOD, (Part(sizes, "muted"),)
+
+
+def _earlier_baseline(view: View, before: Toggles, passed_over: Toggles) -> str:
+    """Say that the figures before the key come from `before`, and not from the setting that the key replaced."""
+    key, *others = changed_keys(before, passed_over)
+    if others:
+        return "Compared with earlier settings: the last ones ran too briefly."
+    switches = view.snapshot.loop.switches
+    name = NAME_OF_KEY.get(key) or plain(name_of(key, switches))
+    used, unused = (value_name(each, key, switches) for each in (before, passed_over))
+    return f"Compared with {name} {used}: {unused} ran too briefly."
 
 
 def _remedies(view: View, change: Change, may_press: bool) -> list[str]:

@@ -245,3 +245,13 @@ def test_a_ratio_is_that_of_the_means_that_are_shown():
 
 def test_a_stage_that_did_not_run_has_no_ratio():
     assert timing([5.0] * 40, [0.0] * 40, seed=0).interval is None
+
+
+@pytest.mark.parametrize("gap_at", [60, 62])
+@pytest.mark.parametrize(("gap_s", "ended"), [(3, ""), (60, "a gap in the cycles")])
+def test_a_key_is_measured_across_a_short_gap_right_after_it(gap_at, gap_s, ended):
+    stream = records([(BASELINE, 60, 20.0), (BATCHED, 40, 3.0)])
+    later = [replace(each, started_ns=each.started_ns + gap_s * 10**9) for each in stream[gap_at + 5 :]]
+    change = EffectTracker().update(stream[:gap_at] + later)
+    assert change.ended == ended
+    assert change.is_sure == (not ended)
