@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
@@ -53,7 +54,7 @@ class CommandParser(argparse.ArgumentParser):
         self.exit(2, f"{self.prog}: {message}; {hint}\n")
 
     def format_help(self) -> str:
-        """Format the help. Settings flags are only named, because `tradetui help settings` explains them."""
+        """Format the help. Settings flags are explained briefly, because `tradetui help settings` has the details."""
         if self.is_top_level:
             return overview()
         settings = [a for group in self._action_groups if group.title == SETTINGS_GROUP for a in group._group_actions]
@@ -77,8 +78,7 @@ class CommandParser(argparse.ArgumentParser):
         formatter.add_text(self.epilog)
         if not settings:
             return formatter.format_help()
-        flags = " ".join(flag for action in settings for flag in action.option_strings)
-        return f"{formatter.format_help()}\nsettings: see `tradetui help settings`\n{help_row('', flags, 2)}\n"
+        return f"{formatter.format_help()}\n{_settings_help(settings)}\n"
 
     def _commands(self) -> list[argparse._SubParsersAction[Any]]:
         return [action for action in self._actions if isinstance(action, argparse._SubParsersAction)]
@@ -120,6 +120,21 @@ class CommandChoice(argparse._SubParsersAction):  # type: ignore[type-arg]
             if applies and word != "--":
                 moved.append(word)
         super().__call__(parser, namespace, [*values[:depth], *moved, *values[depth:]], option_string)
+
+
+def _settings_help(settings: Sequence[argparse.Action]) -> str:
+    """List the flags of `settings` by topic, each with the first sentence of its description."""
+    from core.commands.usage.setting_groups import grouped_settings  # `tradetui --help` must not wait for pydantic
+
+    rows = {}
+    for action in settings:
+        sentence = re.split(r"\.(?: (?=[A-Z`\d])|$)", str(action.help).replace("%%", "%"))[0]
+        rows[action.dest] = help_row(", ".join(action.option_strings), sentence)
+    lines = []
+    for heading, names in {SETTINGS_GROUP: ["config"], **grouped_settings()}.items():
+        if listed := [rows[name] for name in names if name in rows]:
+            lines += [f"{heading.lower()}:", *listed, ""]
+    return "\n".join([*lines, "`tradetui help settings` explains every setting in full, with its default."])
 
 
 def _nearest(word: str, known: Iterable[str]) -> str:

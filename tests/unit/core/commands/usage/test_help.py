@@ -60,3 +60,11 @@ def test_every_setting_is_explained_under_a_heading(tradetui):
     assert out.index("Market data:") < out.index("--data ") < out.index("Strategy:")
     assert sorted(name for names in grouped_settings().values() for name in names) == sorted(Settings.model_fields)
     assert "Other" not in grouped_settings(), "give the new setting a heading in core/commands/usage/setting_groups.py"
+
+
+@pytest.mark.parametrize("command", ["run", "monitor", "backtest"])
+def test_a_command_explains_its_settings_flags_by_topic(command, tradetui):
+    _, out, _ = tradetui(command, "--help")
+    settings = out.partition("\nsettings:\n")[2]
+    assert settings.index("market data:") < settings.index("  --data ") < settings.index("risk limits:")
+    assert not re.search(r"^  --[\w-]+\s+--", settings, re.M), "a flag has no explanation"
