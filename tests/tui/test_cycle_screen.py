@@ -159,7 +159,10 @@ def test_skipped_cycles_threads_and_a_strategys_parts_are_shown_as_plain_text():
             stages=(StageCall("mine", 1, 0, end_ns), StageCall("mine/[red]part", 2, 0, end_ns // 2)),
         )
         session.tracer.kept = (*session.tracer.kept, odd)
-        assert "feed" not in await press(), "a thread that is off the critical path is a detail"
+        assert "feed" in await press(), "details get the rows that are left over"
+        panel = app.screen.query_one(WaterfallPanel)
+        crowded = "".join(part.text for row in panel.rows(panel._view, 116, 12) for part in row)
+        assert "feed" not in crowded, "a thread that is off the critical path is a detail"
         text = await press("U")
         for expected in ("at least 7 more not traced", " [/b]?[2Jfeed", "  [red]part"):
             assert expected in text
@@ -316,3 +319,14 @@ def test_a_live_timeline_runs_from_the_close_to_the_acknowledgement():
         assert app.screen.selection.window == (-2e9, 0.5e9)
 
     on_screen(body)
+
+
+def test_rows_are_hidden_only_if_the_timeline_is_full():
+    async def body(app, session, press):
+        text = await press()
+        assert "Cycles: none unusually slow" in text
+        assert "more rows" in text
+        panel = app.screen.query_one(WaterfallPanel)
+        assert all(panel.rows(panel._view, *panel.content_size))
+
+    on_screen(body, cycles=12)

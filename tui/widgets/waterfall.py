@@ -35,7 +35,7 @@ TICK_CELLS_MIN: Final = 9
 STAGE_ROWS_MIN: Final = 3
 """Rows that processes and threads leave to the stages if not everything fits."""
 DETAIL_SHARE_MIN: Final = 0.05
-"""A swarm's threads, tasks and nested spans below this share of the cycle are hidden until the user asks for them."""
+"""A swarm's threads, tasks and nested spans below this share of the cycle get only the rows that are left over."""
 _THIN: Final = str.maketrans("█▌·", "━╍ ")
 
 Intervals = list[tuple[int, int]]
@@ -158,7 +158,7 @@ class WaterfallPanel(TablePanel):
         lanes, height = self._lanes, height - len(self._legend)
         if not self.table.is_arranged:
             if view.snapshot.program is None and not view.is_unfolded:
-                lanes = _without_small_details(lanes)
+                lanes = _without_excess_details(lanes, height - 1)
             lanes = longest = _longest(lanes, height - 1)
             if self.table.cursor is not None:  # hidden threads must not push a longer one out of view
                 lanes = sorted(self._lanes, key=lambda each: 2 if each.key.kind == "span" else each not in longest)
@@ -287,9 +287,14 @@ def _main_start_ns(calls: Intervals) -> int:
     return calls[bisect_left(totals_ns, totals_ns[-1] / 2)][0]
 
 
-def _without_small_details(lanes: list[Lane]) -> list[Lane]:
+def _without_excess_details(lanes: list[Lane], room: int) -> list[Lane]:
+    """Drop small details, the shortest first, until `lanes` fit in `room` rows or no small detail is left."""
     cycle_ms = max((each.busy_ms for each in lanes if each.live is None), default=0.0)
-    return [each for each in lanes if not each.is_detail or each.busy_ms >= DETAIL_SHARE_MIN * cycle_ms]
+    # Reversed, so that a nested span is dropped before a caller of the same length.
+    small = [each for each in reversed(lanes) if each.is_detail and each.busy_ms < DETAIL_SHARE_MIN * cycle_ms]
+    small.sort(key=lambda each: each.busy_ms)
+    dropped = {each.key for each in small[: max(0, len(lanes) - room)]}
+    return [each for each in lanes if each.key not in dropped]
 
 
 def _longest(lanes: list[Lane], room: int) -> list[Lane]:

@@ -76,7 +76,8 @@ def symbol(cause: CycleCause, cells: int = 1, *, has_letters: bool, is_on_path: 
 def cause_lane(
     path: Sequence[Segment], others: Sequence[Segment], window: tuple[int, int], width: int, *, has_letters: bool
 ) -> Row:
-    """Draw segments on and off the critical path on `width` cells. Long stretches of the path are labelled."""
+    """Draw segments on and off the critical path on `width` cells. Long stretches of the path are labelled,
+    and so are long waits off the path if there are no colours."""
     cells = []
     for on, off in zip(_shares(path, window, width), _shares(others, window, width), strict=True):
         is_on_path = sum(on.values()) >= PATH_SHARE_MIN or bool(on and not off)
@@ -134,4 +135,8 @@ def _drawn(stretch: _Stretch, has_letters: bool) -> Part:
                 return Part(f"[{name.center(stretch.cells - 2)}]", f"{cause}-path")
             if not has_letters and len(name) <= stretch.cells:
                 return Part(name.center(stretch.cells), f"{cause}-path")
+    elif has_letters and cause is not CycleCause.COMPUTING:
+        name = _SHORT_NAMES.get(cause, CAUSE_NAMES[cause])
+        if len(name) + 2 <= stretch.cells:
+            return Part(f"({name.center(stretch.cells - 2)})", str(cause))
     return symbol(cause, stretch.cells, has_letters=has_letters, is_on_path=stretch.is_on_path)

@@ -42,7 +42,9 @@ class StripPanel(Panel):
             return "Cycles"
         skipped = sum(each.skipped for each in view.snapshot.traced)
         missing = f", at least {skipped:,} more not traced" if skipped else ""
-        return f"Cycles: {len(selection.slow):,} slow (!){missing}"
+        if not selection.slow and not skipped:
+            return "Cycles: none unusually slow"
+        return f"Cycles: {len(selection.slow):,} slow (marked !){missing}"
 
     def remark(self) -> str:
         tallest_ms = max((self._selection.times_ms.get(number, 0.0) for number in self._bars), default=0.0)

@@ -30,6 +30,10 @@ def two_line_label(box: Box, figure: str, width: int) -> list[str]:
     owner, _, method = function.rpartition(".")
     if cell_len(function) <= width or not owner:
         return [one_line_label(box, "", width), figure if len(figure) <= width else ""]
+    if cell_len(owner) > width:  # letters say more than underscores
+        owner = owner.lstrip("_")
+    if cell_len(method) >= width:
+        method = method.lstrip("_")
     with_figure = f".{method} {figure}"
     return [_cut(owner, width), with_figure if cell_len(with_figure) <= width else _cut(f".{method}", width)]
 

@@ -20,12 +20,14 @@ from tui.flame_graph import EVENT_LOOP as EVENT_LOOP
 from tui.flame_graph import Box, FlameGraph, HotFunction, flame_graph, qualified_name, split_frame
 from tui.view import ProfileShown, View
 from tui.widgets.panel import EMPTY, Panel, Part, Row, first_fitting, row_of
-from tui.widgets.profile.box_labels import one_line_label, two_line_label
+from tui.widgets.profile.box_labels import NAME_CELLS_MIN, one_line_label, two_line_label
 from tui.widgets.table import Column, RowKey, Table
 from tui.widgets.table_panel import TablePanel
 
 NARROWEST_CELLS = 2
-"""Narrower boxes are drawn as dots, without their callees."""
+"""Narrower boxes are drawn as dots."""
+CLOCKS = frozenset({"thread_time_ns", "perf_counter_ns"})
+"""The functions with which cycles and stages are timed."""
 STYLES = ("flame-even", "flame-odd")
 """Unused: boxes have the colour of their stage. Kept for programs written for release 0.2."""
 TALL_LINES_MIN = 22
@@ -117,7 +119,7 @@ class FlamePanel(Panel):
 
     def _levels(self, top: Box, width: int) -> list[list[tuple[int, int, Box]]]:
         """Lay out `top` and its callees: one list of (left edge, right edge, box) per call depth, in cells. Boxes too
-        narrow to draw are omitted, except the selected box and its callers."""
+        narrow to draw are omitted, and so are the callees of boxes too narrow to name, except along the selection."""
         scale, levels, boxes, path = width / max(1, top.total_us), [], [top], _callers(self.cursor)
         while boxes:
             level: list[tuple[int, int, Box]] = []
@@ -127,7 +129,7 @@ class FlamePanel(Panel):
                 if right > left or box in path:
                     level.append((left, max(right, left + 1), box))
             levels += [level] if level else []
-            wide = (box for left, right, box in level if right - left >= NARROWEST_CELLS or box in path)
+            wide = (box for left, right, box in level if right - left > NAME_CELLS_MIN or box in path)
             boxes = [callee for box in wide for callee in box.below]
         return levels
 
@@ -297,7 +299,9 @@ def _summary(graph: FlameGraph, width: int) -> Row:
 
 
 def _function_cell(name: str) -> Row:
-    return Part(qualified_name(name)), Part(f" {split_frame(name)[1]}", "muted")
+    function = qualified_name(name)
+    note = "(a clock: the cost of measuring)" if function in CLOCKS else split_frame(name)[1]
+    return Part(function), Part(f" {note}", "muted")
 
 
 def _path(box: Box) -> str:

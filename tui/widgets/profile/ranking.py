@@ -214,7 +214,7 @@ def _own_time_columns(view: View, width: int, largest: SpanRow | None) -> list[D
         drawn_only(" " * bar_cells if bar_cells >= 8 else "", share_bar),
         figures("", lambda row: amdahl(row.exclusive_share, 2.0), 11, _gain, title="if halved"),
         figures("", lambda row: amdahl(row.exclusive_share, inf), 12 if is_wide else 0, _gain, title="if removed"),
-        drawn_only("  verdict     try", lambda row: () if largest is None else _advice(row, view, row is largest)),
+        drawn_only("" if largest is None else "  verdict     try", lambda row: _advice(row, view, row is largest)),
     ]
 
 

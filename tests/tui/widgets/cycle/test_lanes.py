@@ -42,3 +42,8 @@ def test_short_segments_are_merged_and_long_ones_are_named(letters, without_colo
 def test_zooming_in_separates_merged_segments():
     lane = cause_lane(path_of("QQDQQQDQ"), (), (10, 40), 9, has_letters=True)
     assert "".join(part.text for part in lane) == "QQQDDDQQQ"
+
+
+def test_a_long_wait_off_the_path_is_named_without_colour():
+    (part,) = cause_lane((), path_of("Q" * 10), (0, 100), 10, has_letters=True)
+    assert part.text == "( no CPU )"

@@ -189,3 +189,14 @@ def test_a_tall_graph_writes_the_class_above_the_function_and_both_lines_select(
         assert "▶NodeEndpoint" in await press()
 
     explore(body, b"main a.py:1 850\nNodeEndpoint._readable endpoint.py:1 150\n", size=(120, 40))
+
+
+def test_a_clock_is_explained_and_a_box_without_a_name_hides_its_callees():
+    async def body(app, press, pilot):
+        assert "thread_time_ns (a clock: the cost of measuring)" in await press()
+        panel = app.screen.query_one(FlamePanel)
+        drawn = {box.names[0] for level in panel._drawn.values() for _, _, box in level}
+        assert "small" in drawn
+        assert "left" not in drawn
+
+    explore(body, b"main;thread_time_ns 960000\nmain;small;left 20000\nmain;small;right 20000\n")

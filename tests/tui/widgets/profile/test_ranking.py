@@ -86,3 +86,7 @@ def test_a_swarm_that_fills_the_cores_itself_keeps_its_verdicts(view):
     assert lines[0].startswith("Largest part: ")
     assert lines[2] == "The swarm itself fills the cores: cycles wait 55% of their time for a CPU."
     assert "start here" in lines[4]
+
+
+def test_columns_without_verdicts_have_no_headings(view):
+    assert "part own ms share if halved if removed" in lines_of(RankingPanel(), replace(view, overload_share=0.9))
