@@ -100,10 +100,10 @@ def toggle_design(base: Toggles, keys: Sequence[str]) -> Design:
 def default_sides(current: Toggles, key: str) -> tuple[Toggles, Toggles]:
     """Return the two settings to compare for one toggle, unless the user chooses others.
 
-    A toggle with several values that has left its baseline value is compared with that value, not with its next one.
+    The first has the baseline value. The second has the current value or, if that is the baseline, the next one.
     """
     baseline = _with_value(current, key, BASELINE)
-    if has_several_values(key) and baseline != current:
+    if baseline != current:
         return baseline, current
     return current, pressed(current, key)
 

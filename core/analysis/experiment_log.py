@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from core.analysis.before_after import changed_keys
 from core.analysis.bootstrap import PairedRatio
 from core.analysis.captions import CaptionKind
 from core.analysis.designs import Contrast, pair_design, toggle_design
@@ -80,8 +81,12 @@ class ExperimentState:
         return next(iter(CaptionKind.OVERLOAD.among(self.captions)), "")
 
     def offers(self, toggles: Toggles) -> Toggles | None:
-        """Return the faster setting if `toggles` is the slower one, otherwise None."""
-        return self.faster if toggles in self.cells and toggles != self.faster else None
+        """Return the faster setting if `toggles` is the slower one, or has a third value of the compared toggle."""
+        faster = self.faster
+        if faster is None or toggles == faster:
+            return None
+        differs_in_that_toggle = len(self.keys) == 1 and changed_keys(toggles, faster) == self.keys
+        return faster if toggles in self.cells or differs_in_that_toggle else None
 
     def remaining_s(self, now_ns: int) -> float | None:
         """Estimate the seconds until the experiment ends, from its pace so far; None before the first block ends."""

@@ -165,3 +165,11 @@ def _seconds_per_cycle(cycles: Sequence[CycleRecord]) -> float:
 def shortest_s(plan: Plan, settings: int, cycles: Sequence[CycleRecord]) -> float:
     """Return the least time that an experiment with this many settings takes at the pace of `cycles`."""
     return plan.replicates_min * 2 * settings * plan.block_cycles * _seconds_per_record(cycles)
+
+
+def swarm_experiment_s(settings: int, cycles: Sequence[CycleRecord]) -> float:
+    """Estimate how long a swarm needs for an experiment's fewest replicates, at the rate of its latest setting."""
+    plan = swarm_plan(cycles)
+    cycle_s = _seconds_per_cycle(under(cycles, cycles[-1].toggles, RECENT_CYCLES))
+    block_cycles = plan.block_cycles + plan.warm_up_cycles + SWITCH_CYCLES
+    return plan.replicates_min * 2 * settings * block_cycles * cycle_s

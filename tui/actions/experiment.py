@@ -18,7 +18,7 @@ from core.client.other_load import OwnLoadCheck, measuring_other_load
 from core.model.program import ProgramState
 from core.model.toggles import DtwKernel, Toggles
 from core.report.experiment_words import condition_hint, harm_of_keeping
-from tui.dialogs.experiment import ExperimentDialog, WorseFillsDialog
+from tui.dialogs.experiment import ExperimentDialog, SwarmExperimentDialog, WorseFillsDialog
 from tui.dialogs.new_code import after_warning, before_switching_to
 from tui.experiments import Started, plan_words, project
 from tui.messages import ExperimentEnded, SettingKept
@@ -45,10 +45,17 @@ class ExperimentActions(MonitorBase):
             live = self._live
             chosen = (key,) if key else _suggested(live.change)
             loop = live.snapshot.loop
-            if not loop.is_swarm:
-                chosen = chosen or loop.keys[:1]
-            describe = None if loop.is_swarm else partial(plan_words, live)
-            dialog = ExperimentDialog(live.snapshot.toggles, chosen, partial(project, live), loop.switches, describe)
+            dialog: ExperimentDialog
+            if loop.is_swarm:
+                dialog = SwarmExperimentDialog(live, chosen)
+            else:
+                dialog = ExperimentDialog(
+                    live.snapshot.toggles,
+                    chosen or loop.keys[:1],
+                    project=partial(project, live),
+                    switches=loop.switches,
+                    describe=partial(plan_words, live),
+                )
             self.push_screen(dialog, partial(self._confirm_experiment, dialog))
 
     def _confirm_experiment(self, dialog: ExperimentDialog, keys: tuple[str, ...] | None) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from math import isfinite
 from typing import ClassVar
 
@@ -14,16 +15,19 @@ from textual.widgets import Static
 
 from core.analysis.designs import FACTORS_MAX, chosen_design, default_sides, has_several_values
 from core.analysis.direction import goes_back
+from core.analysis.rhythm import swarm_experiment_s
 from core.analysis.what_if import Projection
 from core.model.toggles import ANY_FIELD_OF_KEY, SWITCH_OF_KEY, OwnSwitch, Toggles, pressed
 from tui.dialogs.new_code import NewCodeDialog
-from tui.experiments import is_projected
+from tui.experiments import is_projected, project
+from tui.figures import age
+from tui.view import View
 from tui.widgets.panel import titled_box
 from tui.widgets.program.words import label
 from tui.widgets.toggles import NAME_OF_KEY, value_name
 
 NAME_CELLS = 44
-PRESETS = {"0": "the current settings against all off", "9": "the current settings against all on"}
+PRESETS = {"0": "all off → the current settings", "9": "the current settings → all on"}
 
 
 class WorseFillsDialog(NewCodeDialog):
@@ -69,8 +73,8 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         self._is_suggested = True
         self._project = project
         self._describe = describe
-        self.sides = {key: default_sides(toggles, key) for key in ANY_FIELD_OF_KEY if has_several_values(key)}
-        """The two settings to compare, for each toggle that has more than two values."""
+        self.sides = {key: default_sides(toggles, key) for key in ANY_FIELD_OF_KEY}
+        """The two settings to compare for each toggle."""
 
     def compose(self) -> ComposeResult:
         with titled_box("Experiment: what to compare?", "keys choose · enter starts · escape closes"):
@@ -86,27 +90,34 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
         for key, words in PRESETS.items():
             self._line(page, key, words)
         page.append("\n")
-        if not self._chosen:
-            return page.append("Press a toggle's key, or several to test them together.")
         if edited := self._edited_key():
             page.append(" ← ", "reverse").append(f" changes the first value of {edited}, ")
-            page.append(" → ", "reverse").append(" the second\n")
-        return page.append(self._plan())
+            page.append(" → ", "reverse").append(" the second")
+        return page.append("".join(f"\n{line or ' '}" for line in self._plan()))
 
-    def _plan(self) -> str:
+    def _plan(self) -> tuple[str, str, str]:
+        """Return the method, the duration and the expected result. Empty lines keep the dialog's rows in place."""
+        if not self._chosen:
+            return "Press a toggle's key, or several to test them together.", "", ""
         design = chosen_design(self._toggles, self._chosen, self.sides)
+        duration = self._duration(len(design.cells))
         if not design.keys:
-            return "Both settings are the same, so this measures only noise."
-        plan = f"Alternates {len(design.cells)} settings, then restores the current one."
+            return "Both settings are the same, so this measures only noise.", duration, ""
+        result = ""
         if len(design.cells) == 2 and goes_back(*design.cells):
-            return f"{plan}\nThe result describes the opposite change, as in off → on."
-        if is_projected(design, self._toggles, self._chosen):
-            return plan + self._limit()
-        return plan
+            if self._chosen != ("0",):  # this preset's row already reads as its result will
+                result = "The result describes the opposite change, as in off → on."
+        elif is_projected(design, self._toggles, self._chosen):
+            result = self._limit()
+        return f"Alternates {len(design.cells)} settings, then restores the current one.", duration, result
+
+    def _duration(self, settings: int) -> str:
+        """Say how long an experiment with this many settings takes; empty if that is not known."""
+        return ""
 
     def _limit(self) -> str:
         ratio = self._project(self._chosen).ratio
-        return f"\nAt best, cycles become {ratio:.2f}× faster." if isfinite(ratio) else ""
+        return f"At best, cycles become {ratio:.2f}× faster." if isfinite(ratio) else ""
 
     def _program_page(self, describe: Callable[[tuple[str, ...]], str]) -> Text:
         page = Text()
@@ -114,18 +125,17 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
             self._line(page, each.key, f"{label(each.name, NAME_CELLS)}  {self._change(each.key)}")
         if not self._chosen:
             return page.append("\nPress a switch's key, or several to test them together.")
-        return page.append(f"\n{describe(self._chosen)}{self._limit()}")
+        return page.append(f"\n{describe(self._chosen)}\n{self._limit()}".rstrip())
 
     def _change(self, key: str) -> str:
-        settings = self.sides.get(key) or default_sides(self._toggles, key)
-        names = [value_name(each, key, self._switches) for each in settings]
+        names = [value_name(each, key, self._switches) for each in self.sides[key]]
         if key == self._edited_key():
             names = [f"[{name}]" for name in names]
         return " → ".join(names)
 
     def _edited_key(self) -> str:
         """Return the toggle whose values the arrow keys change: the last chosen one with more than two, if any."""
-        return next((key for key in reversed(self._chosen) if key in self.sides), "")
+        return next((key for key in reversed(self._chosen) if has_several_values(key)), "")
 
     def _line(self, page: Text, key: str, words: str) -> None:
         marked = key in self._chosen
@@ -164,3 +174,17 @@ class ExperimentDialog(ModalScreen[tuple[str, ...]]):
 
     def action_cancel(self) -> None:
         self.dismiss(())
+
+
+class SwarmExperimentDialog(ExperimentDialog):
+    """The dialog for a swarm, which also estimates the experiment's duration from the latest cycles."""
+
+    def __init__(self, view: View, chosen: tuple[str, ...]) -> None:
+        super().__init__(view.snapshot.toggles, chosen, partial(project, view), view.snapshot.loop.switches)
+        self._cycles = view.snapshot.cycles
+
+    def _duration(self, settings: int) -> str:
+        if not self._cycles:
+            return ""
+        duration_s = max(1.0, swarm_experiment_s(settings, self._cycles))
+        return f"Takes about {age(duration_s)} at this rate; longer if it is noisy."

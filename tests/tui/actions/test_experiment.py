@@ -1,11 +1,13 @@
 """The key that settles the last toggle change, and the ways in which an experiment ends."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from core.analysis.designs import chosen_design
 from core.model.toggles import BASELINE, OPTIMISED, DtwKernel, pressed
-from tests.support.sessions.interleaved import BATCHED, ended, with_late_fills
+from tests.support.sessions.interleaved import BATCHED, ended, record, with_late_fills
 from tests.support.tui.pilot import SIZES, drive, settle
 from tui.dialogs.new_code import PlainPythonDialog
 
@@ -141,3 +143,42 @@ def test_a_setting_that_was_accepted_early_can_be_undone():
         assert client.session.toggles == BASELINE
 
     drive(SIZES[1], body)
+
+
+def test_the_dialog_reads_from_off_to_on_gives_a_duration_and_keeps_its_size():
+    async def body(app, client, pilot):
+        client.session.toggles = replace(OPTIMISED, batching=False)
+        client.session.advance(20)
+        await settle(app, pilot)
+        await pilot.press("a")
+        regions = set()
+        for key in "bsp":
+            await pilot.press(key)
+            text = await settle(app, pilot)
+            assert re.search(r"parallel orders +off → on", text)
+            assert re.search(r"Takes about \d", text)
+            regions.add(app.screen.query_one("Vertical").region)
+        assert len(regions) == 1
+        await pilot.press("enter")
+        await settle(app, pilot)
+        design = app._experiments.running.experiment.design
+        assert not design.cells[0].parallel_orders
+        assert design.restored.parallel_orders
+
+    drive(SIZES[0], body)
+
+
+def test_enter_offers_the_faster_of_two_values_while_a_third_is_in_use():
+    async def body(app, client, pilot):
+        raft = pressed(BASELINE, "m")
+        design = chosen_design(BASELINE, ("m",), {"m": (raft, pressed(raft, "m"))})
+        started = app._experiments.start_design(app._live, design, ("m",), 1)
+        ended(started.experiment, lambda n, each: record(n, 3.0 if each == raft else 9.0, each))
+        assert app._experiments.end(2).offers(BATCHED) is None, "that would also turn batching off"
+        await pilot.press("2")
+        assert "keep Raft   now: Byzantine, not compared" in await settle(app, pilot)
+        await pilot.press("enter")
+        await settle(app, pilot)
+        assert client.session.toggles == raft
+
+    drive(SIZES[0], body)

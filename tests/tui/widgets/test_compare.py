@@ -10,12 +10,15 @@ import pytest
 from core.analysis.designs import chosen_design, default_sides
 from core.analysis.experiment_log import from_dict, to_dict
 from core.analysis.interleaved import InterleavedExperiment
+from core.analysis.overload import OVERLOAD_CAPTION
 from core.model.loop import swarm_loop
 from core.model.spans import NAMES, PARENT, ROOT
 from core.model.toggles import OPTIMISED
 from tests.support.sessions.interleaved import DESIGN, ended, record
+from tests.support.tui.fixtures import FakeSession
 from tests.support.tui.pilot import EACH_SIZE, SIZES, drive, play, settle
 from tui.screens import KEY_OF_SCREEN
+from tui.view import ViewBuilder
 from tui.widgets.compare import ExperimentPanel
 from tui.widgets.compare.words import ExperimentWords
 
@@ -93,3 +96,13 @@ def test_a_stored_factorial_result_names_the_chosen_values():
     stored = from_dict(to_dict(state))
     assert stored.result.design.cells == design.cells
     assert "consensus from Byzantine to auto makes cycles 3.00× faster" in sentence(stored)
+
+
+def test_an_overload_warning_follows_the_sentence_that_it_qualifies():
+    state = ended(InterleavedExperiment(DESIGN), lambda n, each: record(n, 10.0, each))
+    state = replace(state, captions=(f"{OVERLOAD_CAPTION} (do not trust this result)",))
+    snapshot = FakeSession(cycles=3).snapshot()
+    view = replace(ViewBuilder().build(snapshot, snapshot.taken_ns), experiment=state)
+    lines = ["".join(part.text for part in row) for row in ExperimentPanel().rows(view, 100, 12)]
+    assert lines[1] == "Warning: overloaded machine (do not trust this result)."
+    assert OVERLOAD_CAPTION not in "".join(lines[2:])

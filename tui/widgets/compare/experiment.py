@@ -114,6 +114,8 @@ def _lines(state: ExperimentState, view: View, width: int) -> Iterator[_Line]:
     if state.condition is not Condition.NONE:
         sentence.append(Part(f" Measured with {state.condition}.", "warning"))
     yield _Need.ESSENTIAL, tuple(sentence)
+    if warning := plain(state.overload_warning):
+        yield _Need.ESSENTIAL, (Part(f"Warning: {warning}.", "warning"),)
     if state.result is not None:
         yield _Need.SPACE, EMPTY
         if view.is_unfolded:
@@ -223,9 +225,9 @@ def _progress(state: ExperimentState, words: ExperimentWords, now_ns: int) -> Ro
 
 
 def _caveats(state: ExperimentState, words: ExperimentWords, view: View) -> Iterator[_Line]:
-    """Yield what qualifies the result, such as a fault that has ended, the machine's load or an early end."""
+    """Yield what qualifies the result, such as a fault that has ended, the swarm's own load or an early end."""
     for caption in state.captions:
-        if caption not in (*view.snapshot.captions, *state.condition.captions):
+        if caption not in (state.overload_warning, *view.snapshot.captions, *state.condition.captions):
             yield _Need.ESSENTIAL, (Part(plain(caption), "warning"),)
     if hint := condition_hint(state, view.snapshot):
         yield _Need.FIGURE, (Part(hint),)

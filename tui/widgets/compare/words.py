@@ -97,6 +97,9 @@ class ExperimentWords:
         return tuple(self._side(number, cell) for number, cell in enumerate(self._state.cells, 1))
 
     def side(self, toggles: Toggles) -> str:
+        """Label one of the settings, or a third value of the only compared toggle."""
+        if toggles not in self._state.cells:
+            return f"{self._value(toggles, self._state.keys[0])}, not compared"
         return self.sides[self._state.cells.index(toggles)]
 
     def _side(self, number: int, cell: Toggles) -> str:
