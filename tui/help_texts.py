@@ -304,15 +304,17 @@ SCREENS: Final[dict[str, Rows]] = {
          "node has a lane, and time runs to the right. The solid, numbered lines are the message delays: the chain of "
          "messages that the leader waited for. • is the arrival of another message, » one beyond the scale, and × a "
          "lost one. █ is a check, ▒ a sync to disk, ◆ a quorum and ✓ the commit. Marks that coincide are drawn side "
-         "by side, and work is at least two cells wide. In a low window only the numbered messages have lines, and "
-         "nodes may share a lane. A new sample appears every 5 s; space holds it. "
+         "by side, and work is at least two cells wide. In a low window, or with over five nodes, only the numbered "
+         "messages have lines; nodes may share a lane. The count includes repeats, and the backlog: votes on earlier "
+         "entries. Neither has dotted lines. + marks a lower bound. A new sample appears every 5 s; space holds it. "
          "docs/measuring.md explains how votes are sampled."),
         ("Two modes", "After m, the last vote of the previous mode stays above the new one, on the same scale. Both "
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
          "to the last election."),
         ("Notes on a lane", "“Slow” marks a node whose replies all left or came at least 10 ms after the median "
-         "node's. “Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that "
+         "node's, and by at least a tenth of the vote's length. "
+         "“Vetoed” counts the decisions that it objected to; a node that gives false opinions vetoes many that "
          "the others accept. A dashed lane was not measured. On several hosts, “clock ±” is how far the lane may be "
          "shifted against the leader's, so a message can seem to arrive before it left."),
         ("Nodes", "The leader shows its last committed entry, and each follower how far it was behind the leader when "

@@ -110,7 +110,12 @@ class Node(FormerNodeMethods):
         self._tracer = CycleTracer()
         self._trace = TraceBuffer(node)
         self._chosen = ChosenCycles()
-        self._rounds = RoundSampler(node, self._state, epoch_and_term=lambda: self._agreement.place())
+        self._rounds = RoundSampler(
+            node,
+            self._state,
+            epoch_and_term=lambda: self._agreement.place(),
+            has_fault=lambda: self._faults.fault is not Fault.NONE,
+        )
         self._kernels = KernelSwitch()
         self._timekeeping = contextlib.AsyncExitStack()
         self._build_transport(chain.roster, listen)

@@ -91,16 +91,20 @@ class _Capture:
     size_bytes: int
     is_stray: bool
     """Whether the request came from a node that was not known to lead."""
+    has_fault: bool
     full_at_ns: int | None = None
 
 
 class RoundSampler(LogFollower):
     """Receives a node's events, and responds to `Control.ROUNDS`."""
 
-    def __init__(self, node: int, state: SwarmState, epoch_and_term: Callable[[], tuple[int, int]]) -> None:
+    def __init__(
+        self, node: int, state: SwarmState, epoch_and_term: Callable[[], tuple[int, int]], has_fault: Callable[[], bool]
+    ) -> None:
         self._node = node
         self._state = state
         self._epoch_and_term = epoch_and_term
+        self._has_fault = has_fault
         self._recent: deque[Event] = deque(maxlen=EVENTS_BEFORE_ELECTION)
         self._recent_bytes = 0
         """An upper bound on the `held_bytes` of `_recent`: events that fall out of it are not subtracted."""
@@ -210,6 +214,7 @@ class RoundSampler(LogFollower):
             events_max=len(events) + EVENTS_PER_VOTER * len(header.voters),
             size_bytes=sum(map(held_bytes, events)),
             is_stray=self._leader is not None and sample_id.leader not in (self._leader, self._node),
+            has_fault=self._has_fault(),
         )
         self._drop_old_samples()
         self._open = [each for each in self._captures.values() if each.full_at_ns is None]
@@ -249,5 +254,10 @@ class RoundSampler(LogFollower):
         capture = self._captures.get(sample_id)
         if capture is None:
             return RoundsResponse(now_ns)
-        is_full = capture.full_at_ns is not None
-        return RoundsResponse(now_ns, sample=Sample(rows_of(capture.events), capture.full_at_ns or now_ns, is_full))
+        sample = Sample(
+            rows=rows_of(capture.events),
+            until_ns=capture.full_at_ns or now_ns,
+            is_full=capture.full_at_ns is not None,
+            has_fault=capture.has_fault,
+        )
+        return RoundsResponse(now_ns, sample=sample)

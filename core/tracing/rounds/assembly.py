@@ -10,11 +10,12 @@ from core.model.proposals import Veto, veto_quorum
 from core.tracing.rounds.causal_chain import CausalChain
 from core.tracing.rounds.evidence import CommitRow, ElectionId, Header, LeaderRow, Sample, WorkRow
 from core.tracing.rounds.model import Lane, LaneState, MessageKind, Quorum, Round, RoundMessage, RoundWork, WorkKind
+from core.tracing.rounds.purposes import purposes_of
 from core.tracing.rounds.transfers import CHECK_KINDS, End, Transfer, ends_on, of_batch, of_election, pair
 
 LOST_AFTER_NS: Final = 1_000_000_000
-MESSAGES_MAX: Final = 2_000
-"""A larger round would take too long to draw. Ten nodes send about a hundred messages."""
+MESSAGES_MAX: Final = 5_000
+"""A larger round would take too long to draw. With repeats, an election among ten busy nodes can exceed 2,000."""
 _DISTANCE_NS_MAX: Final = 1 << 56
 """The plausible distance of an event from its round: two years. Sums of such times still fit into 64 bits."""
 _VETO_CODES: Final = frozenset(each.value for each in Veto if each is not Veto.NONE)
@@ -64,9 +65,9 @@ def _outcome_in(sample: Sample, header: Header) -> _Outcome | None:
     return None
 
 
-def _count_vetoed(opinions: Sequence[Transfer], voters: int) -> int:
+def _denied_rows(opinions: Sequence[Transfer], voters: int) -> set[int]:
     vetoes = Counter(row for each in opinions for row, code in enumerate(each.vetoes) if code in _VETO_CODES)
-    return sum(count >= veto_quorum(voters) for count in vetoes.values())
+    return {row for row, count in vetoes.items() if count >= veto_quorum(voters)}
 
 
 class _Assembly:
@@ -81,6 +82,7 @@ class _Assembly:
         self._transfers = self._select()
         if len(self._transfers) > MESSAGES_MAX:
             raise ValueError(f"the round has more than {MESSAGES_MAX:,} messages")
+        self._purposes = purposes_of(self._transfers)
         self._offsets = {node: self._narrow(node, offsets[node]) for node in self._samples}
         starters = list(self._samples) if header.batch is None else [self._leader]
         self._origin_ns = min(
@@ -142,6 +144,7 @@ class _Assembly:
             if (at_ns := self._time_ns(each.receiver, each.received)) is not None
         ]
         nodes = {*header.voters, *(each.sender for each in messages), *(each.receiver for each in messages)}
+        denied = _denied_rows(chain.opinions, len(header.voters))
         return Round(
             is_election=batch is None,
             leader=self._leader,
@@ -151,13 +154,13 @@ class _Assembly:
             started_unix_ns=header.unix_ns + self._origin_ns - header.at_ns,
             length_ns=length_ns,
             delays=len(path) if is_traced else None,
-            lanes=tuple(self._lane(node) for node in sorted(nodes)),
+            lanes=tuple(self._lane(node, denied) for node in sorted(nodes)),
             messages=tuple(messages),
             quorums=tuple(sorted(quorums, key=lambda each: each.at_ns)),
             step=None if batch is None else batch.step,
             proposals=0 if batch is None else batch.proposals,
             orders=0 if batch is None else batch.orders,
-            vetoed=_count_vetoed(chain.opinions, len(header.voters)),
+            vetoed=len(denied),
             is_cut=length_ns is None and self._samples[self._leader].is_full,
         )
 
@@ -187,9 +190,10 @@ class _Assembly:
             received_ns=self._time_ns(transfer.receiver, transfer.received),
             is_on_path=is_on_path,
             is_lost=is_lost,
+            purpose=self._purposes[transfer],
         )
 
-    def _lane(self, node: int) -> Lane:
+    def _lane(self, node: int, denied: set[int]) -> Lane:
         record = self._records.get(node, LaneState.UNREACHABLE)
         outcome = self._outcomes.get(node)
         sent = [each for each in self._transfers if each.sender == node]
@@ -206,6 +210,8 @@ class _Assembly:
             vetoes=None if opinion is None else codes.total(),
             veto_codes=tuple(code for code, _ in codes.most_common()),
             has_equivocated=len(votes) > len({(each.term, each.first) for each in votes}),
+            outvoted=sum(code in _VETO_CODES and row not in denied for row, code in enumerate(opinion or b"")),
+            has_fault=isinstance(record, Sample) and record.has_fault,
         )
 
     def _work(self, node: int) -> tuple[RoundWork, ...]:

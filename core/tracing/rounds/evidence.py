@@ -117,6 +117,8 @@ class Sample(msgspec.Struct, frozen=True):
     rows: Annotated[list[Row], msgspec.Meta(max_length=ROWS_MAX)]
     until_ns: Bounded
     is_full: bool
+    has_fault: bool = False
+    """Whether the node had an injected fault when the sample began."""
 
 
 class RoundsRequest(msgspec.Struct, frozen=True):

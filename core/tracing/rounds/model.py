@@ -47,6 +47,15 @@ ELECTION_KINDS: Final = (
 )
 
 
+class Purpose(StrEnum):
+    OWN = "own"
+    """The first copy of a message about the round's batch or election."""
+    EARLIER_ENTRY = "earlier entry"
+    """The message is about a Byzantine block that was proposed with the batch's, usually the previous orders' fills."""
+    REPEAT = "repeat"
+    """The message was resent or relayed. Byzantine nodes resend to all others while a block stays uncommitted."""
+
+
 class RoundMessage(msgspec.Struct, frozen=True):
     """One message to one receiver. At least one of its two times is known."""
 
@@ -61,6 +70,7 @@ class RoundMessage(msgspec.Struct, frozen=True):
     """Whether the message is in the chain of causes that ended the round."""
     is_lost: bool = False
     """Whether the receiver kept recording for at least a second, and the message did not arrive."""
+    purpose: Purpose = Purpose.OWN
 
 
 class WorkKind(StrEnum):
@@ -110,6 +120,10 @@ class Lane(msgspec.Struct, frozen=True):
     """The distinct `core.model.proposals.Veto` codes of these vetoes, the most frequent first."""
     has_equivocated: bool = False
     """Whether the node sent contradictory votes in this round."""
+    outvoted: int = 0
+    """How many of the node's `vetoes` were against proposals that were not denied."""
+    has_fault: bool = False
+    """Whether the node had an injected fault when the round began."""
 
 
 class Round(msgspec.Struct, frozen=True, kw_only=True):

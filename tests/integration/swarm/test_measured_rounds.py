@@ -20,7 +20,7 @@ from core.recorder.recording import SessionRecording
 from core.recorder.replay import Replay
 from core.runtime.session import GATEWAY_ID
 from core.state.limits import limits_for_equity
-from core.tracing.rounds.model import LaneState, MessageKind, Round, WorkKind
+from core.tracing.rounds.model import LaneState, MessageKind, Purpose, Round, WorkKind
 from net.messages import AppendEntries, AppendEntriesReply, CommittedEntries
 from net.transport.endpoint import Endpoint
 from net.transport.link import StreamKind, stream_kind
@@ -125,6 +125,7 @@ def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Pat
             assert [each.delays for each in rounds] == [6, 4, 2, 4]
             for each in rounds:
                 check_against_transport(each, counted)
+            assert sum(each.purpose is Purpose.OWN for each in rounds[0].messages) == 21
             assert [each.kind for each in rounds[0].quorums] == ["opinion", "vote", "final vote"]
             follower = next(lane for lane in rounds[0].lanes if lane.node != rounds[0].leader)
             assert [each.kind for each in follower.work[:3]] == [WorkKind.CHECK, WorkKind.SYNC, WorkKind.SYNC]
@@ -158,6 +159,7 @@ def test_faults_and_an_election_are_visible(tmp_path: Path, toggles: str, last_v
             found = await next_round(swarm)
             assert sent_ns(found, MessageKind.OPINION, slow) >= SLOW_MS * 1e6
             assert not any(each.is_on_path for each in found.messages if each.sender == slow)
+            assert [lane.node for lane in found.lanes if not lane.has_fault] == [leader]
             assert 0 < found.vetoed <= found.lanes[liars[0]].vetoes
             assert found.lanes[liars[0]].veto_codes == (Veto.MEMORY,)
             assert (await swarm.client.rounds()).veto.step >= found.step

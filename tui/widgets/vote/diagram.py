@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from core.tracing.rounds.model import Lane, LaneState, MessageKind, Round, RoundMessage, WorkKind
+from core.tracing.rounds.model import Lane, LaneState, MessageKind, Purpose, Round, RoundMessage, WorkKind
 from tui.widgets.panel import Part, Row, fit, row_cells
 from tui.widgets.vote.canvas import Canvas, Point
 from tui.widgets.vote.words import lane_notes, troubles
@@ -18,11 +18,15 @@ _FULL_NAMES_CELLS: Final = 80
 """Below this width all rounds use the short names, so that two rounds do not name one message differently."""
 _WORK: Final = {WorkKind.CHECK: ("█", "consensus"), WorkKind.SYNC: ("▒", "orders")}
 """The fill and the style of each kind of work."""
+_DOTTED_LANES_MAX: Final = 5
+"""With more lanes, only the numbered messages have lines, because the others would hide them."""
+_NAMES: Final = {MessageKind.GIVE_UP: "vote to replace the leader"}
 _SHORT_NAMES: Final = {
+    MessageKind.GIVE_UP: "replace leader",
     MessageKind.CHECK_REQUEST: "request",
-    MessageKind.ACKNOWLEDGEMENT: "stored",
-    MessageKind.CERTIFICATE: "proof",
-    MessageKind.FINAL_VOTE: "vote",
+    MessageKind.ACKNOWLEDGEMENT: "ack",
+    MessageKind.CERTIFICATE: "cert.",
+    MessageKind.FINAL_VOTE: "final",
     MessageKind.COMMIT_NOTICE: "notice",
     MessageKind.PRE_VOTE_REQUEST: "ask",
     MessageKind.BALLOT_REQUEST: "ask",
@@ -109,7 +113,7 @@ class Diagram:
 
     def _path_names(self) -> Row:
         """Name the messages that the round waited for, each as near to its line as the others allow."""
-        names = [f"{number} {each.kind}  " for number, each in enumerate(self._path, 1)]
+        names = [f"{number} {_NAMES.get(each.kind, each.kind)}  " for number, each in enumerate(self._path, 1)]
         if self._scale.cells < max(_FULL_NAMES_CELLS, len("".join(names))):
             names = [f"{number} {_SHORT_NAMES.get(each.kind, each.kind)} " for number, each in enumerate(self._path, 1)]
         if self._scale.cells < len("".join(names).rstrip()):
@@ -122,12 +126,19 @@ class Diagram:
             text = text.ljust(min(column, last_column)) + names[at]
         return (Part(" " * LABEL_CELLS + text.rstrip(), "accent"),)
 
+    def _has_dotted_line(self, message: RoundMessage) -> bool:
+        has_room = self._gap > 0 and len(self._vote.lanes) <= _DOTTED_LANES_MAX
+        is_on_scale = self._scale.column(message.received_ns or 0) < self._scale.cells
+        return has_room and is_on_scale and message.purpose is Purpose.OWN
+
     def _draw(self) -> None:
+        others = [message for message in self._vote.messages if not message.is_on_path]
+        for message in filter(self._has_dotted_line, others):
+            self._draw_line(message)
         for lane in self._vote.lanes:
             stroke = "─" if lane.state is LaneState.MEASURED else "╌"
             self._canvas.write(0, self._row_of[lane.node], stroke * self._scale.cells, "time-below")
-        others = [message for message in self._vote.messages if not message.is_on_path]
-        for message in (*others, *self._path) if self._gap else self._path:
+        for message in self._path:
             self._draw_line(message)
         for lane in self._own:
             self._draw_work(lane)

@@ -22,6 +22,8 @@ class MarginPanel(Panel):
         snapshot = view.snapshot
         if snapshot.run_state is RunState.STOPPED:
             return [(Part("The swarm was stopped: no node votes.", "warning"),)]
+        if snapshot.run_state is RunState.STOPPING:
+            return [(Part("The swarm is being stopped: its nodes shut down.", "warning"),)]
         if view.silent_s > STALE_AFTER_S:
             return _unknown(f"The swarm has sent no update for {age(view.silent_s)}.")
         margin = margin_of(snapshot)

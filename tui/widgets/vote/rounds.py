@@ -20,6 +20,8 @@ ELECTION_SHOWN_NS: Final = 30_000_000_000
 _GAP_MAX: Final = 6
 _ROOMY_ROWS: Final = 17
 """From this height on, a row is reserved for vetoes, so that the lanes stay in place when one appears."""
+_TALL_ROWS: Final = 24
+"""From this height on, another row is reserved to explain the number of messages."""
 _HEAD_ROWS: Final = 2
 """A round's title, and the names of its numbered messages."""
 
@@ -64,6 +66,8 @@ class VotePanel(Panel):
             vetoes = words.latest_veto_line(self.response.rounds.veto, view.now_ns)
         if vetoes or height >= _ROOMY_ROWS:
             below.insert(0, vetoes)
+        if height >= _TALL_ROWS:
+            below.insert(0, words.count_line(rounds, width))
         room = height - len(above) - len(below)
         diagrams = _stacked(rounds, now_ns=view.now_ns, width=width, height=room)
         padding = [EMPTY] * (room - len(diagrams))
@@ -97,6 +101,9 @@ def _stacked(rounds: Sequence[Round], *, now_ns: int, width: int, height: int) -
     lanes = max(2, *(len(each.lanes) for each in rounds))
     gap = min(_GAP_MAX, max(0, (lane_rows - lanes) // (lanes - 1)))
     has_spare_row = lane_rows > lanes + gap * (lanes - 1)
+    last_gap = gap
+    if gap == 0 and len(rounds) * (lane_rows - lanes - 1) >= lanes - 1:
+        last_gap = 1  # there is room to spread one round, but not both
     rows: list[Row] = []
     for group in groups:
         scale = Scale.of(group, width)
@@ -104,7 +111,7 @@ def _stacked(rounds: Sequence[Round], *, now_ns: int, width: int, height: int) -
             if has_spare_row:
                 rows.append(())
             rows.append(words.title(vote, now_ns, width))
-            rows += _drawn(vote, scale, lanes_max=max(2, lane_rows), gap=gap)
+            rows += _drawn(vote, scale, lanes_max=max(2, lane_rows), gap=last_gap if vote is rounds[-1] else gap)
         rows.append(scale.axis())
     return rows
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median_low
 from typing import Final
@@ -9,13 +11,15 @@ from typing import Final
 from core.model.proposals import Veto
 from core.model.toggles import Consensus
 from core.runtime.plain_text import duration
-from core.tracing.rounds.model import Lane, LaneState, LatestVeto, MessageKind, Round
+from core.tracing.rounds.model import Lane, LaneState, LatestVeto, MessageKind, Purpose, Round
 from tui.figures import age
 from tui.widgets.panel import Part, Row, first_fitting
 from tui.widgets.vote.margin import node_names
 
 SLOW_NS: Final = 10_000_000
 """A node is called slow if each of its replies leaves or arrives this much later than the median node's."""
+SLOW_SHARE: Final = 0.1
+"""The lag must also be this share of the round, because healthy nodes spread further on a busy machine."""
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
 _VETO_NAMES[Veto.MEMORY.value] = "bad precedents"  # as on the signals screen
@@ -31,17 +35,54 @@ def title(vote: Round, now_ns: int, width: int) -> Row:
     if vote.is_election:
         name = f"Election of node {vote.leader}"
     delays = "delays unknown" if vote.delays is None else _counted(vote.delays, "message delay")
-    head = (
-        Part(f" {name} ", "consensus-label"),
-        Part(f" {delays}, {_counted(len(vote.messages), 'message')}, ", "strong"),
-    )
+    head = (Part(f" {name} ", "consensus-label"), Part(f" {delays}, {_message_count(vote)}", "strong"))
     if vote.length_ns is not None:
         length = Part(duration(vote.length_ns / 1e6), "strong")
     else:
         length = Part("sample cut short" if vote.is_cut else "no end seen", "warning")
     ago = Part(f"  {age(max(0, now_ns - vote.started_unix_ns) / 1e9)} ago", "muted")
     subject = "" if vote.step is None else f", on {_counted(vote.proposals, 'decision')} of step {vote.step:,}"
-    return first_fitting(width, (*head, length, ago, Part(subject, "muted")), (*head, length, ago))
+    tail: Row = (Part(", ", "strong"), length, ago)
+    if _has_fault(vote):
+        tail = (Part(", ", "strong"), length, Part(" with a fault", "warning"), ago)
+    extras = _extras(vote)
+    rows = [(*head, Part(f" ({', '.join(each)})" if each else ""), *tail) for each in (extras, extras[:1], extras[:0])]
+    return first_fitting(width, (*rows[0], Part(subject, "muted")), *rows)
+
+
+def _has_fault(vote: Round) -> bool:
+    return any(lane.has_fault for lane in vote.lanes)
+
+
+def _message_count(vote: Round) -> str:
+    """Return the number of messages, as a lower bound if a node's sample does not cover all of them."""
+    uncovered = {each.sender for each in vote.messages if each.sent_ns is None}
+    uncovered |= {each.receiver for each in vote.messages if each.received_ns is None and not each.is_lost}
+    if vote.is_cut or any(lane.node in uncovered and lane.state is LaneState.MEASURED for lane in vote.lanes):
+        return f"{len(vote.messages):,}+ messages"
+    return _counted(len(vote.messages), "message")
+
+
+def _extras(vote: Round) -> list[str]:
+    """Count the messages beyond those that the round itself needs, the largest group first."""
+    counts = Counter(each.purpose for each in vote.messages)
+    texts = {
+        Purpose.REPEAT: _counted(counts[Purpose.REPEAT], "repeat"),
+        Purpose.EARLIER_ENTRY: f"{counts[Purpose.EARLIER_ENTRY]:,} for backlog",
+    }
+    return [texts[purpose] for purpose, _ in counts.most_common() if purpose in texts]
+
+
+def count_line(rounds: Sequence[Round], width: int) -> Row:
+    """Explain the extra messages that the titles count; empty if there are none."""
+    purposes = {each.purpose for vote in rounds for each in vote.messages}
+    texts = []
+    if Purpose.REPEAT in purposes:
+        texts.append("Repeats: nodes resend or relay what seems overdue. ")
+    if Purpose.EARLIER_ENTRY in purposes:
+        texts.append("Backlog: earlier entries, usually fills, get their own votes.")
+    parts = tuple(Part(text, "muted") for text in texts)
+    return first_fitting(width, parts, parts[:1])
 
 
 def troubles(vote: Round, lane: Lane) -> list[Part]:
@@ -55,7 +96,7 @@ def troubles(vote: Round, lane: Lane) -> list[Part]:
     elif lane.node != vote.leader and all(each.is_lost for each in replies):
         notes.append(Part(" no reply" if replies else " no reply seen", "warning"))
     late_ns = _lateness_ns(vote, lane.node)
-    if late_ns >= SLOW_NS and not vote.is_election:
+    if late_ns >= max(SLOW_NS, SLOW_SHARE * (vote.length_ns or 0)) and not vote.is_election:
         notes.append(Part(f" slow: +{duration(late_ns / 1e6)}", "warning"))
     if lane.vetoes:
         notes.append(Part(f" vetoed {lane.vetoes:,}", "warning"))
@@ -106,14 +147,20 @@ def veto_line(vote: Round, width: int) -> Row:
     lanes = [lane for lane in vote.lanes if lane.vetoes]
     if not lanes:
         return ()
+    outvoted = [lane for lane in lanes if lane.outvoted]
+    if vote.vetoed:
+        lanes = [lane for lane in lanes if lane.vetoes != lane.outvoted]
     reasons = dict.fromkeys(_VETO_NAMES.get(code, "unknown") for lane in lanes for code in lane.veto_codes)
     effect = "Too few vetoes to deny a decision"
     if vote.vetoed:
         effect = f"Vetoes denied {vote.vetoed:,} of {_counted(vote.proposals, 'decision')}"
     objection = f"{effect}: {node_names([lane.node for lane in lanes])} objected"
     why = f" ({', '.join(reasons)})"
-    overruled = [lane.node for lane in lanes if (lane.vetoes or 0) > vote.vetoed]
-    rest = f"; other vetoes of {node_names(overruled)} were outvoted" if vote.vetoed and overruled else ""
+    rest = ""
+    if vote.vetoed and outvoted:
+        verb = "was" if len(outvoted) == 1 else "were"
+        times = _counted(sum(lane.outvoted for lane in outvoted), "time")
+        rest = f"; {node_names([lane.node for lane in outvoted])} {verb} outvoted {times}"
     texts = (objection + why + rest, effect + why + rest, effect + rest if rest else objection)
     return first_fitting(width, *((Part(f"{text}.", "warning"),) for text in texts))
 
@@ -131,10 +178,7 @@ def _method(vote: Round) -> str:
 def explanation(vote: Round, mode_key: str) -> Row:
     """Explain a round that is shown alone. `mode_key` switches the mode, and is empty if the user cannot."""
     if vote.is_election:
-        result = f"Node {vote.leader} became leader."
-        if vote.mode is Consensus.BFT:
-            result = f"The nodes voted to give up on their leader, and node {vote.leader} took over."
-        return (Part(f"{result} The wait for the former leader is not shown."),)
+        return (Part(f"Node {vote.leader} was elected leader. Any wait before the election is not shown."),)
     if vote.is_cut:
         return (Part("The sample was full before this vote ended, so its outcome is unknown.", "warning"),)
     if vote.length_ns is None:
@@ -147,17 +191,21 @@ def explanation(vote: Round, mode_key: str) -> Row:
 
 def _other_change(previous: Round, latest: Round) -> str:
     """Name what differs between two rounds besides the mode; empty if nothing is known to."""
+    if _has_fault(previous) or _has_fault(latest):
+        return "A fault was injected"
     if previous.condition is not latest.condition:
         return f"The condition changed too, from {previous.condition} to {latest.condition}"
     if replace(previous.toggles, consensus=latest.mode) != latest.toggles:
         return "Other toggles changed too"
     if [lane.node for lane in previous.lanes] != [lane.node for lane in latest.lanes]:
         return "The members changed too"
+    if any(lane.state is not LaneState.MEASURED for lane in (*previous.lanes, *latest.lanes)):
+        return "A node may have been away"
     return ""
 
 
 def comparison(previous: Round, latest: Round, *, has_fault: bool) -> Row:
-    """Explain how the rounds of two modes differ, claiming only what both samples show."""
+    """Explain how the rounds of two modes differ. Two samples cannot show which mode is faster."""
     fewer, more = sorted((latest, previous), key=lambda vote: vote.delays or 0)
     if fewer.delays is None or more.delays is None or fewer.length_ns is None or more.length_ns is None:
         return (Part("One of these votes was not measured completely, so they cannot be compared."),)
@@ -165,15 +213,12 @@ def comparison(previous: Round, latest: Round, *, has_fault: bool) -> Row:
     if change:
         counts = f"Message delays: {previous.delays} before, {latest.delays} now. "
         return Part(counts, "strong"), Part(f"{change}, so these votes do not compare the modes alone.", "warning")
-    name = _MODE_NAMES[fewer.mode]
-    needs = f"needs {fewer.delays} message delays instead of {more.delays}"
     if fewer.delays == more.delays:
         answer = f"Both votes wait for {fewer.delays} message delays. "
-    elif fewer.length_ns < more.length_ns:
-        answer = f"{name} {needs}, and was faster. "
     else:
-        answer = f"{name} {needs}, but was no faster. "
+        answer = f"{_MODE_NAMES[fewer.mode]} needs {fewer.delays} message delays instead of {more.delays}. "
     reason = ""
     if _is_signed(more) and not _is_signed(fewer):
-        reason = f"Raft trusts the nodes, so {_method(fewer)} replaces {_method(more)}."
+        cause = "Auto mode used Raft here" if fewer.mode is Consensus.AUTO else "Raft trusts the nodes"
+        reason = f"{cause}, so {_method(fewer)} replaces {_method(more)}."
     return Part(answer, "strong"), Part(reason)

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from core.model.node_status import Accusation, abstaining
+from core.model.phase import RunState
 from core.model.toggles import parse_toggles
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
@@ -70,3 +71,8 @@ def test_stale_news_gives_no_count():
     assert "cannot tell how many nodes vote. The swarm has sent no update for 9 s" in headline(
         snapshot_with(), 9 * 10**9
     )
+
+
+def test_the_nodes_of_a_stopping_swarm_are_not_said_to_be_trading():
+    snapshot = replace(snapshot_with(unreachable={0, 1, 2, 3}), phase=RunState.STOPPING.value)
+    assert headline(snapshot) == "The swarm is being stopped: its nodes shut down."

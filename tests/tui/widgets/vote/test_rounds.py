@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from core.model.conditions import Condition
 from core.model.proposals import Veto
 from core.model.toggles import BASELINE, pressed
-from core.tracing.rounds.model import Absence, LaneState, LatestVeto, MeasuredRounds
+from core.tracing.rounds.model import Absence, LaneState, LatestVeto, MeasuredRounds, MessageKind, Purpose
 from tests.support.tui.fixtures import START_NS, FakeSession
 from tests.support.tui.rounds import invented_round
 from tui.view import ViewBuilder
@@ -42,7 +42,7 @@ def with_last_lane(vote, **changes):
 
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
-    assert text.startswith("Raft needs 4 message delays instead of 6, and was faster. Raft trusts")
+    assert text.startswith("Raft needs 4 message delays instead of 6. Raft trusts")
     assert text.index("6 message delays, 18 messages, 4.80 ms") < text.index("4 message delays, 12 messages, 3.20 ms")
     (axis,) = lanes(text, "time")
     zero = axis.index("╵0 ms")
@@ -53,7 +53,7 @@ def test_two_modes_share_one_scale_and_the_difference_is_explained():
 
 def test_the_comparison_claims_only_what_was_measured():
     text = drawn(250, latest=replace(RAFT, length_ns=10**8), previous=BYZANTINE)
-    assert "was no faster" in text
+    assert "faster" not in text
     text = drawn(latest=replace(RAFT, length_ns=None, delays=None), previous=BYZANTINE)
     assert "cannot be compared" in text
     assert text.count("✓ committed") == 1
@@ -78,7 +78,7 @@ def test_a_veto_is_shown_with_its_reason_and_effect():
     vote = with_last_lane(RAFT, vetoes=2, veto_codes=(Veto.MEMORY,))
     assert "Too few vetoes to deny a decision: node 3 objected (bad precedents)" in drawn(latest=vote)
     assert "Vetoes denied 2 of 20 decisions" in drawn(latest=replace(vote, vetoed=2))
-    assert "other vetoes of node 3 were outvoted" in drawn(76, latest=replace(vote, vetoed=1))
+    assert "node 3 was outvoted 1 time." in drawn(76, latest=with_last_lane(replace(vote, vetoed=1), outvoted=1))
 
 
 @pytest.mark.parametrize(
@@ -120,13 +120,14 @@ def test_an_older_recording_says_that_it_has_no_votes():
     [
         (replace(RAFT, condition=Condition.CONTINENTS), "The condition changed too"),
         (replace(RAFT, toggles=pressed(RAFT.toggles, "o")), "Other toggles changed too"),
+        (with_last_lane(RAFT, state=LaneState.NO_RECORD), "A node may have been away"),
         (invented_round(RAFT.toggles, START_NS, nodes=5), "The members changed too"),
     ],
 )
-def test_no_mode_is_called_faster_if_something_else_changed(latest, change):
+def test_the_modes_are_not_compared_if_something_else_changed(latest, change):
     text = drawn(latest=latest, previous=BYZANTINE)
     assert text.startswith(f"Message delays: 6 before, 4 now. {change}")
-    assert "faster" not in text
+    assert "instead of" not in text
 
 
 def test_a_veto_outside_the_sample_is_named():
@@ -144,13 +145,70 @@ def test_replies_that_leave_after_the_leaders_sample_are_slow_unless_the_clock_m
     assert "slow" not in drawn(latest=with_last_lane(vote, clock_error_ns=20_000_000))
 
 
-def test_no_mode_is_called_faster_during_an_injected_fault():
+def test_the_modes_are_not_compared_during_an_injected_fault():
     snapshot = dataclasses.replace(VIEW.snapshot, captions=("fault: node 1 sends 20 ms late",))
     text = drawn(view=dataclasses.replace(VIEW, snapshot=snapshot), latest=RAFT, previous=BYZANTINE)
     assert "A fault is injected" in text
-    assert "faster" not in text
+    assert "instead of" not in text
 
 
 def test_every_delay_of_a_long_chain_is_named_in_a_narrow_window():
     messages = tuple(replace(each, is_on_path=True) for each in BYZANTINE.messages[:9])
     assert "9 pro…" in drawn(76, latest=replace(BYZANTINE, messages=messages))
+
+
+def test_a_vote_under_a_fault_that_has_been_cleared_is_marked_and_not_compared():
+    text = drawn(latest=RAFT, previous=with_last_lane(BYZANTINE, has_fault=True))
+    assert text.startswith("Message delays: 6 before, 4 now. A fault was injected")
+    assert "4.80 ms with a fault" in text
+
+
+def test_a_liar_does_not_object_to_the_decision_that_it_approved():
+    honest = [replace(lane, vetoes=1, veto_codes=(Veto.MEMORY,)) for lane in RAFT.lanes[:2]]
+    vote = with_last_lane(replace(RAFT, lanes=(*honest, *RAFT.lanes[2:]), vetoed=1), vetoes=19, outvoted=19)
+    assert "nodes 0, 1 objected (bad precedents); node 3 was outvoted 19 times." in drawn(latest=vote)
+
+
+def dots(vote):
+    return sum("\u2800" <= character <= "\u28ff" for character in drawn(height=33, latest=vote))
+
+
+@pytest.mark.parametrize(("nodes", "has_other_lines"), [(4, True), (10, False)])
+def test_only_a_small_swarm_has_lines_for_other_messages(nodes, has_other_lines):
+    vote = invented_round(BASELINE, START_NS, nodes=nodes)
+    unsent = tuple(each if each.is_on_path else replace(each, sent_ns=None) for each in vote.messages)
+    assert (dots(vote) > dots(replace(vote, messages=unsent))) is has_other_lines
+
+
+def test_extra_messages_are_counted_and_explained():
+    repeats = [replace(BYZANTINE.messages[0], purpose=Purpose.REPEAT)] * 500
+    backlog = [replace(BYZANTINE.messages[0], purpose=Purpose.EARLIER_ENTRY)] * 15
+    vote = replace(BYZANTINE, messages=(*BYZANTINE.messages, *repeats, *backlog))
+    text = drawn(latest=vote)
+    assert "533 messages (500 repeats, 15 for backlog)" in text
+    assert "Backlog: earlier entries" in lanes(text, "Repeats: ")[0]
+    assert "533 messages (500 repeats), 4.80 ms" in drawn(76, 17, latest=vote)
+
+
+def test_the_count_is_a_lower_bound_if_a_sample_ended_early():
+    *earlier, last = RAFT.messages
+    assert "12+ messages" in drawn(latest=replace(RAFT, messages=(*earlier, replace(last, received_ns=None))))
+
+
+def test_a_small_lag_in_a_long_vote_is_not_slow():
+    messages = tuple(replace(each, received_ns=50_000_000) if each.sender == 3 else each for each in RAFT.messages)
+    assert "slow" not in drawn(latest=replace(RAFT, messages=messages, length_ns=900_000_000))
+
+
+def test_an_election_names_its_vote_and_assumes_no_former_leader():
+    message = replace(BYZANTINE.messages[0], kind=MessageKind.GIVE_UP, is_on_path=True)
+    text = drawn(election=replace(BYZANTINE, is_election=True, messages=(message,)))
+    assert text.startswith("Node 2 was elected leader. Any wait before")
+    assert "1 vote to replace the leader" in text
+
+
+def test_the_latest_of_two_large_votes_takes_the_spare_rows():
+    previous = invented_round(BASELINE, START_NS, nodes=10)
+    text = drawn(196, 43, latest=invented_round(RAFT.toggles, START_NS, nodes=10), previous=previous)
+    rows = [at for at, line in enumerate(text.split("\n")) if line.startswith(("node 8", "node 9"))]
+    assert (rows[1] - rows[0], rows[3] - rows[2]) == (1, 2)

@@ -21,7 +21,7 @@ from core.node.rounds.events import Sent
 from core.node.rounds.sampler import EVENTS_PER_VOTER, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
 from core.tracing.rounds.assembly import MESSAGES_MAX
 from core.tracing.rounds.evidence import RoundsResponse
-from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds
+from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Purpose
 from net.messages import AppendEntries, Application, Channel, Entry, Forward, Message, Phase, Propose, TimeoutNow, Vote
 from tests.support.state.machine import make_state
 
@@ -42,7 +42,8 @@ class Hosts:
     def __init__(self) -> None:
         self.now_ns = HOUR_NS
         self.running = 0
-        self.samplers = [RoundSampler(node, make_state(), lambda: (1, 1)) for node in range(4)]
+        self.has_fault = False
+        self.samplers = [RoundSampler(node, make_state(), lambda: (1, 1), lambda: self.has_fault) for node in range(4)]
         self.replies: dict[int, object] = {}
         self.asked: Counter[int] = Counter()
         self.reader = RoundReader(Mock(connected={0, 1, 2, 3}), self)
@@ -199,3 +200,31 @@ def test_the_loss_of_the_leader_does_not_bring_back_a_former_leaders_round(hosts
     assert hosts.read_an_hour_later().latest.leader == 0
     hosts.replies = {0: "node 0 cannot be reached"}
     assert hosts.read_an_hour_later().latest.leader == 0
+
+
+def test_a_round_keeps_a_fault_that_has_been_cleared(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    hosts.has_fault = True
+    hosts.send(0, 2, request())
+    hosts.has_fault = False
+    assert [lane.node for lane in hosts.read_an_hour_later().latest.lanes if lane.has_fault] == [2]
+
+
+def test_vetoes_against_accepted_proposals_are_outvoted(hosts: Hosts) -> None:
+    for node, rows in {1: [0], 2: [0], 3: [1, 2]}.items():
+        opinions = np.zeros(3, OPINION_DTYPE)
+        opinions["veto"][rows] = Veto.MEMORY
+        hosts.send(0, node, request())
+        hosts.send(node, 0, replace(OPINION, records=opinions.tobytes()))
+    found = hosts.read_an_hour_later().latest
+    assert found.vetoed == 1
+    assert [lane.outvoted for lane in found.lanes] == [0, 0, 0, 2]
+
+
+def test_a_vote_that_is_resent_to_all_counts_as_repeats(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    hosts.send(0, 1, Propose(1, 0, 5, b"", 0, b"", 0, b""))
+    for receiver in (0, 0, 2, 3):
+        hosts.send(1, receiver, Vote(1, Phase.NOTARIZE, 0, 5, b"one", 1, b""))
+    purposes = [each.purpose for each in hosts.read_an_hour_later().latest.messages]
+    assert purposes == [Purpose.OWN] * 3 + [Purpose.REPEAT] * 3

@@ -1,0 +1,63 @@
+"""Separates the messages that a round needs from repeats, and from the votes on earlier entries."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from core.tracing.rounds.evidence import Label
+from core.tracing.rounds.model import MessageKind, Purpose
+from core.tracing.rounds.transfers import Transfer
+
+_TO_PROPOSER: Final = (MessageKind.VOTE, MessageKind.FINAL_VOTE)
+_FROM_PROPOSER: Final = (MessageKind.PROPOSAL, MessageKind.CERTIFICATE, MessageKind.COMMIT_NOTICE)
+
+
+def purposes_of(transfers: Sequence[Transfer]) -> dict[Transfer, Purpose]:
+    """Classify the messages of one round, which must be in order on each link."""
+    proposers = _proposers(transfers)
+    height = max((each.label.first for each in transfers if _is_about_block(each.label)), default=0)
+    seen: set[tuple[int, int, Label | MessageKind]] = set()
+    purposes = {}
+    for each in transfers:
+        key = (each.sender, each.receiver, _content(each.label))
+        if key in seen or _is_rebroadcast(each, proposers):
+            purposes[each] = Purpose.REPEAT
+        elif _is_about_block(each.label) and each.label.first < height:
+            purposes[each] = Purpose.EARLIER_ENTRY
+        else:
+            purposes[each] = Purpose.OWN
+        seen.add(key)
+    return purposes
+
+
+def _is_about_block(label: Label) -> bool:
+    return label.is_byzantine and label.kind in (*_TO_PROPOSER, *_FROM_PROPOSER)
+
+
+def _content(label: Label) -> Label | MessageKind:
+    """Return what a repeat shares with its original. A resent Raft entry or a relayed vote may have another label."""
+    is_raft_entry = label.kind is MessageKind.PROPOSAL and not label.is_byzantine
+    if is_raft_entry or label.kind is MessageKind.GIVE_UP:
+        return label.kind
+    return label
+
+
+def _proposers(transfers: Sequence[Transfer]) -> dict[int, int]:
+    """Return the node that proposed the blocks of each view. In auto mode, it need not be the round's leader."""
+    senders: defaultdict[int, Counter[int]] = defaultdict(Counter)
+    for each in transfers:
+        if each.label.is_byzantine and each.label.kind is MessageKind.PROPOSAL:
+            senders[each.label.term][each.sender] += 1
+    return {view: counts.most_common(1)[0][0] for view, counts in senders.items()}
+
+
+def _is_rebroadcast(transfer: Transfer, proposers: Mapping[int, int]) -> bool:
+    """Return whether a message left the usual route: votes go to the proposer, and everything else comes from it."""
+    label = transfer.label
+    if not _is_about_block(label) or label.term not in proposers:
+        return False
+    if label.kind in _TO_PROPOSER:
+        return transfer.receiver != proposers[label.term]
+    return transfer.sender != proposers[label.term]
