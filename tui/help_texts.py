@@ -169,7 +169,8 @@ Rows = tuple[tuple[str, str], ...]
 FLAME_VIEW: Final = (
     "Press e to take a profile; tab switches between this view and the ranking. Each row is a call depth, and each box "
     "is as wide as its share of the samples. › marks folded wrapper functions (. unfolds them), and · a box too narrow "
-    "to name. ↓ or a click selects a box, the arrow keys move, enter zooms in, escape zooms out, and / searches."
+    "to name. ↓ or a click selects a box, the arrow keys move, enter zooms in, escape zooms out, and / searches. "
+    "Zoom in on a box without a name to see its callees."
 )
 HOTTEST: Final = (
     "Hottest functions",
@@ -203,11 +204,11 @@ CYCLE: Final[Rows] = (
      "follow in the order of their main work. ▇ is on the critical path, ▂ off it, and · is idle or not measured. "
      "The colour is the cause. A piece under three cells is merged with a neighbour and drawn as the larger cause; "
      "enter lists a lane's exact times. + or a click on the axis zooms in, and ← → then pan. ↓ reaches hidden rows, "
-     "and U shows short threads and spans with their identifiers."),
+     "and U shows the identifiers of spans."),
     ("Letters", "With NO_COLOR or a theme of 16 colours, letters mark the causes, in capitals on the critical path: "
      "G garbage collection, T another thread held the interpreter lock, E another task blocked the event loop, Q "
      "waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. Another thread or task is "
-     "drawn in the culprit's lane."),
+     "drawn in the culprit's lane. Long stretches are named: [disk] is on the critical path, and (disk) is off it."),
 )  # fmt: skip
 
 SCREENS: Final[dict[str, Rows]] = {
@@ -275,7 +276,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "the estimate, ├─┤ its 95 % interval and ┊ no change."),
         ("Choosing values", "The toggles s, m and d have more than two values. The dialog proposes the baseline value "
          "against the current one, or against the next one if they are the same. ← changes the first value and → the "
-         "second. The current value is restored afterwards, even if it was not compared."),
+         "second. The current value is restored afterwards, even if it was not compared; enter then switches to the "
+         "faster of the two. The dialog estimates the duration from the current rate of cycles."),
         ("Time to the fill", "The mean time from a cycle's start until its orders are filled is compared in the same "
          "way. Expired and waiting orders count with at least their lifetime, and “≥” marks such a time. If the faster "
          "setting delays or loses fills, the verdict says so, and enter asks before keeping it."),
