@@ -39,6 +39,7 @@ RAFT_TYPES: Final[frozenset[type]] = frozenset(
     {AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply, TimeoutNow}
 )
 VOTING_TYPES: Final[frozenset[type]] = RAFT_TYPES | {Propose, Vote, CertificateNotice, Forward}
+_ROUTINE_TYPES: Final[frozenset[type]] = frozenset({AppendEntries, AppendEntriesReply, Propose, Forward})
 _OBJECT_BYTES: Final = 128
 """The approximate overhead of each entry, payload or signature in a message."""
 _LABEL_MAX: Final = (1 << 64) - 1
@@ -77,6 +78,15 @@ class Elected(msgspec.Struct, gc=False):
 
 
 Event = Sent | Received | Handled | EntryApplied | Elected | WorkRow
+
+
+def is_routine(message: Message) -> bool:
+    """Return whether a consensus message is a usual part of a round, and so no sign of an election."""
+    if type(message) is Vote:
+        return message.phase is not Phase.NULLIFY
+    if type(message) is CertificateNotice:
+        return message.certificate.phase is not Phase.NULLIFY
+    return type(message) in _ROUTINE_TYPES
 
 
 def held_bytes(event: Event) -> int:

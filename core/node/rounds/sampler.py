@@ -4,6 +4,8 @@ All nodes must sample the same round without a message for that purpose. A reque
 time, so each node samples the first request of each of the leader's seconds. If that has no order, the first with an
 order replaces it. A sample is a fixed number of events around that request. An election is sampled when it ends.
 Samples would miss a rare veto, so the latest one is kept separately.
+
+On a fast swarm, recording pauses between the end of one sample and the next second, which saves most of its cost.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ from core.node.rounds.events import (
     Received,
     Sent,
     held_bytes,
+    is_routine,
     label_of,
     rows_of,
     vetoes_in,
@@ -60,6 +63,11 @@ SAMPLES_KEPT: Final = 4
 SAMPLES_KEPT_OF_OTHER_MODE: Final = 2
 SAMPLE_BYTES_MAX: Final = 4 << 20
 """The limit on the `held_bytes` of one sample, and of the recent events."""
+FOLLOWER_STEPS: Final = 4
+"""A follower's sample ends when the leader is this many steps further. Only the leader waits for slow nodes."""
+PAUSE_MARGIN_NS: Final = 100_000_000
+"""A pause ends this long before the next second, so that it misses no log entry that overtakes its request."""
+_SECOND_NS: Final = 1_000_000_000
 _OPINION: Final = Channel.OPINION
 
 
@@ -117,8 +125,29 @@ class RoundSampler(LogFollower):
         """The newest sample, until the next message arrives."""
         self._requests: deque[tuple[int, int, int]] = deque(maxlen=16)
         """The id, leader and step of the latest requests. A repeated request does not begin a round."""
+        self.is_paused = False
+        """Whether events are of no use now."""
+        self._paused_until_ns = 0
+        self._paused_second = 0
 
     # Recording
+
+    def wants(self, message: Message) -> bool:
+        """Return whether a message should be recorded, and end the pause if the message is a reason to."""
+        if not self.is_paused:
+            return is_voting(message)
+        if type(message) is not Application:
+            can_skip = is_routine(message)
+        elif message.channel is not _OPINION:
+            return False
+        elif message.kind in CHECK_REQUESTS:
+            can_skip = asked_ns(message) // _SECOND_NS == self._paused_second
+        else:
+            can_skip = True
+        if can_skip and time.perf_counter_ns() < self._paused_until_ns:
+            return False
+        self.is_paused = False
+        return is_voting(message)
 
     def add(self, event: Event) -> None:
         size_bytes = held_bytes(event)
@@ -132,8 +161,11 @@ class RoundSampler(LogFollower):
             if fits:
                 capture.events.append(event)
             if not fits or len(capture.events) >= capture.events_max:
-                capture.full_at_ns = time.perf_counter_ns()
-                self._open = [each for each in self._open if each.full_at_ns is None]
+                self._end(capture)
+
+    def _end(self, capture: _Capture) -> None:
+        capture.full_at_ns = time.perf_counter_ns()
+        self._open = [each for each in self._open if each.full_at_ns is None]
 
     def _trim_recent(self) -> None:
         self._recent_bytes = sum(map(held_bytes, self._recent))
@@ -146,17 +178,20 @@ class RoundSampler(LogFollower):
             self._sample_if_due(self._node, event.message)
 
     def received(self, peer: int, message: Message) -> None:
-        if is_voting(message):
+        if self.wants(message):
             self._unanswered = None
             self.add(Received(time.perf_counter_ns(), peer, message))
             if type(message) is Application:
                 self._sample_if_due(peer, message)
-                if codes := vetoes_in(message).lstrip(b"\0"):
-                    self._veto = LatestVeto(node=peer, unix_ns=time.time_ns(), step=message.step, code=codes[0])
+        if type(message) is Application and message.channel is _OPINION:
+            codes = vetoes_in(message).lstrip(b"\0")
+            if codes:
+                self._veto = LatestVeto(node=peer, unix_ns=time.time_ns(), step=message.step, code=codes[0])
 
     def checked(self, start_ns: int, request: Application) -> None:
         """Record that this node has judged a request from `start_ns` until now."""
-        self.add(WorkRow(WorkKind.CHECK, start_ns, time.perf_counter_ns(), request.request_id))
+        if not self.is_paused:
+            self.add(WorkRow(WorkKind.CHECK, start_ns, time.perf_counter_ns(), request.request_id))
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
         if self._open:
@@ -178,9 +213,11 @@ class RoundSampler(LogFollower):
         if message.kind not in CHECK_REQUESTS or request in self._requests:
             return
         self._requests.append(request)
-        unix_s = asked_ns(message) // 1_000_000_000
+        unix_s = asked_ns(message) // _SECOND_NS
         capture = self._captures.get(BatchId(leader, unix_s, has_orders=True))
         if capture is not None and capture is not self._unanswered:
+            if leader == self._leader:
+                self._pause_if_done(message)
             return
         batch = _batch_in(message)
         if batch is None:
@@ -194,7 +231,22 @@ class RoundSampler(LogFollower):
             # The sample covers all batches that begin together. Show the last, which in auto mode is the critical one.
             capture.header = msgspec.structs.replace(capture.header, batch=batch)
 
+    def _pause_if_done(self, request: Application) -> None:
+        """Pause for the rest of the request's second, which has its sample, unless a sample still needs events."""
+        for capture in self._open:
+            batch = capture.header.batch
+            is_own = capture.header.id.leader == self._node
+            if not is_own and batch is not None and request.step >= batch.step + FOLLOWER_STEPS:
+                self._end(capture)
+        second, elapsed_ns = divmod(asked_ns(request), _SECOND_NS)
+        pause_ns = _SECOND_NS - elapsed_ns - PAUSE_MARGIN_NS
+        if pause_ns > 0 and not self._open:
+            self.is_paused = True
+            self._paused_second = second
+            self._paused_until_ns = time.perf_counter_ns() + pause_ns
+
     def _begin(self, sample_id: SampleId, batch: Batch | None, events: list[Event]) -> None:
+        self.is_paused = False
         state = self._state
         _, term = self._epoch_and_term()
         header = Header(

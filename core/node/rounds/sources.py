@@ -7,7 +7,7 @@ from typing import Any
 
 from core.node.agreement import Agreement, RestingShell
 from core.node.rounds.events import VOTING_TYPES, Handled, Sent
-from core.node.rounds.sampler import RoundSampler, is_voting
+from core.node.rounds.sampler import RoundSampler
 from core.tracing.rounds.evidence import WorkRow
 from core.tracing.rounds.model import WorkKind
 from net.consensus.effects import Effect, LeaderChanged
@@ -30,7 +30,7 @@ class SampledEndpoint(TracedEndpoint):
         """The messages that the next flush transmits, which then corrects their times."""
 
     def _on_posted(self, peers: list[Peer], message: Message) -> None:
-        if is_voting(message):
+        if self._rounds.wants(message):
             event = Sent(time.perf_counter_ns(), [peer.entry.id for peer in peers if peer.link is not None], message)
             self._queued.append(event)
             self._rounds.sent(event)
@@ -48,11 +48,11 @@ class _SampledShell(RestingShell):
         self._is_durable = log.durability != "none"
 
     def _on_stepped(self, message: ConsensusMessage, effects: list[Effect]) -> None:
-        if effects and type(message) in VOTING_TYPES:
+        if effects and not self._rounds.is_paused and type(message) in VOTING_TYPES:
             self._rounds.add(Handled(message, effects))
 
     def _on_synced(self, start_ns: int) -> None:
-        if self._is_durable:
+        if self._is_durable and not self._rounds.is_paused:
             self._rounds.add(WorkRow(WorkKind.SYNC, start_ns, time.perf_counter_ns()))
 
     def _tell(self, effect: Effect) -> None:

@@ -79,6 +79,8 @@ class SignalKeeper(LogFollower):
         step_s = data.spec.step_ms / 1e3 if data.spec.is_live else parse_pace(settings.pace).seconds_per_step
         interval_s = len(data.spec.symbols) / INSTRUMENTS_PER_S
         self._keeps_all = data.spec.is_live or step_s >= SLOW_STEP_S
+        self._follows_log = self._keeps_all
+        """A node that keeps only samples has no use for the log until it has led."""
         self._sample_interval_s = 0.0 if self._keeps_all else max(SAMPLE_INTERVAL_S, math.ceil(interval_s))
         self._steps_per_match = math.ceil(interval_s / step_s) if self._keeps_all else 1
         self._steps = KeptSteps(node, state, data, keeps_all=self._keeps_all)
@@ -100,6 +102,7 @@ class SignalKeeper(LogFollower):
 
     def on_plan(self, facts: Callable[[], StepFacts]) -> None:
         """Note the step that this node has just planned as the leader."""
+        self._follows_log = True
         try:
             self._candidate = facts()
             self._entries.clear()
@@ -110,6 +113,8 @@ class SignalKeeper(LogFollower):
             self._warn(error)
 
     def on_entry(self, entry: Committed, applied: Applied, recovered: bool) -> None:
+        if not self._follows_log:
+            return
         try:
             self._steps.apply(applied)
             if self._candidate is not None:

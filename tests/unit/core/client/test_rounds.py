@@ -18,7 +18,7 @@ from core.model.messages import Control, application, unpack
 from core.model.proposals import OPINION_DTYPE, PROPOSAL_DTYPE, Veto
 from core.node.opinions import OpinionKind
 from core.node.rounds.events import Sent
-from core.node.rounds.sampler import EVENTS_PER_VOTER, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
+from core.node.rounds.sampler import EVENTS_PER_VOTER, FOLLOWER_STEPS, SAMPLE_BYTES_MAX, SAMPLES_KEPT, RoundSampler
 from core.tracing.rounds.assembly import MESSAGES_MAX
 from core.tracing.rounds.evidence import RoundsResponse
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Purpose
@@ -228,3 +228,43 @@ def test_a_vote_that_is_resent_to_all_counts_as_repeats(hosts: Hosts) -> None:
         hosts.send(1, receiver, Vote(1, Phase.NOTARIZE, 0, 5, b"one", 1, b""))
     purposes = [each.purpose for each in hosts.read_an_hour_later().latest.messages]
     assert purposes == [Purpose.OWN] * 3 + [Purpose.REPEAT] * 3
+
+
+def ordering_request(step: int, second: int = 1) -> Application:
+    proposals = np.zeros(1, PROPOSAL_DTYPE)
+    proposals["side"] = 1
+    return replace(request(step, second), step=step, records=proposals.tobytes())
+
+
+@pytest.fixture
+def paused(hosts: Hosts) -> RoundSampler:
+    """A follower whose sample of second 1 is complete."""
+    sampler = hosts.samplers[1]
+    sampler.leader_changed(0, 1)
+    for step in range(FOLLOWER_STEPS + 1):
+        assert not sampler.is_paused
+        sampler.received(0, ordering_request(step))
+    assert sampler.is_paused
+    return sampler
+
+
+def test_a_pause_skips_rounds_until_shortly_before_the_next_second(hosts: Hosts, paused: RoundSampler) -> None:
+    hosts.now_ns += 899 * MS
+    assert not paused.wants(ordering_request(9))
+    assert not paused.wants(OPINION)
+    hosts.now_ns += MS
+    assert paused.wants(OPINION)
+
+
+@pytest.mark.parametrize("message", [ordering_request(9, second=2), TimeoutNow(1, 1, 0)])
+def test_the_next_second_or_an_election_ends_a_pause(paused: RoundSampler, message: Message) -> None:
+    assert paused.wants(message)
+    assert paused.wants(OPINION)
+
+
+def test_a_veto_is_noticed_during_a_pause(paused: RoundSampler) -> None:
+    opinions = np.zeros(1, OPINION_DTYPE)
+    opinions["veto"] = Veto.MEMORY
+    paused.received(2, replace(OPINION, records=opinions.tobytes()))
+    body = unpack(paused.response(application(Channel.CONTROL, Control.ROUNDS, {"sample": None})).body)
+    assert msgspec.msgpack.decode(body["rounds"], type=RoundsResponse).veto.node == 2
