@@ -43,7 +43,7 @@ _ROUTINE_TYPES: Final[frozenset[type]] = frozenset({AppendEntries, AppendEntries
 _OBJECT_BYTES: Final = 128
 """The approximate overhead of each entry, payload or signature in a message."""
 _LABEL_MAX: Final = (1 << 64) - 1
-_VETO_OFFSET: Final = (OPINION_DTYPE.fields or {})["veto"][1]
+_VETO_OFFSET: Final = dict(OPINION_DTYPE.fields or ())["veto"][1]
 _VETO_COLUMN: Final = slice(_VETO_OFFSET, VETOES_MAX * OPINION_DTYPE.itemsize, OPINION_DTYPE.itemsize)
 
 
