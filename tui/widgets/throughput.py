@@ -102,9 +102,9 @@ def _marks(view: View, width: int) -> list[Part]:
 
 
 def _joined(marks: Sequence[Mark]) -> Mark:
-    """Return one mark for all `marks` of a column: the first fault, or else their labels in order, as `m+profile`."""
+    """Return one mark for all `marks` of a column: the last fault, or else their labels in order, as `m+profile`."""
     labels = dict.fromkeys(mark.label for mark in marks)
-    return next((mark for mark in marks if mark.is_fault), marks[0]._replace(label="+".join(labels)))
+    return next((mark for mark in reversed(marks) if mark.is_fault), marks[0]._replace(label="+".join(labels)))
 
 
 def _totals(view: View) -> Row:
