@@ -24,6 +24,10 @@ async def sitting():
     app, client = monitor(cycles=20)
     async with app.run_test(size=(120, 40)) as pilot:
         tune_garbage_collection(SCREENS if sys.argv[1] == "screens" else SELDOM)
+        # The first visits build each screen's widgets and caches, which are not garbage.
+        for mode in [*MODES] * 3:
+            app.action_show(mode)
+            await pilot.pause()
         gc.collect()
         before = len(gc.get_objects())
         most = 0
@@ -46,7 +50,7 @@ def test_what_was_frozen_is_not_reported_as_leaked_at_the_end() -> None:
 
 
 def most_objects(thresholds: str) -> int:
-    """The most that lived beside the app's own, over 150 changes of the screen; in a process of its own."""
+    """Return the largest growth in objects over 25 visits to every screen, in a process of its own."""
     done = subprocess.run(
         [sys.executable, "-c", CHANGES_OF_SCREENS, thresholds],
         capture_output=True,
@@ -63,7 +67,7 @@ def test_a_quarter_of_a_million_objects_wait_at_most() -> None:
 
 @pytest.mark.slow
 def test_a_sitting_of_changing_screens_leaves_less_that_waits() -> None:
-    assert most_objects("screens") < 0.7 * most_objects("seldom")
+    assert most_objects("screens") < 0.23 * most_objects("seldom")
 
 
 @pytest.mark.slow
