@@ -292,8 +292,12 @@ class Watch:
 
     def _finish_sample(self, log: ThreadLog, frames: list[Frame], row: list[Any]) -> None:
         # After each read, another thread may keep the interpreter lock for long. Later values would mislead.
-        stale_ns, blocked = row[0] + 2e9 * TICK_S, Wait.RUNNING
-        row[3:5] = log.scheduler_counters() if now_ns() < stale_ns else (row[3], -1)
+        stale_ns = row[0] + 2e9 * TICK_S
+        unknown = (row[3], -1)
+        counters = log.scheduler_counters() if now_ns() < stale_ns else unknown
+        # Opening the file gives the lock away too, so a read that began in time may have happened late.
+        row[3:5] = counters if now_ns() < stale_ns else unknown
+        blocked = Wait.RUNNING
         if now_ns() < stale_ns and log.read_ns < row[0]:
             blocked = thread_wait(log.native_id, frames)
             # A fast disk blocks the thread so briefly that most samples find it running in the kernel.
