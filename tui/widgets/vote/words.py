@@ -23,6 +23,7 @@ SLOW_SHARE: Final = 0.1
 _MODE_NAMES: Final = {Consensus.BFT: "Byzantine", Consensus.RAFT: "Raft", Consensus.AUTO: "Auto mode"}
 _VETO_NAMES: Final = {veto.value: veto.name.lower().replace("_", " ") for veto in Veto}
 _VETO_NAMES[Veto.MEMORY.value] = "bad precedents"  # as on the signals screen
+_CRITICAL: Final = "This is a critical vote: auto mode adds signed votes to Raft only for large orders or exposure. "
 
 
 def _counted(count: int, noun: str) -> str:
@@ -169,6 +170,10 @@ def _is_signed(vote: Round) -> bool:
     return any(message.kind is MessageKind.VOTE for message in vote.messages)
 
 
+def _is_critical(vote: Round) -> bool:
+    return vote.mode is Consensus.AUTO and _is_signed(vote)
+
+
 def _method(vote: Round) -> str:
     if any(message.kind is MessageKind.FINAL_VOTE for message in vote.messages):
         return "two rounds of signed votes"
@@ -184,6 +189,8 @@ def explanation(vote: Round, mode_key: str) -> Row:
     if vote.length_ns is None:
         return (Part("The leader proposed, but the commit or a quorum of opinions was not seen.", "warning"),)
     text = Part(f"The nodes check the leader's decisions, and commit them after {_method(vote)}. ")
+    if _is_critical(vote):
+        text = Part(_CRITICAL)
     if not mode_key:
         return (text,)
     return text, Part(f"Key {mode_key} switches the mode.", "muted")
@@ -218,7 +225,9 @@ def comparison(previous: Round, latest: Round, *, has_fault: bool) -> Row:
     else:
         answer = f"{_MODE_NAMES[fewer.mode]} needs {fewer.delays} message delays instead of {more.delays}. "
     reason = ""
-    if _is_signed(more) and not _is_signed(fewer):
+    if _is_critical(more):
+        reason = _CRITICAL
+    elif _is_signed(more) and not _is_signed(fewer):
         cause = "Auto mode used Raft here" if fewer.mode is Consensus.AUTO else "Raft trusts the nodes"
         reason = f"{cause}, so {_method(fewer)} replaces {_method(more)}."
     return Part(answer, "strong"), Part(reason)

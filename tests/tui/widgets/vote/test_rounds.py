@@ -40,6 +40,13 @@ def with_last_lane(vote, **changes):
     return replace(vote, lanes=(*vote.lanes[:-1], replace(vote.lanes[-1], **changes)))
 
 
+@pytest.mark.parametrize("previous", [None, RAFT])
+def test_a_critical_vote_is_not_presented_as_the_usual_one_of_auto_mode(previous):
+    auto = pressed(RAFT.toggles, "m")
+    assert "This is a critical vote" in drawn(latest=replace(BYZANTINE, toggles=auto), previous=previous)
+    assert "critical" not in drawn(latest=replace(RAFT, toggles=auto), previous=previous)
+
+
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
     assert text.startswith("Raft needs 4 message delays instead of 6. Raft trusts")
