@@ -213,6 +213,8 @@ class WaterfallPanel(TablePanel):
         calls = trace.stages if trace is not None else _totals(shown.record)
         for each in stage_lanes(calls, is_swarm=snapshot.program is None, is_unfolded=view.is_unfolded):
             colour = stage_of_span(each.key.name).group if snapshot.program is None else "inside"
+            if trace is not None:
+                colour = "plain"  # Beside a trace, a colour would be read as the cause that the legend gives it.
             self._lanes.append(each)
             self._drawn[each.key] = (Part(lane(each.intervals, *window, room).translate(_THIN), colour),)
 

@@ -90,7 +90,8 @@ def _shares(segments: Iterable[Segment], window: tuple[int, int], width: int) ->
     cells: list[dict[CycleCause, float]] = [defaultdict(float) for _ in range(width)]
     scale = width / (window[1] - window[0])
     for each in segments:
-        low, high = max(0.0, (each.start_ns - window[0]) * scale), min(width, (each.end_ns - window[0]) * scale)
+        low = max(0.0, (each.start_ns - window[0]) * scale)
+        high = min(width, (each.end_ns - window[0]) * scale)
         for x in range(int(low), min(width, int(high) + 1)):
             if (share := min(high, x + 1) - max(low, x)) > 1e-9:
                 cells[x][each.cause] += share
