@@ -389,8 +389,8 @@ SCREENS: Final[dict[str, Rows]] = {
          "by the trade memory. Nodes veto an order, the gateway denies it, and the venue rejects it; the title "
          "counts all three as refused. Type `/vetoed` to list only vetoes. Enter opens the instrument's price chart."),
         ("Closest pattern", "The upper curve is the instrument's latest prices, and the lower one the most similar "
-         "pattern in the library, both scaled to the same mean and deviation. Dotted ties join a sample of the moments "
-         "that DTW matched: a slanted tie means that it stretched time. A distance of 0 is a perfect match. Below is "
+         "pattern in the library, both scaled to the same mean and deviation. Dotted lines join some of the moments "
+         "that DTW matched: a slanted one means that it stretched time. A distance of 0 is a perfect match. Below is "
          "the return in the step after the closest patterns: its mean and standard deviation (“spread”), weighted by "
          "distance, and a histogram of the falls and rises. A spread far above the mean makes a weak signal."),
         ("Parts of the signal", "Each bar is what one agent adds to the signal: its vote times its weight. The trade "

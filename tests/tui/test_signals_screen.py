@@ -39,7 +39,7 @@ def test_the_arrows_go_through_kept_steps_and_only_the_open_screen_polls():
         client.signals.stride = 5
         assert client.signals.requests == 0
         text = await press(pilot, "7")
-        assert "one step per 1 s is kept" in text
+        assert "sampled every 1 s" in text
         assert client.signals.requests == 2
         start = step_in(text)
         assert step_in(await press(pilot, "left")) == start - 5

@@ -62,5 +62,5 @@ class SignalAnswerPanel(SelectionPanel):
         elif selection.is_following and view.snapshot.trading == TradingState.HALTED:
             parts.append(Part(" · halted: no further step is decided", "warning"))
         if step.sample_interval_s:
-            parts.append(Part(f" · one step per {step.sample_interval_s:g} s is kept", "muted"))
+            parts.append(Part(f" · sampled every {step.sample_interval_s:g} s", "muted"))
         return tuple(parts)

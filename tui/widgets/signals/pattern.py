@@ -44,7 +44,7 @@ class PatternPanel(SelectionPanel):
 def _match_rows(symbol: str, match: PatternMatch, *, width: int, height: int) -> tuple[Row, ...]:
     above = (Part(f"Upper: {plain(symbol)}, the last {len(match.window)} steps", WINDOW_STYLE),)
     below = fold((Part(f"Lower: {_source(match)}", PATTERN_STYLE),), width)
-    below.append((Part(f"Ties: matched steps; DTW distance {match.distance:.2f}", TIE_STYLE),))
+    below.append((Part(f"Lines pair steps; DTW distance {match.distance:.2f}", TIE_STYLE),))
     if height >= TALL_LINES:
         below.append(())
     below += _followed(match, width)

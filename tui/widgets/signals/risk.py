@@ -15,7 +15,7 @@ from tui.widgets.signals.words import absence, small_percent
 
 NAMES: Final = {
     GaugeKind.TARGET_VALUE_AT_RISK: "planned value at risk",
-    GaugeKind.VALUE_AT_RISK: "value at risk",
+    GaugeKind.VALUE_AT_RISK: "current value at risk",
     GaugeKind.EXPOSURE: "gross exposure",
     GaugeKind.LARGEST_POSITION: "largest position",
     GaugeKind.DAILY_LOSS: "today's loss",

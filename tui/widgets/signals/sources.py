@@ -88,8 +88,8 @@ def _memory(memory: Memory, width: int) -> Row:
     shift = f"{memory.shift:+z.2f}"
     return first_fitting(
         width,
-        (label, Part(f"{count} similar trades won; reweighted the agents ({shift})")),
-        (label, Part(f"{memory.similar} trades reweighted agents ({shift})")),
+        (label, Part(f"{count} similar trades won; its {shift} is included above")),
+        (label, Part(f"{count} won; {shift}, included above")),
         (label, Part(f"{count} trades won")),
     )
 
