@@ -207,8 +207,9 @@ CYCLE: Final[Rows] = (
      "and U shows the identifiers of spans."),
     ("Letters", "With NO_COLOR or a theme of 16 colours, letters mark the causes, in capitals on the critical path: "
      "G garbage collection, T another thread held the interpreter lock, E another task blocked the event loop, Q "
-     "waiting for a CPU, D disk, N network, L lock or sleep, F process frozen, U unknown. Another thread or task is "
-     "drawn in the culprit's lane. Long stretches are named: [disk] is on the critical path, and (disk) is off it."),
+     "waiting for a CPU, D disk, N network, L lock or sleep, C child process, F process frozen, U unknown. Another "
+     "thread or task is drawn in the culprit's lane. Long stretches are named: [disk] is on the critical path, and "
+     "(disk) is off it."),
 )  # fmt: skip
 
 SCREENS: Final[dict[str, Rows]] = {

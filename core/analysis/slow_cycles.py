@@ -27,6 +27,7 @@ CAUSE_NAMES: Final = {
     CycleCause.LOCK_OR_SLEEP: "lock or sleep",
     CycleCause.STOPPED: "process frozen",
     CycleCause.UNKNOWN: "unknown",
+    CycleCause.CHILD_PROCESS: "child process",
 }
 
 _CLAUSES: Final = {
@@ -40,6 +41,7 @@ _CLAUSES: Final = {
     CycleCause.LOCK_OR_SLEEP: "{who} waited {ms} ms for a lock or a timer",
     CycleCause.STOPPED: "{who} was frozen for {ms} ms",
     CycleCause.UNKNOWN: "{who} waited {ms} ms for an unknown reason",
+    CycleCause.CHILD_PROCESS: "{who} waited {ms} ms for a child process",
 }
 MOSTLY: Final = 0.8
 """A process is the subject of the sentence if it accounts for at least this share of the cause's time."""

@@ -35,6 +35,7 @@ class CycleCause(StrEnum):
     STOPPED = "stopped"
     """The whole process was frozen, for example by SIGSTOP or a paused virtual machine."""
     UNKNOWN = "unknown"
+    CHILD_PROCESS = "child_process"
 
 
 NEED_SCHEDSTAT: Final = (CycleCause.GIL, CycleCause.CPU_QUEUE, CycleCause.STOPPED)
@@ -123,6 +124,12 @@ def worth_keeping(traced: Iterable[TracedCycle]) -> tuple[TracedCycle, ...]:
     return tuple(each for each in ordered if each.cycle in kept)
 
 
+def _second_cause_json(also: Verdict | None) -> dict[str, Any] | None:
+    if also is None:
+        return None
+    return {"cause": also.cause.value, "process": also.process, "where": also.where or None}
+
+
 def slow_cycles_json(traced: Iterable[TracedCycle]) -> list[dict[str, Any]]:
     """Return the field `slow_cycles` of `run --json` and `profile --json`."""
     return [
@@ -134,6 +141,7 @@ def slow_cycles_json(traced: Iterable[TracedCycle]) -> list[dict[str, Any]]:
             "process": verdict.process,
             "where": verdict.where or None,
             "parts_ms": {cause.value: each.parts_ms.get(cause, 0.0) for cause in CycleCause},
+            "also": _second_cause_json(verdict.also),
         }
         for each in slowest(traced)
         if (verdict := each.verdict) is not None

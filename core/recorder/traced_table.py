@@ -22,18 +22,25 @@ TRACED_TABLE: Final = "traced_cycles"
 TRACE_BYTES_MAX: Final = 16_000_000
 """A trace that unpacks to more than this counts as damaged."""
 
+_LATER_CAUSES: Final = (CycleCause.CHILD_PROCESS,)
+"""The causes that older recordings lack. Their columns come last, so that the others keep their positions."""
+_FIRST_CAUSES: Final = tuple(cause for cause in CycleCause if cause not in _LATER_CAUSES)
 _TEXTS: Final = ("cause", "process", "thread", "where")
 _COLUMNS: Final = {
     **dict.fromkeys(("cycle", "started_ns"), "BIGINT"),
     **dict.fromkeys(("ms", "usual_ms"), "DOUBLE"),
     **dict.fromkeys(_TEXTS, "VARCHAR"),
     **dict.fromkeys(("usual_cycle", "skipped"), "BIGINT"),
-    **{f"{cause}{kind}": "DOUBLE" for kind in ("_ms", "_excess_ms") for cause in CycleCause},
+    **{f"{cause}{kind}": "DOUBLE" for kind in ("_ms", "_excess_ms") for cause in _FIRST_CAUSES},
     "trace": "BLOB",
+    **{f"{cause}{kind}": "DOUBLE" for cause in _LATER_CAUSES for kind in ("_ms", "_excess_ms")},
 }
 _ARRAY_TYPES: Final = {"BIGINT": np.int64, "DOUBLE": np.float64}
 _NO_VERDICT: Final = Verdict(CycleCause.UNKNOWN, "", {})
 
+_STORED_COLUMNS: Final = (
+    f"SELECT column_name FROM system.main.duckdb_columns() WHERE lower(table_name) = '{TRACED_TABLE}'"
+)
 _WORTH_KEEPING: Final = f"""
     WITH ended AS (SELECT cycle, ms, usual_cycle, cause IS NULL AS is_usual FROM {TRACED_TABLE} WHERE cycle <= ?),
     slow AS (
@@ -58,6 +65,10 @@ def store_traced(database: duckdb.DuckDBPyConnection, traced: Iterable[TracedCyc
         fresh.pop(cycle, None)
     if not (rows := [_row(fresh[cycle]) for cycle in sorted(fresh)]):
         return
+    stored = {name for (name,) in database.execute(_STORED_COLUMNS).fetchall()}
+    for name in _COLUMNS:
+        if name not in stored:  # An earlier release, which knew fewer causes, created the table.
+            database.execute(f'ALTER TABLE {TRACED_TABLE} ADD COLUMN "{name}" {_COLUMNS[name]}')
     arrays = {
         name: np.array([row[name] for row in rows], _ARRAY_TYPES.get(kind, object)) for name, kind in _COLUMNS.items()
     }
@@ -156,8 +167,10 @@ class TracedReader:
 
     def excess_ms(self) -> dict[CycleCause, float]:
         """Return, by cause, the total time by which the slow cycles exceeded usual ones."""
-        sums = ", ".join(f"coalesce(sum({cause}_excess_ms), 0)::DOUBLE" for cause in CycleCause)
-        return dict(zip(CycleCause, self._query(f"SELECT {sums} FROM {self._counted}")[0], strict=True))
+        stored = {name for (name,) in self._query(_STORED_COLUMNS)}
+        causes = [*_FIRST_CAUSES, *(cause for cause in _LATER_CAUSES if f"{cause}_excess_ms" in stored)]
+        sums = ", ".join(f"coalesce(sum({cause}_excess_ms), 0)::DOUBLE" for cause in causes)
+        return dict(zip(causes, self._query(f"SELECT {sums} FROM {self._counted}")[0], strict=True))
 
     def main_causes(self) -> dict[str, tuple[int, int, str, str]]:
         """Return, by cause, four facts about the cycles that it slowed the most.

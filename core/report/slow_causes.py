@@ -38,6 +38,8 @@ _REMEDIES: Final = {
     CycleCause.STOPPED: "Find what paused the process: SIGSTOP, a debugger, a paused container, or a virtual machine"
     " that was suspended or migrated.",
     CycleCause.UNKNOWN: "Run `tradetui export`, and open slow_cycles.json in Perfetto to see what surrounds the wait.",
+    CycleCause.CHILD_PROCESS: "Collect the child's result in a later cycle, or keep one worker process running instead"
+    " of starting one each time. Give the wait a timeout.",
 }
 _SWARM_REMEDIES: Final = _REMEDIES | {
     CycleCause.COMPUTING: "If the place is in your strategy, cache or vectorise its work. Otherwise check that"

@@ -249,7 +249,7 @@ def test_a_small_legend_explains_the_largest_causes_and_counts_the_rest(monkeypa
         plant(session, *((large.get(cause, 100), cause, "gateway", "") for cause in CycleCause))
         legend = (await press()).partition("on/off path:")[2]
         assert legend.startswith("  Tt another thread  Ll lock or sleep  Qq waiting for a CPU")
-        explained = re.findall(r"(?:▇▂|\b[GTEQDNLFU][gteqdnlfu]) ", legend)
+        explained = re.findall(r"(?:▇▂|\b[GTEQDNLCFU][gteqdnlcfu]) ", legend)
         assert f"+{len(CycleCause) - len(explained)} more (?)" in legend
 
     on_screen(body, size=(80, 24))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
-from _stat import S_ISREG, S_ISSOCK
+from _stat import S_ISFIFO, S_ISREG, S_ISSOCK
 from enum import IntEnum
+from itertools import takewhile
 
 from .stacks import Frame, attribute, awaited_by, awaiting_frames
 
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
 
 TASKS_MAX = 50
 CODES_MAX = 20_000
+INSPECTED_MAX = 8
+"""Number of descriptors or child processes that one sample inspects."""
+_POLL_ENTRY_BYTES = 8
 
 
 class Wait(IntEnum):
@@ -35,13 +39,17 @@ class Wait(IntEnum):
     WORKER = 7
     """The thread waited for the result of another thread."""
     UNKNOWN = 8
+    CHILD = 9
+    """The thread waited for a child process to end, or on a pipe to that process."""
 
 
 _CALL_NUMBERS = {
     # kind: (x86-64, AArch64)
     "descriptor": ((0, 1, 17, 18, 19, 20), (63, 64, 65, 66, 67, 68)),  # read, write and their variants
     "select": ((23, 270), (72,)),
-    "poll": ((7, 232, 271, 281, 441), (22, 73, 441)),
+    "poll": ((7, 271), (73,)),
+    "epoll": ((232, 281, 441), (22, 441)),
+    "child": ((61, 247), (95, 260)),  # wait4 and waitid
     "socket": ((42, 43, 44, 45, 46, 47, 288), (202, 203, 206, 207, 211, 212, 242)),
     "sync": ((26, 74, 75, 162), (81, 82, 83, 227)),
     "lock": ((72, 73, 202), (25, 32, 98)),  # fcntl, flock and futex
@@ -49,12 +57,23 @@ _CALL_NUMBERS = {
 }
 _COLUMN = {"x86_64": 0, "aarch64": 1}.get(os.uname().machine)
 _CALLS = {} if _COLUMN is None else {number: kind for kind, row in _CALL_NUMBERS.items() for number in row[_COLUMN]}
-_WAIT_OF_CALL = {"socket": Wait.NETWORK, "sync": Wait.DISK, "lock": Wait.LOCK, "sleep": Wait.SLEEP}
+_WAIT_OF_CALL = {
+    "socket": Wait.NETWORK,
+    "sync": Wait.DISK,
+    "lock": Wait.LOCK,
+    "sleep": Wait.SLEEP,
+    "child": Wait.CHILD,
+}
 _WAIT_OF_MODULE = {
-    **dict.fromkeys(("socket", "ssl", "asyncio.streams", "asyncio.selector_events"), Wait.NETWORK),
-    **dict.fromkeys(("asyncio.base_events", "aiohttp", "httpcore", "websockets"), Wait.NETWORK),
+    **dict.fromkeys(("socket", "ssl", "asyncio.selector_events"), Wait.NETWORK),
     **dict.fromkeys(("threading", "queue", "asyncio.locks", "asyncio.queues"), Wait.LOCK),
 }
+_CHILD_MODULES = frozenset(
+    ("subprocess", "asyncio.subprocess", "multiprocessing.popen_fork", "multiprocessing.popen_forkserver")
+)
+_NETWORK_PACKAGES = ("aiohttp", "httpcore", "websockets")
+_ASYNC_PACKAGES = ("asyncio", "anyio", "aiohappyeyeballs", "contextlib", *_NETWORK_PACKAGES)
+_CONNECTING = ("getaddrinfo", "getnameinfo", "open_connection", "_create_connection_transport", "start_tls")
 _EVENT_LOOPS = ("asyncio.events", "asyncio.runners", "uvloop")
 _LOOP_FUNCTIONS = ("_run_once", "run_forever", "run_until_complete")
 
@@ -106,15 +125,15 @@ class Places:
         return place
 
 
-def read_task_file(native_id: int, name: str) -> bytes:
-    """Return the start of a thread's file in Linux's /proc, or no bytes if it cannot be read."""
+def read_task_file(native_id: int, name: str, size: int = 200, offset: int = 0) -> bytes:
+    """Return a part of a thread's file in Linux's /proc, or no bytes if it cannot be read."""
     try:
         file = os.open(f"/proc/self/task/{native_id}/{name}", os.O_RDONLY)
         try:
-            return os.read(file, 200)
+            return os.pread(file, size, offset)
         finally:
             os.close(file)
-    except OSError:
+    except (OSError, OverflowError):
         return b""
 
 
@@ -125,17 +144,32 @@ def shows_system_calls(native_id: int) -> bool:
 
 def thread_wait(native_id: int, frames: list[Frame]) -> Wait:
     """Return what a thread is blocked in: from its system call on Linux, and otherwise from its stack."""
-    modules = [module_of(frame) for frame in frames[:3]]
+    modules = [module_of(frame) for frame in frames[:4]]
     fields = read_task_file(native_id, "syscall").split() if _CALLS else []
-    if not fields:
-        wait = _WAIT_OF_MODULE.get(modules[0], Wait.UNKNOWN) if modules else Wait.UNKNOWN
-    elif fields[0] == b"running":
+    if fields and fields[0] == b"running":
         return Wait.RUNNING
-    else:
-        wait = _call_wait(_CALLS.get(int(fields[0]), ""), int(fields[1], 16), modules)
-        if wait is Wait.UNKNOWN and read_task_file(native_id, "stat").rpartition(b") ")[2].startswith(b"D"):
-            return Wait.DISK  # An uninterruptible sleep, such as a page fault or a change to a directory.
+    kind = _CALLS.get(int(fields[0]), "") if fields else ""
+    if kind != "lock" and (process_wait := _process_wait(modules)) is not None:
+        return process_wait
+    stack_wait = _WAIT_OF_MODULE.get(modules[0], Wait.UNKNOWN) if modules else Wait.UNKNOWN
+    if not fields or (kind == "poll" and stack_wait is Wait.NETWORK):
+        return stack_wait
+    wait = _call_wait(native_id, kind, [int(field, 16) for field in fields[1:3]])
+    if wait is Wait.UNKNOWN and read_task_file(native_id, "stat").rpartition(b") ")[2].startswith(b"D"):
+        return Wait.DISK  # An uninterruptible sleep, such as a page fault or a change to a directory.
     return wait
+
+
+def _process_wait(modules: list[str]) -> Wait | None:
+    """Return the wait of a stack that is blocked on another process, or None for any other stack.
+
+    The system call would mislead here: `Popen.wait` sleeps if it has a timeout, and a `Pipe` is a pair of sockets.
+    """
+    innermost = next((module for module in modules if module != "selectors"), "")
+    if innermost == "multiprocessing.connection":
+        has_children = getattr(sys.modules.get("multiprocessing.process"), "_children", None)
+        return Wait.CHILD if has_children else Wait.UNKNOWN
+    return Wait.CHILD if innermost in _CHILD_MODULES else None
 
 
 def awaits_worker(frames: list[Frame]) -> bool:
@@ -146,19 +180,62 @@ def awaits_worker(frames: list[Frame]) -> bool:
     return joins or any(module_of(frame) == "concurrent.futures._base" for frame in frames[:3])
 
 
-def _call_wait(kind: str, first_argument: int, modules: list[str]) -> Wait:
-    if kind == "poll":  # These modules poll pipes; the descriptors themselves are not visible.
-        is_pipe = any(module.startswith(("subprocess", "multiprocessing")) for module in modules)
-        return Wait.UNKNOWN if is_pipe else Wait.NETWORK
-    if kind == "select" and not first_argument:  # Before Python 3.11, `time.sleep` selects on no descriptors.
-        return Wait.SLEEP
-    if kind not in ("descriptor", "select"):
+def _call_wait(native_id: int, kind: str, arguments: list[int]) -> Wait:
+    """Return what a system call waits for, given its first two arguments."""
+    first, second = arguments
+    if (kind == "select" and not first) or (kind == "poll" and not second):
+        return Wait.SLEEP  # The call has no descriptors. `time.sleep` works like that before Python 3.11.
+    if kind == "descriptor":
+        descriptors = [first]
+    elif kind == "select":
+        descriptors = [first - 1]  # The argument is the highest descriptor plus one.
+    elif kind == "poll":
+        # The call may have returned and freed its array. Unlike a pointer, the file is then still safe to read.
+        entries = read_task_file(native_id, "mem", size=_POLL_ENTRY_BYTES * min(second, INSPECTED_MAX), offset=first)
+        descriptors = list(memoryview(entries).cast("i")[::2])
+    elif kind == "epoll":
+        lines = read_task_file(native_id, f"fdinfo/{first}", size=100 * INSPECTED_MAX).split(b"\n")[:-1]
+        watched = [int(line.split()[1]) for line in lines if line.startswith(b"tfd:")]
+        # An event loop always watches a Unix socket of its own, through which other threads wake it.
+        descriptors = [each for each in watched if not _is_unix_socket(each)]
+    else:
         return _WAIT_OF_CALL.get(kind, Wait.UNKNOWN)
-    try:  # The first argument of `select` is the highest descriptor plus one.
-        mode = os.fstat(first_argument - (kind == "select")).st_mode
+    waits = {_descriptor_wait(native_id, each) for each in descriptors} - {Wait.UNKNOWN}
+    return waits.pop() if len(waits) == 1 else Wait.UNKNOWN
+
+
+def _is_unix_socket(descriptor: int) -> bool:
+    try:
+        return sys.platform == "linux" and os.getxattr(descriptor, "system.sockprotoname").startswith(b"UNIX")
+    except OSError:
+        return False
+
+
+def _descriptor_wait(native_id: int, descriptor: int) -> Wait:
+    try:
+        status = os.fstat(descriptor)
+        if S_ISSOCK(status.st_mode):
+            return Wait.NETWORK
+        target = os.readlink(f"/proc/self/fd/{descriptor}")
     except (OSError, OverflowError):
         return Wait.UNKNOWN
-    return Wait.NETWORK if S_ISSOCK(mode) else Wait.DISK if S_ISREG(mode) else Wait.UNKNOWN
+    if S_ISFIFO(status.st_mode):
+        is_inherited = descriptor <= 2  # Children share the program's standard streams.
+        return Wait.CHILD if not is_inherited and target in _streams_of_children(native_id) else Wait.UNKNOWN
+    if target == "anon_inode:[pidfd]":
+        return Wait.CHILD
+    return Wait.DISK if S_ISREG(status.st_mode) and target.startswith("/") else Wait.UNKNOWN
+
+
+def _streams_of_children(native_id: int) -> Iterator[str]:
+    """Yield the standard streams, such as `pipe:[4711]`, of the latest children of a thread and of the main thread."""
+    for thread in {native_id, os.getpid()}:
+        for child in read_task_file(thread, "children", size=4_096).split()[-INSPECTED_MAX:]:
+            for stream in range(3):
+                try:
+                    yield os.readlink(f"/proc/{int(child)}/fd/{stream}")
+                except OSError:  # noqa: PERF203
+                    continue
 
 
 def awaited_tasks(task: Any) -> dict[Any, list[Frame]]:
@@ -186,11 +263,31 @@ def _children(task: Any, frames: list[Frame]) -> Iterator[Any]:
     return (each for each in candidates if isinstance(each, sys.modules["asyncio"].Task) and not each.done())
 
 
-def task_wait(frames: list[Frame]) -> Wait:
-    """Return what a suspended task is waiting for, from its stack, innermost frame first."""
-    if frames and module_of(frames[0]) == "asyncio.tasks" and frames[0].f_code.co_name == "sleep":
+def task_wait(frames: list[Frame], task: Any = None) -> Wait:
+    """Return what a suspended task is waiting for. `frames` is its stack, innermost frame first."""
+    # A library further out, such as a web server that called the user's handler, says nothing about the wait.
+    modules = list(takewhile(lambda module: module.partition(".")[0] in _ASYNC_PACKAGES, map(module_of, frames)))
+    if not modules:
+        return Wait.UNKNOWN
+    function = frames[0].f_code.co_name
+    if modules[0] == "asyncio.tasks" and function == "sleep":
         return Wait.SLEEP
-    modules = [module_of(frame) for frame in frames[:6]]
-    # A network library's own locks and queues wait for the network, so its package takes precedence.
-    names = [module.partition(".")[0] for module in modules] + modules[:1]
-    return next((_WAIT_OF_MODULE[name] for name in names if name in _WAIT_OF_MODULE), Wait.UNKNOWN)
+    if not _CHILD_MODULES.isdisjoint(modules):
+        return Wait.CHILD
+    # A network library's own locks and queues wait for its sockets.
+    if function in _CONNECTING or any(module.startswith(_NETWORK_PACKAGES) for module in modules):
+        return Wait.NETWORK
+    if modules[0] == "asyncio.streams":
+        return Wait.NETWORK if task is None else _stream_wait(task)
+    return _WAIT_OF_MODULE.get(modules[0], Wait.UNKNOWN)
+
+
+def _stream_wait(task: Any) -> Wait:
+    """Return what is at the other end of the asyncio stream that `task` reads or drains."""
+    names = attribute(attribute(*awaited_by(task.get_coro()).popitem()), "f_locals") or {}
+    transport = getattr(names.get("self"), "_transport", None)
+    owners = (transport, getattr(transport, "_protocol", None))
+    if any("Subprocess" in type(owner).__name__ for owner in owners):
+        return Wait.CHILD
+    is_socket = any(word in type(transport).__name__ for word in ("Socket", "SSL", "TCP"))
+    return Wait.NETWORK if is_socket else Wait.UNKNOWN

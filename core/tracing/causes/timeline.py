@@ -30,6 +30,7 @@ _CAUSE_OF_WAIT: Final = {
     Wait.WORKER: CycleCause.LOCK_OR_SLEEP,
     Wait.NETWORK: CycleCause.NETWORK,
     Wait.DISK: CycleCause.DISK,
+    Wait.CHILD: CycleCause.CHILD_PROCESS,
 }
 _CAUSE_OF_PAUSE: Final = {
     Pause.COLLECTION: CycleCause.GARBAGE_COLLECTION,

@@ -221,7 +221,7 @@ def main(seed: str = "1", *places: str) -> None:
     table = Counter((each.planted["cause"], each.found) for each in found)
     columns = [*CycleCause, "missed"]
     print("planted \\ found".ljust(20), *(name[:7].rjust(7) for name in columns))
-    for cause in list(CycleCause)[:-1]:
+    for cause in sorted({planted for planted, _ in table}):
         print(cause.ljust(20), *(str(table[cause, name] or "").rjust(7) for name in columns))
     wrong = sum(not each.is_right and each.found not in ("unknown", "missed") for each in found)
     placed = [each for each in found if each.is_right and each.planted["function"]]

@@ -24,6 +24,7 @@ SYMBOLS: Final = {
     CycleCause.LOCK_OR_SLEEP: "Ll",
     CycleCause.STOPPED: "Ff",
     CycleCause.UNKNOWN: "Uu",
+    CycleCause.CHILD_PROCESS: "Cc",
 }
 """Each cause's character on the critical path, and off it, where colours cannot tell the causes apart."""
 STYLE_CLASSES: Final = {f"line--{cause}{form}" for cause in CycleCause for form in ("", "-path")}
@@ -38,6 +39,7 @@ _SHORT_NAMES: Final = {
     CycleCause.CPU_QUEUE: "no CPU",
     CycleCause.LOCK_OR_SLEEP: "lock/sleep",
     CycleCause.STOPPED: "frozen",
+    CycleCause.CHILD_PROCESS: "child",
 }
 
 

@@ -48,6 +48,19 @@ def test_each_cycle_is_stored_once_even_if_it_is_late_or_the_recorder_restarts(t
     assert last_snapshot(path).traced == (slow(3), slow(5), slow(9))
 
 
+def test_a_table_from_before_a_cause_existed_is_read_and_continued(path):
+    def causes():
+        with closing(SessionRecording(path, read_only=True)) as recording:
+            return {cause for cause, ms in recording.traced.excess_ms().items() if ms}
+
+    add_traced(path, [slow(5, cause=CycleCause.DISK)])
+    for column in ("child_process_ms", "child_process_excess_ms"):
+        alter(path, f"ALTER TABLE traced_cycles DROP COLUMN {column}")
+    assert causes() == {CycleCause.DISK}
+    add_traced(path, [slow(6, cause=CycleCause.CHILD_PROCESS)])
+    assert causes() == {CycleCause.DISK, CycleCause.CHILD_PROCESS}
+
+
 def test_a_replay_keeps_what_a_monitor_would_and_decodes_no_trace_twice(tmp_path, monkeypatch):
     path, choose = recording_file(untraced_program().record(tmp_path, 1_000, 500)), random.Random(1)
     traced = [

@@ -68,7 +68,7 @@ def test_a_report_covers_one_condition_and_lists_the_others(tmp_path, report):
 
 
 def test_the_ranking_covers_more_cycles_than_a_monitor_keeps(program):
-    add_traced(recording_file(program), [slow(n, cause=list(CycleCause)[n % 10]) for n in range(1, 1_001)])
+    add_traced(recording_file(program), [slow(n, cause=cause) for n, cause in enumerate([*CycleCause] * 100, 1)])
     causes = read_slow_causes(program).causes
     assert {(each.cause, each.cycles) for each in causes} == {(cause, 100) for cause in CycleCause}
     assert len({each.remedy for each in causes}) == len(CycleCause)

@@ -29,7 +29,7 @@ def test_the_cause_is_the_largest_part_of_the_excess_and_not_of_the_cycle():
     assert slow.usual_cycle == 7
     assert slow_cycles_json([slow]) == [
         {"cycle": 2_224, "ms": 135, "usual_ms": 100, "cause": "disk", "process": "node-2", "where": None}
-        | {"parts_ms": dict.fromkeys(CycleCause, 0.0) | {"computing": 105, "disk": 30}}
+        | {"parts_ms": dict.fromkeys(CycleCause, 0.0) | {"computing": 105, "disk": 30}, "also": None}
     ]
     assert sentence(slow) == (
         "Cycle 2,224 took 135 ms, 35 more than usual: node 2 waited 30 ms for its disk, and the quorum needed its vote."
@@ -60,6 +60,13 @@ def test_the_wait_for_a_cpu_does_not_hide_work_that_alone_would_have_been_slow(r
         (200, CycleCause.CPU_QUEUE, "node-0", ""), (refit_ms, COMPUTING, "node-0", "bot:refit:9")
     )
     assert sentence(slow).endswith(f"node 0 waited 200 ms for a free CPU{ending}")
+
+
+def test_the_json_result_keeps_the_slow_function_beside_the_wait_for_a_cpu():
+    slow = after_a_usual_cycle((400, CycleCause.CPU_QUEUE, "node-0", ""), (200, COMPUTING, "node-0", "bot:refit:9"))
+    (entry,) = slow_cycles_json([slow])
+    assert entry["cause"] == "cpu_queue"
+    assert entry["also"] == {"cause": "computing", "process": "node-0", "where": "bot:refit:9"}
 
 
 def test_a_very_short_usual_time_is_given_instead_of_the_difference():
