@@ -150,9 +150,10 @@ class Listener:
     def _prepare(self, config: Config) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         self.folder.chmod(0o700)
-        (self.folder / "_tradetui_probe").mkdir(exist_ok=True)
-        for file in AGENT_FOLDER.glob("*.py"):
-            shutil.copyfile(file, self.folder / "_tradetui_probe" / file.name)
+        for file in AGENT_FOLDER.rglob("*.py"):
+            copy = self.folder / "_tradetui_probe" / file.relative_to(AGENT_FOLDER)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(file, copy)
         (self.folder / "sitecustomize.py").write_text(_ENTRY, encoding="utf-8")
         settings = asdict(config) | {"socket": str(self._path), "trial_file": str(TRIAL_FILE)}
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
