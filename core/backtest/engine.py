@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
+from core.backtest.investment.samples import PlanSamples
 from core.backtest.ledger import Ledger
 from core.backtest.levels import Levels
 from core.backtest.outcome import BacktestOutcome, FillRule
@@ -158,6 +159,7 @@ class _Run:
         self._changes = TradeChanges()
         self._cuts = Counter[int]()
         self._levels = Levels()
+        self._plans = PlanSamples()
         self._waiting: dict[int, tuple[Plan, Said]] = {}
         """By instrument, a plan with the one order that waits for the open after a gap in its bars."""
         self._limits = starting_limits(settings, spec, self._ledger.portfolio.starting_cash)
@@ -199,6 +201,7 @@ class _Run:
                     if plan.orders or was_waiting
                     else Holdings(row + 1, *held[1:4], tracks)
                 )
+                self._plans.add(books, said, plan, held.lots, (windows, row - first))
             if progress is not None:
                 progress(stop - period.first, len(period))
         return self._outcome()
@@ -313,6 +316,8 @@ class _Run:
             changes=self._changes.counts(),
             warnings=tuple(warnings),
             levels=self._levels,
+            plans=self._plans,
+            cuts=frozenset(+self._cuts),
         )
 
 

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.equity import buy_and_hold, largest_drawdown
+from core.backtest.investment.samples import PlanSamples
 from core.backtest.levels import Levels
 from core.backtest.period import Period, time_text
 from core.market.events import MarketData, PanelEvents, TickEvents
@@ -57,6 +58,13 @@ class Passed(NamedTuple):
     limits: int = 0
 
 
+class LowInvestment(NamedTuple):
+    """Why little of the account was invested: the value of an `IdleCause`, and a sentence with the remedy."""
+
+    cause: str
+    message: str
+
+
 @dataclass(frozen=True, eq=False)
 class BacktestOutcome:
     """The inputs and results of a finished backtest."""
@@ -81,6 +89,29 @@ class BacktestOutcome:
     holdings: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The lots held at the start and their cost in quanta, by instrument. `review.reviewed` sets this and `passed`."""
     passed: Passed = field(default_factory=Passed)
+    plans: PlanSamples = field(default_factory=PlanSamples)
+    cuts: frozenset[int] = frozenset()
+    """The `Cut` rules that reduced any target or order."""
+    whole_account: bool = False
+    """Whether `--whole-account` lifted the limits. `request.carry_out` sets this and `low_investment`."""
+    low_investment: LowInvestment | None = None
+
+    @property
+    def is_bankrupt(self) -> bool:
+        return bool(self.curve.equity.min() <= 0.0)
+
+    @cached_property
+    def average_invested(self) -> float | None:
+        """The mean value of all positions, long and short, as a fraction of equity; None if there was no equity.
+
+        The curve's first value precedes all orders and its last follows the final close, so both are left out.
+        """
+        equity = self.curve.equity[1:-1]
+        if len(equity) and equity[-1] <= 0.0:  # A bankruptcy ends the backtest, so no other bar lacks equity.
+            equity = equity[:-1]
+        if not len(equity):
+            return None
+        return float(np.mean(self.curve.exposure[1 : len(equity) + 1] / equity))
 
     @property
     def dates(self) -> tuple[str, str]:
@@ -157,7 +188,8 @@ class BacktestOutcome:
             "final_close_orders": int((self.orders["reason"] == Reason.END_OF_LAP.value).sum()),
             "round_trips": self.round_trips,
             "winning_round_trips": self.winning_round_trips,
-            "bankrupt": bool(curve.equity.min() <= 0.0),
+            "bankrupt": self.is_bankrupt,
+            "average_invested": self.average_invested,
         }
 
     def to_dict(self) -> dict[str, Any]:
@@ -179,6 +211,8 @@ class BacktestOutcome:
             "bars": len(self.period),
             "bars_per_year": self.curve.steps_per_year,
             "fill": str(self.fill),
+            "whole_account": self.whole_account,
+            "low_investment": None if self.low_investment is None else self.low_investment._asdict(),
             "has_opens": self.has_opens,
             "fee_bps": self.fee_bps,
             "spread_bps": self.exchange.liquidity.spread_bps,

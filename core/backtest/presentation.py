@@ -54,15 +54,20 @@ def conditions(outcome: BacktestOutcome) -> str:
     price = "the close"
     if outcome.fill is FillRule.NEXT_OPEN:
         price = "the next bar's open" if outcome.has_opens else "the next close (the data has no opens)"
-    return f"{len(outcome.period):,} bars; fills at {price}; fee {outcome.fee_bps:g} bps; {quotes}"
+    line = f"{len(outcome.period):,} bars; fills at {price}; fee {outcome.fee_bps:g} bps; {quotes}"
+    if outcome.whole_account:
+        line += "; --whole-account: no limits on size or modelled depth"
+    return line
 
 
 def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
     found = outcome.to_dict()
     spread = found["spread_charged_bps"]
+    invested = found["average_invested"]
     return (
         ("final equity", f"{found['final_equity']:,.2f}"),
         ("return", f"{found['return']:+.2%}"),
+        ("average share invested", "–" if invested is None else f"{invested:.2%}"),
         ("largest drawdown", f"{found['max_drawdown']:.2%}"),
         ("Sharpe ratio, annualised", "–" if found["bankrupt"] else outcome.curve.sharpe_ratio_told),
         ("orders", f"{found['orders']:,}"),
@@ -79,6 +84,8 @@ def summary_rows(outcome: BacktestOutcome) -> tuple[tuple[str, str], ...]:
 def notes(outcome: BacktestOutcome, search: Search | None) -> list[str]:
     """Return notes for the user: rules that reduced or blocked orders, warnings, and failed parameter combinations."""
     found = [*(change.sentence() for change in outcome.changes), *outcome.warnings]
+    if outcome.low_investment is not None and outcome.low_investment.message not in found:
+        found.append(outcome.low_investment.message)
     if search is not None and (failed := search.failed):
         found.append(
             f"{len(failed):,} of {len(search.trials):,} combinations failed and were left out; with"

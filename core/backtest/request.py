@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -11,6 +11,8 @@ from rich.progress import Progress
 
 from core.backtest.engine import Backtester
 from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
+from core.backtest.investment.advice import with_advice
+from core.backtest.investment.whole_account import lift_limits
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
@@ -39,6 +41,7 @@ class Request:
     scheduler: str = ""
     strategy_class: type[Strategy] | None = None
     """A class to backtest instead of the file that the setting `strategy` names."""
+    whole_account: bool = False
 
 
 def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Search | None]:
@@ -48,11 +51,15 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     """
     _check(request)
     grid = None if request.grid is None else parse_grid(request.grid)
-    backtester = Backtester(request.settings, FillRule(request.fill), request.strategy_class)
+    settings = request.settings
+    remarks: list[str] = []
+    if request.whole_account:
+        settings, remarks = lift_limits(settings)
+    backtester = Backtester(settings, FillRule(request.fill), request.strategy_class)
     data = backtester.data
     if data.understood:
         console.print(f"{data.spec.name}: {data.understood}", style="dim", highlight=False, soft_wrap=True)
-    remarks = list(filter(None, (*data.remarks, unaffordable(data, request.settings.starting_cash))))
+    remarks.extend(filter(None, (*data.remarks, unaffordable(data, settings.starting_cash))))
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         remarks.append(f"the market data ends at {time_text(data, -1)}, before the date given with --until")
@@ -75,7 +82,8 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 scheduler=request.scheduler,
                 progress=progress,
             )
-    outcome = reviewed(outcome, starting_portfolio(request.settings, data.spec), remarks)
+    outcome = with_advice(replace(outcome, whole_account=request.whole_account), settings)
+    outcome = reviewed(outcome, starting_portfolio(settings, data.spec), remarks)
     for problem in request.outputs.write(outcome, found):
         console.print(problem, style="yellow", highlight=False)
     return outcome, found
@@ -85,6 +93,8 @@ def _check(request: Request) -> None:
     """Raise ConfigError for invalid flags and output paths, before the slow loading of the data."""
     if request.fill not in tuple(FillRule):
         raise ConfigError(f"--fill {request.fill!r} is unknown; choose {' or '.join(FillRule)}")
+    if request.whole_account not in (True, False):
+        raise ConfigError(f"whole_account must be True or False, not {request.whole_account!r}")
     for flag, text in (("--from", request.start), ("--until", request.until)):
         if text:
             parse_time(flag, text)

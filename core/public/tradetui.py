@@ -69,6 +69,7 @@ def backtest(
     json: str | Path | None = None,
     orders: str | Path | None = None,
     html: str | Path | None = None,
+    whole_account: bool = False,
     **settings: Any,
 ) -> BacktestResult:
     """Run [`tradetui backtest`](strategy.md#backtests) in this process: `backtest(MyStrategy, prices, fill="close")`.
@@ -81,12 +82,13 @@ def backtest(
     """
     costs = {"venue_fee_bps": fee_bps, "venue_spread_bps": spread_bps}
     given = costs | {"lot_sizes": lot_sizes, "strategy_parameters": parameters} | settings
+    flags = {"start": start, "until": until, "fill": fill, "whole_account": whole_account}
     search = {"grid": grid, "train_fraction": train_fraction, "processes": processes}
     files = {"json": json, "orders": orders, "html": html}
     api = _api_module()
     with api._borrowed_names():
         from core.backtest.notebook import run_backtest
 
-        fields = run_backtest(strategy, data, given, files, start=start, until=until, fill=fill, **search)
+        fields = run_backtest(strategy, data, given, files, **flags, **search)
     result: BacktestResult = api.BacktestResult(**fields)
     return result

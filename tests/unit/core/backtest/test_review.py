@@ -44,7 +44,10 @@ def test_levels_passed_within_a_bar_are_counted(tmp_path: Path, side: int, optio
     data = write_ohlc(tmp_path, [*QUIET, (100, 112, 80, 100), *QUIET[:3]])
     result = result_of(lambda _: Targets([side], sizes=0.1, rebalance=False, **options), data)
     assert tuple(result["passed_within_bar"].values()) == passed
-    assert ["high or low passed" in text for text in result["warnings"]] == [True] * sum(passed)
+    warnings = result["warnings"]
+    if "limit_prices" in options:
+        assert warnings.pop(0).startswith("nothing was traded")
+    assert ["high or low passed" in text for text in warnings] == [True] * sum(passed)
 
 
 @pytest.mark.parametrize("fill", ["next-open", "close"])

@@ -1,0 +1,68 @@
+"""`--whole-account` lifts the limits on size and the modelled depth, and nothing else."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from core.public.tradetui import backtest
+from core.strategy.api import Targets
+from tests.support.command_line import said
+from tests.support.market.backtests import CROSS, strategy_of, write_bars, write_walk
+
+pytestmark = pytest.mark.slow
+WILD = [100.0, 130.0] * 15 + [100.0, 150.0, 200.0]
+"""Closes whose value at risk exceeds both of its limits, and which then double."""
+
+
+def result_of(folder: Path, weight: float, **flags: Any) -> Any:
+    strategy = strategy_of(lambda _: Targets([weight / abs(weight)], sizes=abs(weight), rebalance=False))
+    defaults: dict[str, Any] = {"whole_account": True, "fill": "close", "fee_bps": 0, "spread_bps": 0}
+    return backtest(strategy, write_bars(folder / "a.csv", WILD), **defaults | flags)
+
+
+@pytest.mark.parametrize(("weight", "cash"), [(1, 1e4), (1, 1e9), (3, 1e6), (-0.5, 1e6)])
+def test_one_order_builds_the_whole_position(tmp_path: Path, weight: float, cash: float) -> None:
+    result = result_of(tmp_path, weight, starting_cash=cash)
+    assert result.final_equity == cash * (1 + weight)
+    assert (result.orders, result["changes"]["reasons"], result["low_investment"]) == (2, [], None)
+
+
+def test_costs_stay(tmp_path: Path) -> None:
+    result = result_of(tmp_path, 1, fee_bps=10, spread_bps=2)
+    assert result["fees"] == pytest.approx(3_000, rel=1e-3)
+    assert result["spread_charged_bps"] == pytest.approx(2, abs=0.05)
+
+
+@pytest.mark.parametrize("flags", [{"account": "spot"}, {"short_max_bps": 0}])
+def test_a_ban_on_short_sales_stays(tmp_path: Path, flags: dict[str, Any]) -> None:
+    assert result_of(tmp_path, -0.5, **flags).orders == 0
+
+
+def test_a_limit_that_the_user_set_is_lifted_with_a_warning(tmp_path: Path) -> None:
+    result = result_of(tmp_path, 1, position_notional_max=5_000)
+    assert result.final_equity == 2e6
+    assert result["warnings"][0].startswith("--whole-account overrides your position_notional_max;")
+
+
+def test_text_is_not_taken_for_true(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="whole_account must be True or False, not 'no'"):
+        result_of(tmp_path, 1, whole_account="no")
+
+
+def test_the_flag_reaches_the_workers_of_a_search(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    always_long = CROSS.replace("-1.0), sizes=0.05", "1.0), sizes=1")
+    Path("cross.py").write_text(always_long, encoding="utf-8")
+    write_walk(Path("a.csv"))
+    command = "backtest --strategy cross.py --data a.csv --whole-account --grid fast=2/4 --processes 2 --json r.json"
+    code, out, _ = said(capsys, monkeypatch, *command.split())
+    result = json.loads(Path("r.json").read_text(encoding="utf-8"))
+    assert (code, "--whole-account" in out, result["whole_account"]) == (0, True, True)
+    shares = [each["average_invested"] for each in (result, *result["grid"]["trials"])]
+    assert shares == pytest.approx([1, 1, 1], abs=0.03)
