@@ -42,6 +42,8 @@ RULES_OF_URGENT_EXITS: Final = 5
 """The first version in which positions are closed between two bars of a live market (`core.state.exits`)."""
 RULES_OF_REMAINDERS: Final = 5
 """The first version in which the dust that an exit leaves has no price extremes and triggers no stop."""
+RULES_OF_PROCEEDS: Final = 5
+"""The first version whose gateways all hold a purchase back until sales have paid for it."""
 NEWEST_RULES: Final = 5
 """The newest version that this release supports; new sessions start with it."""
 

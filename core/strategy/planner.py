@@ -19,12 +19,14 @@ from core.market.spec import MarketSpec
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
 from core.runtime.settings import Settings
+from core.state.cash import reserved_fee_ppm
 from core.state.limits import Limits, assess_rows
 from core.strategy.decide import OWN_DECISION, combine
 from core.strategy.inputs import LEAST
 from core.strategy.judgement import PreTradeLimits, PreTradeRisk
 from core.strategy.sizing import Windows, is_far_below, value_at_risk_or_floor
 from core.strategy.step.books import Books, Course
+from core.strategy.step.cash import CashRules
 from core.strategy.step.exits import closing_parts, cut_to
 from core.strategy.step.orders import HEADROOM, Orders, Plan
 from core.strategy.user.answers import unset
@@ -75,6 +77,7 @@ class Planner:
         """The venue's order rules for each instrument; empty if the log has none."""
         self.closing_only: Collection[int] = ()
         """The instruments whose orders are expected to be refused if they open a position."""
+        self.cash = CashRules(reserved_fee_ppm(settings))
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
@@ -198,7 +201,7 @@ class Planner:
             orders.aim(banded, weights)
             # A signal of 0 closes the position entirely, so it has no band.
             orders.rebalance(banded, _zero_without_signal(sizes, signals) if has_zeros else sizes, signals)
-        orders.fit_cash()
+        orders.fit_proceeds(self.cash, wishes.limit_prices)
         orders.fit_exposure()
         sure = [0.0] * len(signals) if wishes.is_silent else signals
         return orders.plan(sure, reasons, wishes.limit_prices, last_of_lap=last_of_lap)

@@ -25,7 +25,7 @@ from core.model.node_status import StrategyStatus
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
-from core.model.rules import RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
+from core.model.rules import RULES_OF_PROCEEDS, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
 from core.model.toggles import DtwKernel
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
@@ -108,6 +108,7 @@ class Trader:
         self._sentiment = SentimentAggregator(symbols)
         self._ensemble = Ensemble(strategies, settings.strategy_time_max_ms / 1e3, event)
         self._planner = Planner(data.spec, settings)
+        self.cash_rules = self._planner.cash
         self._decision = replace(self._ensemble.decision, gross_max=settings.target_gross_fraction_max)
         self._risk_config = RiskConfig(value_at_risk_max=settings.target_var_fraction_max)
         self._books: Books | None = None
@@ -461,7 +462,7 @@ class Trader:
     def _plan(self) -> Plan:
         assert self._step is not None
         limits, is_last = self._state.limits, self._step.last_of_lap
-        grids = self._planner.grids = self._grids()
+        self._update_planner()
         if self._wishes is not None:
             books = self._opening_books()
             return self._planner.orders(books, self._wishes, self._var_scale, limits, last_of_lap=is_last)
@@ -471,7 +472,7 @@ class Trader:
             *(self.step, self.marks, self._combined, self._sizing, self._state.portfolio, limits, is_last),
             self._decision,
             self._feed.data.spec.order_lots,
-            grids=grids,
+            grids=self._planner.grids,
         )
 
     def _with_exits(self, plan: Plan) -> Plan:
@@ -496,6 +497,10 @@ class Trader:
         assert self._step is not None
         data = self._feed.data
         return self._step.ts_ns, data.time_ns(data.layout.row_of(self._step.number) - 1)
+
+    def _update_planner(self) -> None:
+        self._planner.grids = self._grids()
+        self.cash_rules.counts_sales = self._state.rules >= RULES_OF_PROCEEDS
 
     def _grids(self) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or
@@ -544,7 +549,7 @@ class Trader:
         assert self._step is not None
         if len(passed) and in_lockstep:
             planner, times_ns = self._planner, self._times_ns()
-            planner.grids = self._grids()
+            self._update_planner()
             terms = self._opening_books(), said, state.limits, closes, times_ns
             vetoes[passed] = planner.batch_vetoes(proposals.take(passed), *terms, last_of_lap=self._step.last_of_lap)
         elif len(passed):

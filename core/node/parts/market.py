@@ -21,6 +21,7 @@ from core.node.prices import Prices, PricesWithGaps, RecordedPrices
 from core.runtime.session import Session
 from core.runtime.session.market import live_market
 from core.runtime.settings import Settings
+from core.state.cash import reserved_fee_ppm
 from core.state.machine import SwarmState
 from core.strategy.trader import Trader
 
@@ -60,6 +61,7 @@ def open_prices(
         return PricesWithGaps(state=state, trader=trader, data=data, event=event, has_strategy=has_strategy)
     if exchange is None:
         return RecordedPrices(state, trader, has_strategy=has_strategy)
+    trader.cash_rules.fee_ppm = reserved_fee_ppm(settings, exchange.market.taker_ppm)
     bars = data.events
     assert isinstance(bars, LiveBars)
     listings = watch_listings(

@@ -16,8 +16,10 @@ from numpy.typing import NDArray
 from core.model.cuts import Cut
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Reason
+from core.state.cash import cost_quanta
 from core.state.limits import Limits
 from core.strategy.step.books import Books
+from core.strategy.step.cash import CashRules, cut_purchases
 
 HEADROOM: Final = 0.95
 """Fraction of a hard limit that targets may use, so that a limit price slightly off the mark is not vetoed."""
@@ -250,8 +252,25 @@ class Orders:
         is_possible = grid.reaches_minimums(min(sliced, position - sliced), max(lowest_price, 1))
         return lots if is_possible or lots >= position else position
 
+    def fit_proceeds(self, rules: CashRules, limit_prices: Sequence[float] | None = None) -> None:
+        """On a spot account, cut all purchases in proportion to the free cash plus what this step's sales bring in."""
+        if self._limits.short_max_bps or max(self._changes.values(), default=0) <= 0:
+            return
+        if not rules.counts_sales:
+            self.fit_cash()
+            return
+        books = self._books
+        pending = sum(lots * math.ceil(self._budget_price(at)) for at, lots in enumerate(books.buying_lots) if lots)
+        free_quanta = books.booked_cash - cost_quanta(pending, rules.fee_ppm)
+        # Price the orders first, because a sale that the venue would not accept pays for nothing.
+        zeros = [0] * books.instruments
+        priced = self.plan(zeros, zeros, limit_prices).orders
+        for at, lots in cut_purchases(priced, books, free_quanta, rules).items():
+            self._changes[at] = max(lots, min(self._changes[at], -books.expected_lots[at]))  # a short may be covered
+            self._cuts[Cut.CASH].add(at)
+
     def fit_cash(self) -> None:
-        """On a spot account, which has no credit, cut all purchases in proportion to the free cash."""
+        """On a spot account, cut all purchases in proportion to `HEADROOM` of the cash, counting on no sale."""
         if self._limits.short_max_bps or not self._changes:
             return
         books = self._books

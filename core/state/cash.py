@@ -1,0 +1,50 @@
+"""What an order can cost a spot account. The planner, the gateway and the backtest must agree on this arithmetic."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from core.model.orders.rules import OrderGrid
+from core.runtime.settings import Settings
+from core.state.entries import OpenDecision
+from core.state.limits import Limits
+
+USUAL_FEE_PPM: Final = 1_000
+"""The taker fee of the embedded venue on a recording, in millionths of the traded value."""
+_MILLION: Final = 1_000_000
+
+
+def reserved_fee_ppm(settings: Settings, listed_ppm: int = USUAL_FEE_PPM) -> int:
+    """Return the fee for which orders leave cash, in millionths. `listed_ppm` is a live market's public taker fee.
+
+    An account at an outside venue may pay more than the public fee, and the nodes cannot read its rate.
+    """
+    if settings.venue_address:
+        return 2 * max(listed_ppm, USUAL_FEE_PPM)
+    if settings.venue_fee_bps >= 0:
+        return round(settings.venue_fee_bps * 100)
+    return max(listed_ppm, 0)
+
+
+def fee_quanta(value_quanta: int, fee_ppm: int) -> int:
+    """Return the fee on a traded value, rounded up."""
+    return -(-value_quanta * fee_ppm // _MILLION)
+
+
+def cost_quanta(value_quanta: int, fee_ppm: int) -> int:
+    """Return a purchase's value plus its fee."""
+    return value_quanta + fee_quanta(value_quanta, fee_ppm)
+
+
+def affordable_lots(cash_quanta: int, price_ticks: int, *, fee_ppm: int, grid: OrderGrid) -> int:
+    """Return the largest purchase that the cash pays for and the venue accepts; 0 if there is none."""
+    lots = cash_quanta * _MILLION // (price_ticks * (_MILLION + fee_ppm))
+    lots -= lots % grid.order_lots
+    return lots if grid.reaches_minimums(lots, price_ticks) else 0
+
+
+def sales_first(decisions: list[OpenDecision], limits: Limits) -> list[OpenDecision]:
+    """On a spot account, put each step's sales before the purchases that they pay for."""
+    if limits.short_max_bps:
+        return decisions
+    return sorted(decisions, key=lambda each: (each.step, each.side, each.instrument))

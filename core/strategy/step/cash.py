@@ -1,0 +1,49 @@
+"""Sizes the purchases of a spot account, which has no credit, to its cash and the proceeds of the same step's sales.
+
+Every order is valued at its limit price, with its fee. The purchases can therefore be paid for if the sales fill at any
+price. If a sale does not fill, `core.gateway.sending.funds` cuts them further.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from core.model.proposals import ProposalRow
+from core.state.cash import cost_quanta, fee_quanta
+from core.strategy.step.books import Books
+
+
+@dataclass(slots=True)
+class CashRules:
+    """How a planner budgets the cash of a spot account."""
+
+    fee_ppm: int
+    """The fee to leave cash for, in millionths of the traded value."""
+    counts_sales: bool = True
+    """False under log versions whose gateway may send a purchase before the sales have filled."""
+    at_close: bool = False
+    """Whether to value orders at the close. A backtest that fills at the next open cuts them again at that price."""
+
+
+def cut_purchases(orders: Sequence[ProposalRow], books: Books, free_quanta: int, rules: CashRules) -> dict[int, int]:
+    """Return the lots of each purchase by instrument, all cut in proportion; empty if the cash pays for all orders."""
+    purchases = {}
+    cost = 0
+    for _, lots, limit, _, _, at, side, _ in orders:
+        close = books.closes[at]
+        value = lots * (close if rules.at_close else limit)
+        if side > 0:
+            purchases[at] = lots
+            cost += cost_quanta(value, rules.fee_ppm)
+        elif limit <= close:  # a sale above the close is unlikely to fill
+            free_quanta += value - fee_quanta(value, rules.fee_ppm)
+    if cost <= free_quanta:
+        return {}
+    return in_proportion(purchases, cost, free_quanta)
+
+
+def in_proportion(purchases: dict[int, int], cost: int, cash: int) -> dict[int, int]:
+    """Scale down purchases (lots by instrument) that together cost `cost` quanta, until `cash` quanta pay for them."""
+    cash = max(cash - len(purchases), 0)  # each fee may be rounded up by a quantum
+    return {at: lots * cash // cost for at, lots in purchases.items()}
