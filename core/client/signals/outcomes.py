@@ -93,7 +93,7 @@ def _band_reason(decision: Decision, own: InstrumentReasoning | None, lot_size: 
         reason = replace(reason, setting="")  # The log omits the built-in agents' band, which no setting controls.
     if own is not None and own.band_lots:
         width = Decimal(f"{own.band_lots * lot_size:.3g}")
-        reason = replace(reason, meaning=f"{reason.meaning}, which is about {width:,f} units")
+        reason = replace(reason, meaning=f"{reason.meaning}; here that is about {width:,f} units")
     return reason
 
 

@@ -113,7 +113,7 @@ def test_the_decisive_reason_is_first(fields, code):
 def test_the_band_has_a_width_and_only_a_users_strategy_can_turn_it_off(logged_mask, setting):
     (reason,), _ = read(cut_mask=BAND, logged_mask=logged_mask, band_lots=21_340)
     assert reason.setting == setting
-    assert reason.meaning.endswith("which is about 21,300 units")
+    assert reason.meaning.endswith("here that is about 21,300 units")
 
 
 def test_a_skipped_match_is_not_recorded():
