@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,6 +12,9 @@ from numpy.typing import NDArray
 from core.market.depth import DepthEvents
 from core.market.layout import Layout
 from core.market.spec import MarketSpec
+
+INACTIVE: Final = 3
+"""The value of `MarketData.causes` before an instrument's first price."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -176,6 +179,32 @@ class MarketData:
     missing. A missing bar repeats the last close, or the first close if the instrument is not listed yet."""
     shift_ns: int = 0
     """What was added to the file's times, because they mark the start of each bar and not its end."""
+
+    def listed(self, row: int) -> NDArray[np.bool_] | None:
+        """Return whether each instrument has had a price by `row`, or None if all have."""
+        if self.causes is None or INACTIVE not in self.causes[row].tobytes():
+            return None
+        listed: NDArray[np.bool_] = self.causes[row] != INACTIVE
+        return listed
+
+    def listing_rows(self) -> NDArray[np.int64]:
+        """Return the row of each instrument's first price."""
+        if self.causes is None:
+            return np.zeros(len(self.spec.instruments), np.int64)
+        rows: NDArray[np.int64] = (self.causes == INACTIVE).sum(axis=0)
+        return rows
+
+    def listed_at_start(self) -> list[int]:
+        """Return the indices of the instruments that have had a price by the first trading step."""
+        listed = self.listed(self.layout.first_trading_row)
+        return [at for at in range(len(self.spec.instruments)) if listed is None or listed[at]]
+
+    def listed_counts(self, first: int, stop: int) -> NDArray[np.int64] | None:
+        """Count the instruments that have had a price by each of the rows first..stop-1; None if all have."""
+        if self.causes is None or self.listed(first) is None:
+            return None
+        counts: NDArray[np.int64] = (self.causes[first:stop] != INACTIVE).sum(axis=1)
+        return counts
 
     def time_ns(self, row: int) -> int:
         """Return the Unix time at which a row is complete. A live market's rows continue past the end of `ts_ns`."""

@@ -15,7 +15,8 @@ from core.market.choices import Choices
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import closes_at, day, named, rows_of_steps, steps_to_play
 from core.market.files.limits import own_columns_max
-from core.market.files.listings import missing_bars
+from core.market.files.listings import missing_bars, units_by_listing
+from core.market.files.own_columns import unadjusted_prices
 from core.market.files.reader import Prices, chosen_symbols
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recognise import Kind as Form
@@ -60,6 +61,9 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     names = list(dict.fromkeys(name for prices in files for name in prices.own))
     own = names[: own_columns_max(sum(len(prices.table) for prices in files))]
     tables = [_chosen(prices, symbols, numbers, own) for prices in files]
+    keeps_late = choices.gaps == "absent"
+    if keeps_late:
+        _add_bars_to_late_files(tables)
     table = tables[0] if len(tables) == 1 else _joined(recording.source, tables)
     price = files[0].price
     times, instrument = table["time"], table["instrument"]
@@ -74,8 +78,10 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         steps, row_of_time = times[starts], np.repeat(np.arange(len(starts)), np.diff(starts, append=len(table)))
     _check_unique(table, files[0], row_of_time * len(symbols) + instrument)
     split_column = next((name for name in own if plain_name(name) in SPLITS), None)
+    raw_prices = table["price"]
     adjusted = _adjust_for_splits(table, table[_OWN + split_column], symbols) if split_column else []
-    units = _units_of(recording, symbols, table["price"], instrument)
+    first_listed = instrument[row_of_time == 0].tolist() if keeps_late else range(len(symbols))
+    units, unit_notices = _units_of(recording, symbols, table["price"], instrument, first_listed)
     prices = Table(table.file, {price: table["price"]}, table.rows)
     ticks = prices.units(price, units.tick_size if units.tick_size > 0 else np.array(units.tick_sizes)[instrument])
     rows, said = np.arange(len(steps)), tuple[str, ...]()
@@ -87,6 +93,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
     played, row = rows_of_steps(rows, row_of_time)
     if adjusted:
         said += (f"earlier prices and volumes are adjusted for the splits in {split_column}: {named(adjusted)}",)
+        said += tuple(unadjusted_prices({name: table[_OWN + name] for name in own}, raw_prices, table["price"]))
     if _BARS[0] in table.columns:
         bars = Table(table.file, {name: table[name][played] for name in _BARS})
         rest = _rest_of_bars(bars, units, row, instrument[played], close)
@@ -104,7 +111,7 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         has_bar = np.zeros(close.shape, np.bool_)
         has_bar[row, instrument] = True
         causes, notices = missing_bars(ts_ns, symbols, has_bar)
-        said += notices
+        said += notices + unit_notices
     columns = {name: np.full(close.shape, np.nan) for name in own[: own_columns_max(close.size)]}
     for name, column in columns.items():
         column[row, instrument[played]] = table[_OWN + name][played]
@@ -236,6 +243,15 @@ def _chosen(prices: Prices, symbols: Sequence[str], numbers: Mapping[str, int], 
     return found
 
 
+def _add_bars_to_late_files(tables: Sequence[Table]) -> None:
+    """Give empty bars to the files of closes that begin later, so that the earlier files keep their own bars."""
+    starts_ns = [table["time"].min() for table in tables if len(table) and _BARS[0] in table.columns]
+    first_ns = min(starts_ns, default=np.iinfo(np.int64).max)
+    for table in tables:
+        if starts_ns and _BARS[0] not in table.columns and (table["time"] > first_ns).all():
+            table.columns.update(dict.fromkeys(_BARS, np.full(len(table), np.nan)))
+
+
 def _joined(source: str, tables: Sequence[Table]) -> Table:
     """Concatenate the tables, keeping the columns that all of them have. Row numbers then run across all files."""
     shared = [name for name in tables[0].columns if all(name in table.columns for table in tables)]
@@ -243,16 +259,29 @@ def _joined(source: str, tables: Sequence[Table]) -> Table:
 
 
 def _units_of(
-    recording: Recording, symbols: Sequence[str], prices: NDArray[np.float64], instrument: NDArray[np.int64]
-) -> Instruments:
-    """Choose tick and lot sizes. `instrument` holds the instrument index of each item of `prices`."""
+    recording: Recording,
+    symbols: Sequence[str],
+    prices: NDArray[np.float64],
+    instrument: NDArray[np.int64],
+    first_listed: Sequence[int],
+) -> tuple[Instruments, tuple[str, ...]]:
+    """Choose tick and lot sizes, and return them with notices for the user.
+
+    `instrument` holds the instrument index of each item of `prices`. `first_listed` have a price at the first step.
+    """
 
     def each() -> list[PriceRange]:
         order = np.argsort(instrument, kind="stable")
         ends = np.cumsum(np.bincount(instrument, minlength=len(symbols)))
         return [PriceRange.of(part) for part in np.split(prices[order], ends[:-1])]
 
-    return recording.units(symbols, lambda: PriceRange.of(prices), each)
+    units = recording.units(symbols, lambda: PriceRange.of(prices), each)
+    wanted = recording.wanted
+    if len(first_listed) == len(symbols) or not wanted.fine_ticks or wanted.traded or wanted.together:
+        return units, ()
+    if (separate := units_by_listing(recording, symbols, each(), first_listed)) is not None:
+        return separate, ()
+    return units, ("an instrument that is listed late needs finer ticks or lots, which can change those of the others",)
 
 
 def step_of(ts_ns: NDArray[np.int64]) -> tuple[str, str]:

@@ -17,7 +17,9 @@ from core.market.choices import Choices
 from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.levels import with_column_levels
 from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments, own_columns_max
+from core.market.files.own_columns import has_only_counts, may_be_volume, unadjusted_prices
 from core.market.files.recognise import (
+    ADJUSTED,
     DUPLICATE_COLUMNS,
     NO_VALUE,
     Form,
@@ -67,6 +69,8 @@ class Prices:
     own: Mapping[str, NDArray[np.float64]] = field(default_factory=dict)
     """The other numeric columns by name, with a value or NaN for each row of `table`."""
     has_unix_times: bool = False
+    is_adjusted: bool = False
+    """Whether the prices come from a column of adjusted closes."""
 
     def places(self, symbols: Sequence[str]) -> NDArray[np.int32]:
         """Return the index in `symbols` of each row's instrument, or -1 if it is absent."""
@@ -176,7 +180,8 @@ class _Reader:
         else:
             named = {names[place]: column for place, column in zip((form.time, *places), plain, strict=True)}
             prices = self._long(Table(self._sheet.label, named, rows), comma)
-        return replace(prices, may_be_local=times.may_be_local, has_unix_times=times.is_unix)
+        is_adjusted = plain_name(form.fields[0][0] if form.fields else prices.price) in ADJUSTED
+        return replace(prices, may_be_local=times.may_be_local, has_unix_times=times.is_unix, is_adjusted=is_adjusted)
 
     def _long(self, table: Table, comma: bool | None) -> Prices:
         form, names, rows = self._form, self._sheet.names, table.rows
@@ -240,7 +245,15 @@ class _Reader:
         if raw:
             self._said.append("open, high and low are adjusted by the same factor")
         own: dict[str, NDArray[np.float64]] = {}
-        for at in (*places[3:], *wanted):
+        if len(places) > 3 and self._is_doubtful_volume(names, places, found[places[3]]):
+            volume = places[3]
+            wanted.append(volume)
+            extra.append(volume)
+            if may_be_volume(found[volume]):
+                self._said.append(f"the column {names[volume]} is read as the volume; rename it if it is not")
+            else:
+                places = places[:3]
+        for at in dict.fromkeys((*places[3:], *wanted)):
             name, wrong = names[at].strip(), np.isinf(found[at])
             if at in wanted and name not in own and np.isfinite(found[at]).sum() > wrong.sum():
                 own[name] = np.where(wrong, np.nan, found[at])
@@ -249,27 +262,48 @@ class _Reader:
                 self._said.append(f"values of {name} that are not numbers count as missing: {wrong.sum()}")
         if extra:
             self._said.append(f"ignored columns: {', '.join(names[at].strip() for at in extra)}")
+        if own and close is not None and close != chosen:
+            self._said += unadjusted_prices(own, found[close] if close in found else fetch([close])[0], prices)
+        elif own and self._choices.unit != 1.0:
+            self._said += unadjusted_prices(own, prices / self._choices.unit, prices)
         return {names[at]: found[at] for at in places}, own
+
+    def _is_doubtful_volume(self, names: Sequence[str], bars: Sequence[int], values: NDArray[np.float64]) -> bool:
+        """Return whether the last of the columns `bars` may be the user's own, as `vol` is if it means volatility."""
+        is_abbreviated = plain_name(names[bars[0]]) == "open" and plain_name(names[bars[3]]) != "volume"
+        return is_abbreviated and not self._choices.as_released and not has_only_counts(values)
 
     def _is_readable(self, place: int) -> bool:
         return self._sheet.is_text or bool(_NUMERIC_TYPE.fullmatch(self._sheet.types[place]))
 
     def _optional(self, columns: Sequence[str], table: str, comma: bool | None) -> list[NDArray[np.float64]]:
         """Read columns in which a missing number gives NaN. True and false give 1 and 0, and other text infinity."""
-
-        def lenient(column: str) -> str:
-            flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
-            return f"coalesce({_number(column, bool(comma))}, CASE WHEN {_has_value(column)} THEN {flag} END)"
-
         found = dict(zip(columns, self._sheet.fetch([_number(each, comma) for each in columns], table), strict=True))
         if self._sheet.is_text and not self._choices.as_released:
             # The lenient form is several times slower, so only columns with gaps get it.
             again = [column for column in columns if np.ma.is_masked(found[column])]
-            for column, values in zip(again, self._sheet.fetch(list(map(lenient, again)), table), strict=True):
-                if np.isinf(values).any():  # beside an unreadable 0,25, the comma of 0,125 does not group thousands
-                    values[np.ma.getmaskarray(found[column]) & ~np.ma.getmaskarray(values)] = np.inf
-                found[column] = values
+            lenient = self._sheet.fetch([_lenient_number(column, bool(comma)) for column in again], table)
+            for column, masked in zip(again, lenient, strict=True):
+                found[column] = self._with_own_mark(np.ma.filled(masked, np.nan), column, table, bool(comma))
         return [np.ma.filled(found[column].astype(np.float64), np.nan) for column in columns]
+
+    def _with_own_mark(self, values: NDArray[np.float64], column: str, table: str, comma: bool) -> NDArray[np.float64]:
+        """Correct a column's `values` if some have the other decimal mark, which whole prices do not reveal."""
+        is_text = np.isinf(values)
+        if not is_text.any():
+            return values
+        other: NDArray[np.float64] = np.ma.filled(
+            self._sheet.fetch([_lenient_number(column, not comma)], table)[0], np.nan
+        )
+        if not np.isfinite(other[is_text]).any():
+            return values
+        differs = (values != other) & ~np.isnan(values)
+        is_consistent = not np.isinf(other[differs]).any()
+        is_usual = self._sheet.separator != "," or 2 * differs.sum() > np.isfinite(other).sum()
+        if is_consistent and is_usual and not self._choices.decimal:
+            return other
+        # Beside an unreadable 0,25, the comma of 1,125 need not group thousands.
+        return np.where(differs & np.isfinite(other), np.inf, values)
 
     def _check_some(self, rows: int) -> None:
         if not rows:
@@ -529,6 +563,12 @@ def _too_long(column: str | None) -> Unrecognised:
 
 def _has_value(column: str) -> str:
     return f"lower(trim(coalesce(CAST({column} AS VARCHAR), ''))) NOT IN ({', '.join(map(literal, NO_VALUE))})"
+
+
+def _lenient_number(column: str, comma: bool) -> str:
+    """Return SQL that parses a number in any format. True and false give 1 and 0, and other text gives infinity."""
+    flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
+    return f"coalesce({_number(column, comma)}, CASE WHEN {_has_value(column)} THEN {flag} END)"
 
 
 def _number(column: str, comma: bool | None) -> str:

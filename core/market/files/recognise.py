@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
+from core.market.files.namesakes import follows_close, holds_measurements
 from core.market.files.values import ZONE_SUFFIX
 
 TIMES: Final = (
@@ -27,6 +28,9 @@ CLOSES: Final = ("close", "closing_price", "close_price", "close_last", "c")
 PRICES: Final = ("price", "px", "trade_price", "last_price", "last")
 QUANTITIES: Final = ("quantity", "qty", "size", "amount", "volume", "vol", "trade_size", "last_size")
 SPLITS: Final = ("stock_splits", "splits", "split", "split_ratio", "split_factor", "splitfactor", "split_coefficient")
+_VAGUE_INSTRUMENTS: Final = ("code", "name", "asset", "pair", "paper", "sym", "tic")
+_VAGUE_CLOSES: Final = ("adjusted", "c")
+"""Users also give these names to columns of their own, so the values decide."""
 _BIDS: Final = ("bid", "bid_price", "bidprice", "best_bid", "best_bid_price", "bid_px", "bid_px_00")
 _ASKS: Final = ("ask", "ask_price", "askprice", "best_ask", "best_ask_price", "ask_px", "ask_px_00", "offer")
 _BARS: Final = ("open", "high", "low")
@@ -179,6 +183,9 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         return Form(Kind.WIDE, time, clock, prices=tuple(others), notice=notice)
     instrument, quantity, trade = columns.find(INSTRUMENTS), columns.find(QUANTITIES), columns.find(PRICES)
     closes = [found for found in (columns.find(ADJUSTED), columns.find(CLOSES)) if found is not None]
+    if closes and time is not None and instrument is not None and columns.is_own_number(instrument, time, clock):
+        instrument = None
+    closes = columns.without_namesakes(closes, trade, instrument)
     bars = columns.find(_BARS) is not None
     if price and price not in names:
         remedy = "In the setting data_reading, give `price=COLUMN` with a column that the file has"
@@ -236,8 +243,12 @@ def bar_close(names: Sequence[str], close: int) -> int | None:
 
 
 def _only_column(names: Sequence[str], spellings: Sequence[str]) -> int | None:
-    found = [place for place, name in enumerate(names) if plain_name(name) in spellings]
-    return found[0] if len(found) == 1 else None
+    """Return the column with the first of `spellings` that occurs: beside `volume`, `vol` is the user's own column."""
+    plain = list(map(plain_name, names))
+    for spelling in spellings:
+        if spelling in plain:
+            return plain.index(spelling) if plain.count(spelling) == 1 else None
+    return None
 
 
 def _missing(column: str, names: Sequence[str]) -> Unrecognised:
@@ -281,7 +292,45 @@ class _Columns:
             clocks = self.texts(clock)
             if clocks and all(_CLOCK.fullmatch(re.sub(ZONE_SUFFIX, "", text[:100])) for text in clocks):
                 return date, clock
-        return self.find(TIMES), None
+        time = self.find(TIMES)
+        if date is not None and time is not None and self._is_no_time(time) and self._is_unique(date):
+            return date, None
+        return time, None
+
+    def _is_no_time(self, place: int) -> bool:
+        """Return whether a column has only numbers that are neither dates nor Unix times, such as days to expiry."""
+        texts = self.texts(place)
+        are_plain = all(_NUMBER.fullmatch(text) and not (is_date(text) or _is_unix(text)) for text in texts)
+        return bool(texts) and are_plain and self._plain[place] != "ts_ns"
+
+    def _cells(self, place: int | None) -> list[str]:
+        """Return a text for each sampled row: empty where the cell or the column is missing."""
+        rows = filter(any, self._sample)
+        return [(row[place] or "").strip() if place is not None and place < len(row) else "" for row in rows]
+
+    def _is_unique(self, date: int) -> bool:
+        """Return whether no instrument has the same date twice."""
+        keys = list(zip(self._cells(date), self._cells(self.find(INSTRUMENTS)), strict=True))
+        return len(set(keys)) == len(keys)
+
+    def is_own_number(self, instrument: int, time: int, clock: int | None) -> bool:
+        """Return whether a column such as `code` holds a number for each bar of one instrument, instead of names."""
+        if self._plain[instrument] not in _VAGUE_INSTRUMENTS:
+            return False
+        times = list(zip(self._cells(time), self._cells(clock), strict=True))
+        return len(set(times)) == len(times) and holds_measurements(self.texts(instrument))
+
+    def without_namesakes(self, closes: Sequence[int], trade: int | None, instrument: int | None) -> list[int]:
+        """Drop `adjusted` and `c` from `closes` if they do not move with a price column that has a clearer name."""
+        clear = next((place for place in reversed(closes) if self._plain[place] not in _VAGUE_CLOSES), trade)
+        if clear is None:
+            return list(closes)
+
+        def is_close(place: int) -> bool:
+            rows = zip(self._cells(instrument), self._cells(clear), self._cells(place), strict=True)
+            return self._plain[place] not in _VAGUE_CLOSES or follows_close(list(rows))
+
+        return list(filter(is_close, closes))
 
     def is_ticker(self, place: int) -> bool:
         """Return whether a column holds mostly numbers and is not named like a field of a bar or quote."""

@@ -9,6 +9,7 @@ import numpy as np
 
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named, splits
+from core.market.files.own_columns import unbooked_dividends
 from core.market.files.panel import step_of
 from core.market.files.reader import Prices
 from core.market.files.recognise import Kind
@@ -59,6 +60,8 @@ def remarks(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> t
             sentences.append(
                 f"these jumps look like splits: {named(jumps)}; choose a column of adjusted prices with price="
             )
+    if not all(prices.is_adjusted for prices in files):
+        sentences += unbooked_dividends(data)
     closes = data.closes(0, min(spec.steps_total, 1000))
     if min(spec.tick_sizes) >= 1.0 and closes.min() >= _FIXED_POINT_LEAST:
         sentences.append("prices this large look like units of a billionth; set unit=1e-9 to convert them")

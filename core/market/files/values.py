@@ -19,8 +19,8 @@ _CLOCK: Final = (
     r"\s*([AaPp])?[Mm]?\s*(?:Z|z|UTC|GMT)?(?:([+-])(\d{{2}}):?(\d{{2}})?)?"
 )
 _CLOCK_PARTS: Final = ("hour", "minute", "second", "fraction", "half", "sign", "ahead_h", "ahead_min")
-# \x80 is the euro sign in Windows-1252.
-CLEAN: Final = r"regexp_replace({}, '[\s\x{{A0}}\x{{202F}}''’$€£\x{{80}}]', '', 'g')"
+# \x80 is the euro sign in Windows-1252. Typeset numbers have a minus sign or an en dash in place of the hyphen.
+CLEAN: Final = r"regexp_replace(translate({}, '−–', '--'), '[\s\x{{A0}}\x{{202F}}''’$€£\x{{80}}]', '', 'g')"
 
 ZONE_SUFFIX: Final = r"[\s\[]+([A-Z]{1,4}T|MSK|[A-Za-z]+/[A-Za-z0-9_/+-]+)\]?\s*$"
 """A time zone after a time: `EDT`, `US/Eastern` or `[Europe/Berlin]`."""
@@ -109,7 +109,7 @@ def decimal_evidence(column: str, marks: str) -> str:
 def number(column: str, *, comma: bool) -> str:
     """Return SQL that parses a number, ignoring thousands separators and currency; `comma` selects a decimal comma."""
     grouped, mark = (r"\.", ",") if comma else (",", r"\.")
-    right = rf"^[-+]?(\d+|\d{{1,3}}({grouped}\d{{3}})+)?({mark}\d*)?([eE][-+]?\d+)?$"
+    right = rf"^[-+]?(\d+|[1-9]\d{{0,2}}({grouped}\d{{3}})+)?({mark}\d*)?([eE][-+]?\d+)?$"
     text = CLEAN.format(column)
     plain = f"replace(replace({text}, '.', ''), ',', '.')" if comma else f"replace({text}, ',', '')"
     return f"CASE WHEN regexp_matches({text}, '{right}') THEN TRY_CAST({plain} AS DOUBLE) END"
