@@ -14,7 +14,9 @@ from numpy.typing import NDArray
 from core.model.loop import span_name
 from core.model.records import CycleRecord
 from core.model.traced_cycles import PROGRAM, CycleCause, Segment, StageCall, TracedCycle, worth_keeping
+from core.probe.agent.spans import Role
 from core.probe.agent.waits import Wait
+from core.profiling.cycles import MEANING_OF_ROLE
 from core.profiling.messages import Evidence, WatchedCycle
 from core.runtime.masking import mask_text
 from core.tracing.causes.evidence import Interval, Reading, around
@@ -77,20 +79,23 @@ class ProgramTracer:
                     bare = replace(bare, without_schedstat=(PROGRAM,))
                 if not evidence.has_syscall:
                     bare = replace(bare, without_syscall=(PROGRAM,))
-                fresh.append(self._explained(bare, cycle, choice))
+                fresh.append(self._explained(bare, cycle, choice, pool_jobs=_process_pool_jobs(record, stages)))
         if fresh:
             self.traced = worth_keeping((*self.traced, *fresh))
         if len(self._readings) > ROWS_KEPT:
             del self._readings[: -ROWS_KEPT * 3 // 4]
         del self._intervals[: -ROWS_KEPT // 4]
 
-    def _explained(self, bare: TracedCycle, cycle: WatchedCycle, choice: Choice) -> TracedCycle:
+    def _explained(
+        self, bare: TracedCycle, cycle: WatchedCycle, choice: Choice, pool_jobs: list[StageCall]
+    ) -> TracedCycle:
         start_ns, end_ns, thread = cycle.start_ns, cycle.end_ns, cycle.thread
         readings = around(self._readings, start_ns, end_ns, _TIME, lambda each: each.thread == thread and not each.wait)
         intervals = [each for each in self._intervals if each.end_ns > start_ns and each.start_ns < end_ns]
         timelines = ProcessTimelines(readings, intervals, cycle.number)
         pieces = timelines.of_thread(thread, start_ns, end_ns)
-        path = segments_of(_through_workers(pieces, timelines), PROGRAM, start_ns)
+        pieces = [_with_process_pools(each, pool_jobs, start_ns) for each in _through_workers(pieces, timelines)]
+        path = segments_of(pieces, PROGRAM, start_ns)
         return self._explainer.explain(bare, choice, path, list(_other_work(timelines, path, start_ns, end_ns)))
 
 
@@ -105,6 +110,18 @@ def _stages(record: CycleRecord, calls: NDArray[np.int64]) -> tuple[StageCall, .
     longest = calls[(calls[:, 3] - calls[:, 4]).argsort(kind="stable")[:STAGES_MAX]].tolist()
     names = record.tree.names
     return longest_stages(StageCall(names[span], max(depth, 1), start, end) for span, _, depth, start, end in longest)
+
+
+def _process_pool_jobs(record: CycleRecord | None, stages: tuple[StageCall, ...]) -> list[StageCall]:
+    return [each for each in stages if record and record.tree[each.name].meaning == MEANING_OF_ROLE[Role.JOB]]
+
+
+def _with_process_pools(piece: Piece, jobs: list[StageCall], origin_ns: int) -> Piece:
+    """Blame a child process for a wait on a future that no thread explains, if a job of the cycle was in a pool."""
+    middle_ns = (piece.start_ns + piece.end_ns) // 2 - origin_ns
+    if piece.label.wait in _AWAITS_WORKER and any(job.start_ns <= middle_ns < job.end_ns for job in jobs):
+        return piece._replace(label=piece.label._replace(cause=CycleCause.CHILD_PROCESS))
+    return piece
 
 
 def _through_workers(pieces: list[Piece], timelines: ProcessTimelines) -> list[Piece]:

@@ -24,7 +24,7 @@ from core.tracing.causes.evidence import Interval, Reading
 GIL_WAKEUP_NS: Final = 15_000_000
 """A thread that waits for the interpreter lock wakes at least this often; by default every 5 ms."""
 
-_CAUSE_OF_WAIT: Final = {
+CAUSE_OF_WAIT: Final = {
     Wait.LOCK: CycleCause.LOCK_OR_SLEEP,
     Wait.SLEEP: CycleCause.LOCK_OR_SLEEP,
     Wait.WORKER: CycleCause.LOCK_OR_SLEEP,
@@ -177,7 +177,7 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
             return Label(cause, sample.where, "", wait)
         idle = last_idle.get(sample.awaiting)
         if idle is not None and idle.time_ns > sample.time_ns:
-            return labelled(idle, _CAUSE_OF_WAIT.get(idle.wait, CycleCause.UNKNOWN), idle.wait)
+            return labelled(idle, CAUSE_OF_WAIT.get(idle.wait, CycleCause.UNKNOWN), idle.wait)
         return Label(CycleCause.EVENT_LOOP, sample.where, sample.task)
 
     computing = CycleCause.COMPUTING
@@ -189,7 +189,7 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
         if 4 * part.others_cpu_ns >= 3 * (part.amounts_ns[_BLOCKED] + part.amounts_ns[_QUEUE]):
             return of_cpu, of_blocked, of_blocked
     elif blocked is not None:
-        of_blocked = labelled(blocked, _CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
+        of_blocked = labelled(blocked, CAUSE_OF_WAIT.get(blocked.wait, CycleCause.UNKNOWN), blocked.wait)
         if rival and blocked.wait is Wait.WORKER and 4 * part.others_cpu_ns >= 3 * part.amounts_ns[_BLOCKED]:
             of_blocked = of_blocked._replace(rival=(rival.rival_where, rival.rival))
         if blocked is part.after and _was_watchdog_held_up(part):
