@@ -9,6 +9,7 @@ from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
+from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.market.live.exchange_clock import skew_text
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
@@ -208,9 +209,10 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
         if is_on and each.equal is False and program.state is ProgramState.RUNNING:
             text = f"a function that has differed decides for real; {each.key} switches it off: {plain(each.new)}"
             found.append(Alert(Severity.ERROR, text))
-    return found + [
+    found += [
         Alert(Severity.ERROR if text in program.errors else Severity.WARNING, plain(text)) for text in program.warnings
     ]
+    return found + [Alert(Severity.WARNING, plain(slowdown_sentence(each))) for each in program.slowdowns]
 
 
 def _orders(snapshot: SwarmSnapshot) -> list[Alert]:

@@ -266,6 +266,7 @@ async def _collect(
     finally:
         if relay:
             relay.close()
+    from core.analysis.verdict.slowdowns import slowdowns_json
     from core.model.traced_cycles import slow_cycles_json
 
     seen, status = collector.observation, collector.status()
@@ -280,8 +281,11 @@ async def _collect(
     figures |= {
         "slow_cycles": slow_cycles_json(seen.tracer.traced),
         "notes": [*status.choice_notes, *result_notes(summary, tries)],
+        "run": list(map(asdict, status.run)),
+        "sampled_lines": list(map(asdict, status.lines)),
+        "slowdowns": slowdowns_json(status.slowdowns),
     }
-    write_json(file, figures | {"run": list(map(asdict, status.run)), "sampled_lines": list(map(asdict, status.lines))})
+    write_json(file, figures)
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
         if is_watched and seen.cycles_total:
             _print_stages(summary, seen.cycles_counted, console)
@@ -332,8 +336,8 @@ def _print_stages(summary: Summary, cycles: int, console: Console) -> None:
     console.print(table)
     if len(ranked) > STAGES_SHOWN:
         console.print(f"and {len(ranked) - STAGES_SHOWN} smaller stages", style="dim", highlight=False)
-    if summary.late_note:
-        console.print(summary.late_note, style="yellow", highlight=False)
+    for note in summary.notes:
+        console.print(note, style="yellow", highlight=False)
 
 
 def _print_run(parts: Sequence[RunPart], console: Console) -> None:
@@ -348,15 +352,17 @@ def _print_run(parts: Sequence[RunPart], console: Console) -> None:
 def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
     """Return the caveats to include in the JSON result, whose reader may never see standard error."""
     notes = [f"{each.old}: {line}" for each in tries for line in each.caveats()]
-    return [summary.late_note, *notes] if summary.late_note else notes
+    return [*summary.notes, *notes]
 
 
 def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
+    from core.analysis.verdict.slowdowns import slowdown_sentence
     from core.analysis.what_if import try_lines
     from core.model.tries import NOT_A_SANDBOX
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]
+    warnings += map(slowdown_sentence, program.slowdowns)
     lines = [(note, "") for note in (*program.notes, *program.choice_notes)]
     for each in (each for each in tries if not each.error):
         lines += [

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final
 
 from core.model.loop import Loop, function_of
 from core.model.tries import TryResult
+
+MEMORY_GROWTH_BYTES_MIN: Final = 1_000_000
+MEMORY_GROWTH_SHARE_MIN: Final = 0.02
 
 
 class ProgramState(StrEnum):
@@ -100,6 +104,36 @@ class CycleCandidate:
 
 
 @dataclass(frozen=True, slots=True)
+class Slowdown:
+    """A stage whose own time per cycle has grown over the run. The cycle's name stands for its untimed time."""
+
+    stage: str
+    before_ms: float
+    after_ms: float
+    before_cycle: int
+    after_cycle: int
+    """The two times are means over the cycles around these two."""
+    memory_before_bytes: int | None = None
+    memory_after_bytes: int | None = None
+    """The resident memory of the process at those cycles; None if it could not be read."""
+    is_before_a_bound: bool = False
+    """Whether the stage was not timed at first, so that `before_ms` is only an upper bound."""
+    mostly_in: str = ""
+    """The function that most of the growth is in, if the stage's figures include the time of that function."""
+
+    @property
+    def growth_ms(self) -> float:
+        return self.after_ms - self.before_ms
+
+    @property
+    def memory_grew(self) -> bool | None:
+        if self.memory_before_bytes is None or self.memory_after_bytes is None:
+            return None
+        notable_bytes = max(MEMORY_GROWTH_BYTES_MIN, MEMORY_GROWTH_SHARE_MIN * self.memory_before_bytes)
+        return self.memory_after_bytes - self.memory_before_bytes >= notable_bytes
+
+
+@dataclass(frozen=True, slots=True)
 class ProgramStatus:
     """Everything about a program that is not in its cycle records."""
 
@@ -136,6 +170,8 @@ class ProgramStatus:
     """Whether `chosen` was chosen automatically."""
     former_cycles: int = 0
     """The number of cycles from before the cycle last changed. The figures leave them out."""
+    slowdowns: tuple[Slowdown, ...] = ()
+    """The stages that have become slower over the run, the largest growth first."""
 
     @property
     def choice_notes(self) -> list[str]:

@@ -196,6 +196,7 @@ class Collector:
             for program, message in messages:
                 self._recent.extend(self.observation.take(program, message))
             self.observation.steer(time.monotonic())
+            self.observation.slowdowns.read_gauges(time.monotonic())
         except Exception as error:  # Whatever went wrong, the program still needs its signals and its exit code.
             self._failures = (one_sentence(f"measuring has stopped: {type(error).__name__}: {error}"),)
             self._listener.close()
@@ -241,6 +242,7 @@ class Collector:
         if self._run_parts and not self.plan.tries:  # The copies of `--try` would count as workers.
             self._run_parts += self._workers.parts(seen.pid)
         self._explain_stages()
+        seen.slowdowns.review(seen.tree, self._lines)
         errors, warnings = list(map(mask_text, errors)), list(map(mask_text, warnings))
         for severity, texts in ((Severity.ERROR, errors), (Severity.WARNING, warnings)):
             for text in texts:
@@ -320,6 +322,7 @@ class Collector:
             seen.chosen and span_name(seen.chosen),
             seen.is_guess,
             seen.former_cycles,
+            slowdowns=seen.slowdowns.found,
         )
 
     def snapshot(self) -> SwarmSnapshot:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 import time
 from collections import Counter, deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import numpy as np
@@ -32,13 +32,13 @@ from core.profiling.finder import Finder
 from core.profiling.plan import Plan, recipes
 from core.profiling.samples import SampleTotals
 from core.profiling.slow_cycles import ProgramTracer
-from core.profiling.totals import Summary, Totals
+from core.profiling.slowdowns.tracker import SlowdownTracker
+from core.profiling.totals import LARGE_SHARE, Summary, Totals
 from core.profiling.whole_run import run_parts
 from core.tracing import cycle_trace
 
 NOTICES_MAX: Final = 50
 RUNS_MAX: Final = 100
-LARGE_SHARE: Final = 0.025
 LATER_CALLS_MIN: Final = 100
 KNOWN_WAIT_S: Final = 15.0
 """How long a recipe's or a marked cycle may take to begin before another is chosen meanwhile."""
@@ -143,6 +143,7 @@ class Observation:
         """The latest totals of each measured process."""
         self.samples = SampleTotals()
         self.tracer = ProgramTracer()
+        self.slowdowns = SlowdownTracker()
         self.cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
         self.toggles = Toggles()
         self.dropped = 0
@@ -246,9 +247,13 @@ class Observation:
             self.samples.add(samples)
 
     def _take_span(self, span: messages.Span) -> None:
+        name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
+        if span.state == State.TIMED and span.role in (Role.FOUND, Role.NAMED):
+            self.slowdowns.watch.note_timed(name, first_cycle)
+        elif span.state in (State.REMOVED, State.REFUSED):
+            self.slowdowns.watch.note_removed(name, self._ended + 1)
         if span.role != Role.FOUND:
             return
-        name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
         if span.state == State.TIMED and first_cycle > self._measured_from + 1:
             self._late[name] = _LateStage(first_cycle)
             self._totals.split(first_cycle)
@@ -345,6 +350,7 @@ class Observation:
         self._totals, self.samples, self.tracer = Totals(), SampleTotals(), ProgramTracer()
         self._slowest, self._late, self._changes, self._runs = None, {}, {self._ended + 1}, {}
         self._trials, self.has_bursts = [_Trial(each.tally) for each in self._trials], False
+        self.slowdowns = SlowdownTracker()
         self._traced.clear()
         self.cycles.clear()
         for process in self._processes.values():
@@ -367,6 +373,7 @@ class Observation:
             self.tracer.start_over()
         self._main, self._earlier_cycles = process, self._ended - ignored_cycles
         self._measured_from = self._ended
+        self.slowdowns.follow(process.program.pid)
         for span in sorted(process.program.spans.values(), key=lambda span: span.first_cycle):
             self._take_span(span)
         self._take_background(process)
@@ -378,6 +385,7 @@ class Observation:
                 self._changes.add(self._late.pop(name).first_cycle)
         self.cycles.append(record)
         self._totals.add(record)
+        self.slowdowns.watch.add(record)
         self.tracer.add_record(cycle.number, record, calls)
         self._traced.append((record, calls))
         if self._slowest is None or record.wall_ms > self._slowest[0].wall_ms:
@@ -478,8 +486,8 @@ class Observation:
             if span.name in flags and span.state == State.TIMED:
                 self._builder.index_of(span)
         self._totals.add_background(self._builder.take_background_ms())
-        summary = self._totals.summary(self._builder.tree, self._changes)
+        summary = self._totals.summary(self._builder.tree, self._changes, self.removed)
         for name in [name for name, span in summary.spans.items() if self.former_cycles and not span["count"]]:
             if name not in flags:
                 del summary.spans[name]
-        return summary
+        return replace(summary, has_bursts=self.has_bursts, dropped_cycles=self.dropped)

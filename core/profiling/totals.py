@@ -1,7 +1,8 @@
 """The figures of a whole run, in bounded memory, for `tradetui profile --json`.
 
 A stage that is found during the run was not timed before, so earlier cycles would understate its share. The totals
-therefore begin after the last change of the stages, unless that would discard more than half of the measured time.
+therefore begin after the last change of the stages, unless that would discard more than half of the measured time,
+or every call of a large stage, such as an indicator that is computed once.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ SAMPLED_CYCLES_MAX: Final = 20_000
 PERIODS_MAX: Final = 500
 NEGLIGIBLE_SHARE: Final = 0.005
 """Cycles from before the stages changed are kept if they took less than this share of the time."""
+LARGE_SHARE: Final = 0.025
+"""A stage counts as large from this share of the cycle time."""
 
 _COUNT, _INCLUSIVE, _EXCLUSIVE, _BACKGROUND = range(4)
 
@@ -45,6 +48,27 @@ class Summary:
     spans: dict[str, dict[str, float]]
     late_cycle: int = 0
     """The cycle in which the set of timed stages last changed, if the totals include earlier cycles too; else 0."""
+    early_ms: float = 0.0
+    """The time of the cycles before `first_cycle`, which the totals leave out."""
+    has_bursts: bool = False
+    dropped_cycles: int = 0
+
+    @property
+    def notes(self) -> list[str]:
+        """Sentences that say which cycles the figures leave out or cover only in part, and why."""
+        notes = [self.late_note] if self.late_note else []
+        if self.early_ms:
+            notes.append(
+                f"the figures leave out the cycles before cycle {self.first_cycle:,} ({self.early_ms:,.1f} ms), "
+                "because a large stage was not timed yet; name the stages with --span to time them from the start"
+            )
+        if self.has_bursts:
+            notes.append(
+                "the figures cover only bursts of cycles, because timing every cycle would slow this fast loop"
+            )
+        if self.dropped_cycles:
+            notes.append(f"the figures leave out {self.dropped_cycles:,} cycles, because the collector did not keep up")
+        return notes
 
     @property
     def late_note(self) -> str:
@@ -85,12 +109,22 @@ class Totals:
         """Add the time that each span ran outside cycles, if no cycle record has included that time yet."""
         self._periods[-1].sums[_BACKGROUND, : len(background_ms)] += background_ms
 
-    def summary(self, tree: SpanTree, changes: Collection[int]) -> Summary:
-        """Return the statistics of every span, in display order. `changes` are the cycles at which new stages began."""
+    def _latest_start(self, tree: SpanTree, removed: Collection[str]) -> int:
+        """Return the index of the last period from which every large stage that is still timed has a call."""
+        times_ms = np.array([period.sums[_INCLUSIVE] for period in self._periods])
+        large = np.flatnonzero(times_ms.sum(axis=0) > LARGE_SHARE * times_ms[:, 0].sum()).tolist()
+        return min((int(np.flatnonzero(times_ms[:, k])[-1]) for k in large if tree.names[k] not in removed), default=0)
+
+    def summary(self, tree: SpanTree, changes: Collection[int], removed: Collection[str] = ()) -> Summary:
+        """Return the statistics of every span, in display order.
+
+        `changes` are the cycles at which new stages began, and `removed` are the stages that are no longer timed.
+        """
         wall_ms = np.array([period.sums[_INCLUSIVE, 0] for period in self._periods])
         before_ms = wall_ms.cumsum() - wall_ms
         starts = [k for k, period in enumerate(self._periods) if period.first_cycle in changes]
-        at = max((k for k in starts if before_ms[k] <= wall_ms.sum() / 2), default=0)
+        latest = self._latest_start(tree, removed)
+        at = max((k for k in starts if k <= latest and before_ms[k] <= wall_ms.sum() / 2), default=0)
         late_cycle = self._periods[starts[-1]].first_cycle if starts and starts[-1] > at else 0
         kept = self._periods[at if before_ms[at] > NEGLIGIBLE_SHARE * wall_ms.sum() else 0 :]
         sums = np.sum([period.sums for period in kept], axis=0)
@@ -112,4 +146,6 @@ class Totals:
             }
             for k in tree.order
         }
-        return Summary(kept[0].first_cycle, sum(period.untimed_ms for period in kept), spans, late_cycle)
+        untimed_ms = sum(period.untimed_ms for period in kept)
+        early_ms = float(wall_ms[: -len(kept)].sum())
+        return Summary(kept[0].first_cycle, untimed_ms, spans, late_cycle=late_cycle, early_ms=early_ms)

@@ -6,6 +6,7 @@ import sys
 from enum import Enum
 
 from .spans import now_ns
+from .waits import read_task_file
 from .watch import ThreadLog, _cpu_ns
 
 TYPE_CHECKING = False
@@ -17,6 +18,10 @@ ROWS_MAX = 2_000
 ROWS_SENT = 100
 RUNNING_SHARE_MIN = 0.25
 """A thread counts as computing from this share of a processor, which leaves room for a busy machine."""
+RUNNABLE_SHARE_MIN = 0.6
+"""A thread that ran or queued for a processor for this share of the time is starved, and not resting."""
+QUEUE_INTERVALS_NS = (50_000_000, 1_000_000_000)
+"""First and longest pause between readings of the scheduler's counters. The pause doubles after each reading."""
 
 
 class Activity(str, Enum):
@@ -24,6 +29,29 @@ class Activity(str, Enum):
     """A function in the cycle's thread, which may be another task or greenlet."""
     THREAD = "thread"
     IDLE = "idle"
+
+
+class Starvation:
+    """Tells a thread that gets little processor time on a busy machine from a thread that wants little."""
+
+    def __init__(self) -> None:
+        self._native_id = 0
+        self._read_ns = 0
+        self._interval_ns = QUEUE_INTERVALS_NS[0]
+        self._runnable_ns = 0
+        self._share = 0.0
+
+    def runnable_share(self, native_id: int, now: int) -> float:
+        """Return the share of the recent time in which a thread ran or queued, if that is most of it; otherwise 0."""
+        if now - self._read_ns >= self._interval_ns:
+            runnable_ns = sum(map(int, read_task_file(native_id, "schedstat").split()[:2]))
+            is_same_thread = native_id == self._native_id
+            self._share = (runnable_ns - self._runnable_ns) / (now - self._read_ns) if is_same_thread else 0.0
+            self._native_id = native_id
+            self._read_ns = now
+            self._runnable_ns = runnable_ns
+            self._interval_ns = min(2 * self._interval_ns, QUEUE_INTERVALS_NS[1])
+        return min(self._share, 1.0) if native_id == self._native_id and self._share >= RUNNABLE_SHARE_MIN else 0.0
 
 
 class Outside:
@@ -36,6 +64,8 @@ class Outside:
         self._read_ns = 0
         self._cpu_ns: dict[int, int] = {}
         self.shares: dict[int, float] = {}
+        self._native_ids: dict[int, int | None] = {}
+        self._starvation = Starvation()
 
     def start_over(self) -> None:
         self.loop, self._totals = set(), {}
@@ -45,6 +75,7 @@ class Outside:
         known, before, start = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_ns, self._read_ns
         natives = {key: getattr(logs.get(key) or known.get(key), "native_id", None) for key in threads}
         self._read_ns, self._cpu_ns = now_ns(), {key: _cpu_ns(native) for key, native in natives.items() if native}
+        self._native_ids = natives
         used = {key: ns - before[key] for key, ns in self._cpu_ns.items() if 0 <= before.get(key, -1) <= ns}
         self.shares = {key: min(ns / (self._read_ns - start), 1.0) for key, ns in used.items()}
 
@@ -55,6 +86,8 @@ class Outside:
         """
         free_ns, stack = 0.0 if in_cycle else ns, stacks.get(thread, ())
         share = self.shares.get(thread, float(is_running))
+        if stack and 0 < share < RUNNING_SHARE_MIN and (native_id := self._native_ids.get(thread)):
+            share = max(share, self._starvation.runnable_share(native_id, self._read_ns))
         is_own, names = self._names(stack)
         # Without a function of its own, the loop computes only if it was interrupted or is inside a library.
         is_library = bool(stack) and self._frames[stack[-1]][3] in ("library", "framework")

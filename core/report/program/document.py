@@ -8,6 +8,7 @@ from typing import Final
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
+from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.analysis.what_if import try_lines
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState
@@ -55,6 +56,7 @@ def _in_short(report: ProgramReport) -> Section:
     ]
     if busiest := report.run.program.busiest_outside:
         items.insert(0, f"That covers only the cycles. Outside them, {busiest[0]} takes {busiest[1]:.0%} of the run.")
+    items += [f"{slowdown_sentence(each)}." for each in report.run.program.slowdowns]
     if report.run.program.untimed_note:
         items.append(report.run.program.untimed_note)
     if report.heavy is not None:

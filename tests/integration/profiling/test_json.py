@@ -36,7 +36,17 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
     spans = ("--span", "bot:fetch", "--span", "bot:score", "--span", "bot:unused")
     assert profile(*CYCLE, *spans, "--", *bot) == (3, "out\n", "err\n")
     result = result_in(tmp_path)
-    assert list(result) == ["cycles", "untimed_ms", "spans", "tries", "slow_cycles", "notes", "run", "sampled_lines"]
+    assert list(result) == [
+        "cycles",
+        "untimed_ms",
+        "spans",
+        "tries",
+        "slow_cycles",
+        "notes",
+        "run",
+        "sampled_lines",
+        "slowdowns",
+    ]
     assert (result["cycles"], result["tries"]) == (5, [])
     counts = {name: span["count"] for name, span in result["spans"].items()}
     assert counts == {"bot:Bot.step": 5, "bot:fetch": 5, "bot:score": 10, "bot:unused": 0}
@@ -75,7 +85,7 @@ def test_a_program_without_python_is_explained(profile, tmp_path):
     assert (code, output) == (2, "hello\n")
     assert "the probe has not entered the program" in errors
     empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": []}
-    assert result_in(tmp_path) == empty | {"run": [], "sampled_lines": []}
+    assert result_in(tmp_path) == empty | {"run": [], "sampled_lines": [], "slowdowns": []}
 
 
 def test_the_cycles_of_a_script_that_restarts_its_bot_are_added_up(profile, tmp_path):

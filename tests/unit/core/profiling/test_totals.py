@@ -44,6 +44,22 @@ def test_a_stage_found_near_the_end_does_not_discard_the_run():
     assert (summary.first_cycle, summary.late_cycle, summary.spans["step"]["count"]) == (1, 91, 100)
 
 
+def test_a_note_says_which_cycles_are_left_out():
+    (note,) = summary_with_stage_found_in(21).notes
+    assert note.startswith("the figures leave out the cycles before cycle 21 (200.0 ms), because a large stage")
+    assert summary_with_stage_found_in(1).notes == []
+
+
+@pytest.mark.parametrize(("removed", "expected_ms"), [((), 300.0), (("score",), 0.0)])
+def test_the_only_call_of_a_large_stage_is_kept_unless_the_stage_was_removed(removed, expected_ms):
+    sums = Totals()
+    sums.split(2)
+    sums.add(record(1, 300.0, wall_ms=300.0))
+    for cycle in range(2, 101):
+        sums.add(record(cycle, 0.0))
+    assert sums.summary(TREE, {2}, removed).spans["score"]["total_ms"] == expected_ms
+
+
 def test_a_long_run_has_exact_totals_and_sampled_percentiles(monkeypatch):
     monkeypatch.setattr(totals, "SAMPLED_CYCLES_MAX", 400)
     sums = Totals()

@@ -1,0 +1,1 @@
+"""Finds the stages of a profiled program that became slower over its run."""

@@ -1,0 +1,156 @@
+"""Decides whether one stage's time has risen for good, and whether the program or the machine is the reason.
+
+A series is float64[block, Sum]. Its blocks are joined into windows: first many, which show a recent step, and then few,
+which average out noise and rare heavy cycles.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
+
+from core.profiling.slowdowns.history import Floats, Sum, weights_of
+
+SCALES: Final = ((32, 5), (16, 3), (8, 2))
+"""The number of windows, and how many consecutive windows make a level."""
+RATIO_MIN: Final = 1.5
+WARM_RATIO_MIN: Final = 1.35
+"""The part of the ratio that must arise after the warm-up."""
+CYCLE_SHARE_MIN: Final = 0.05
+GROWTH_MS_MIN: Final = 0.05
+NOISE_MULTIPLE: Final = 4.0
+PROCESSOR_RATIO_MAX: Final = 2.2
+"""The same work can take this much more CPU time on a core that shares its hardware or has lowered its clock."""
+STOPPED_SHARE_MAX: Final = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class Growth:
+    """A lasting rise. Each level is float64[Sum], with the mean per cycle."""
+
+    before: Floats
+    after: Floats
+    stopped_share: float
+    """The share of the slow period in which the process was suspended."""
+
+    def of(self, figure: Sum) -> float:
+        return float(self.after[figure] - self.before[figure])
+
+
+def find_growth(series: Floats, warm_up_blocks: int) -> Growth | None:
+    """Return the rise of `Sum.OWN_MS` that lasts to the end of `series`; None if there is none."""
+    for count, level_size in SCALES:
+        windows = _windows(series[warm_up_blocks:], count)
+        if len(windows) < 3 * level_size:
+            continue
+        times_ms = _times_ms(windows)
+        if (lowest := _start_of_rise(times_ms, level_size)) is None:
+            continue
+        before = _level(windows[lowest : lowest + level_size])
+        # A steady rise has begun during the warm-up. Before a step, the lowest level is merely a lucky one.
+        first = _level(_windows(series, count)[: min(level_size, 3)])
+        if first[Sum.OWN_MS] < 1.2 * before[Sum.OWN_MS]:
+            before = first
+        after = _level(windows[-min(level_size, 3) :])
+        slow = windows[times_ms > (before[Sum.OWN_MS] + after[Sum.OWN_MS]) / 2].sum(axis=0)
+        growth = Growth(before, after, float(slow[Sum.STOPPED] / max(slow[Sum.GAUGED], 1)))
+        if growth.of(Sum.OWN_MS) >= _notable_ms(growth):
+            return growth
+    return None
+
+
+def _notable_ms(growth: Growth) -> float:
+    before = growth.before
+    return float(max((RATIO_MIN - 1) * before[Sum.OWN_MS], CYCLE_SHARE_MIN * before[Sum.CYCLE_MS], GROWTH_MS_MIN))
+
+
+def _windows(series: Floats, count: int) -> Floats:
+    """Join the blocks into at most `count` windows of about equal weight."""
+    if len(series) <= count:
+        return series
+    weights = weights_of(series)
+    positions = np.floor((weights.cumsum() - weights / 2) * count)
+    windows: Floats = np.add.reduceat(series, np.flatnonzero(np.diff(positions, prepend=-1)))
+    return windows
+
+
+def _times_ms(windows: Floats) -> Floats:
+    times_ms: Floats = windows[:, Sum.OWN_MS] / windows[:, Sum.CYCLES]
+    return times_ms
+
+
+def _level(windows: Floats) -> Floats:
+    """Return each figure's median over `windows`, so that a single stall does not count."""
+    level: Floats = np.median(windows / windows[:, [Sum.CYCLES]], axis=0)
+    gauged = windows[windows[:, Sum.GAUGED] > 0, Sum.GAUGED : Sum.OWN_MS].sum(axis=0)
+    level[Sum.GAUGED : Sum.OWN_MS] = gauged / max(gauged[0], 1)
+    return level
+
+
+def _start_of_rise(times_ms: Floats, level_size: int) -> int | None:
+    """Return the first window of the lowest level, if the times end clearly and lastingly above that level."""
+    levels_ms = np.median(sliding_window_view(times_ms, level_size), axis=1)
+    lowest = int(levels_ms.argmin())
+    low_ms = levels_ms[lowest]
+    rise_ms = levels_ms[-1] - low_ms
+    if rise_ms <= (WARM_RATIO_MIN - 1) * low_ms:
+        return None
+    # Periodic or bursty work has been as slow before, and has recovered.
+    recovered = int(np.flatnonzero(times_ms <= low_ms + rise_ms / 4)[-1])
+    is_slow = times_ms > low_ms + rise_ms / 2
+    if is_slow[recovered:].sum() < max(min(level_size, 4), 3 * is_slow[:recovered].sum()):
+        return None
+    # Noise grows with the time itself, hence the logarithm. The largest change may be the step.
+    offset_ms = rise_ms / 10
+    changes = np.diff(np.log(times_ms + offset_ms))
+    noise = np.sort(np.abs(changes - np.median(changes)))[:-1].mean()
+    return lowest if np.log1p(rise_ms / (low_ms + offset_ms)) > NOISE_MULTIPLE * noise else None
+
+
+def slows_cycle(growth: Growth) -> bool:
+    """Return whether the cycle took or computed longer too. If not, time may only have moved between its stages."""
+    return max(growth.of(Sum.CYCLE_MS), growth.of(Sum.CPU_MS)) >= growth.of(Sum.OWN_MS) / 2
+
+
+def is_beyond_doubt(growth: Growth) -> bool:
+    """Return whether the stage has tripled even if it suffered the cycle's whole wait for a processor."""
+    return bool(growth.after[Sum.OWN_WALL_MS] - growth.after[Sum.QUEUE_MS] > 3 * growth.before[Sum.OWN_WALL_MS])
+
+
+def may_be_machine(growth: Growth) -> bool:
+    """Return whether a slower processor, competition for processors, or throttling could explain the growth."""
+    grown_ms = growth.of(Sum.OWN_MS)
+    computed_ms = min(max(growth.of(Sum.CPU_MS), 0.0), grown_ms)
+    computed_before_ms = float(min(growth.before[Sum.OWN_WALL_MS], growth.before[Sum.CPU_MS]))
+    processor_ms = (_processor_ratio(growth) - 1) * computed_before_ms
+    if computed_ms > max(processor_ms, grown_ms / 2):
+        return False
+    if growth.stopped_share > STOPPED_SHARE_MAX:
+        return True
+    waited_ms = min(grown_ms, growth.of(Sum.OWN_WALL_MS) - _competition_ms(growth)) - min(computed_ms, processor_ms)
+    return waited_ms < _notable_ms(growth)
+
+
+def _processor_ratio(growth: Growth) -> float:
+    """Return how much slower the processor may have become. Other computing in the cycle would have slowed too."""
+    others_ms = growth.before[Sum.CPU_MS] - growth.before[Sum.OWN_WALL_MS]
+    if others_ms <= growth.before[Sum.OWN_WALL_MS] / 4:
+        return PROCESSOR_RATIO_MAX
+    own_ms = max(growth.after[Sum.OWN_WALL_MS] - growth.after[Sum.QUEUE_MS], 0.0)
+    return float(np.clip(RATIO_MIN * (growth.after[Sum.CPU_MS] - own_ms) / others_ms, RATIO_MIN, PROCESSOR_RATIO_MAX))
+
+
+def _competition_ms(growth: Growth) -> float:
+    """Return how much longer the stage may have queued for processors, also in workers that it waited for."""
+    stretch = _stretch(growth.after) / _stretch(growth.before)
+    # Competition usually slows the processor as well.
+    stretched_ms = max(stretch - 1, 0.0) * PROCESSOR_RATIO_MAX * float(growth.before[Sum.OWN_WALL_MS])
+    return max(min(stretched_ms, growth.of(Sum.PROCESS_QUEUE_MS)), growth.of(Sum.QUEUE_MS), 0.0)
+
+
+def _stretch(level: Floats) -> float:
+    """Return the factor by which waiting for processors lengthened the program's computing."""
+    return float(1 + level[Sum.PROCESS_QUEUE_MS] / max(level[Sum.PROCESS_CPU_MS], 1e-6))
