@@ -195,7 +195,9 @@ class _Run:
                 if books.equity <= 0:
                     return self._outcome()
                 steps = [books.step] * len(held.lots)
-                tracks = books.tracks.after(steps, books.closes, plan.targets, plan.sides, plan.reasons, held.lots)
+                tracks = books.tracks.after(
+                    steps, books.closes, plan.targets, plan.sides, plan.reasons, held.lots, plan.signals
+                )
                 held = (
                     self._holdings(row + 1, tracks)
                     if plan.orders or was_waiting

@@ -150,7 +150,8 @@ def _adopted(strategy: type) -> type[api.Strategy]:
 
     def signals(self: Any, market: api.Market) -> Any:
         answer = strategy.signals(self, market)  # type: ignore[attr-defined]
-        return api.Targets(*answer) if type(answer).__name__ == "Targets" else answer
+        kind = type(answer).__name__
+        return getattr(api, kind)(*answer) if kind in ("Targets", "Weights") else answer
 
     signals.__wrapped__ = strategy.signals  # type: ignore[attr-defined]
     is_default = _is_installed_api(next(base for base in strategy.__mro__ if "signals" in vars(base)), "Strategy")

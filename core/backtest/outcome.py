@@ -17,6 +17,7 @@ from core.backtest.levels import Levels
 from core.backtest.period import Period, time_text
 from core.market.events import MarketData, PanelEvents, TickEvents
 from core.market.spec import scaled
+from core.model.orders.weights import WEIGHT_REASONS
 from core.model.proposals import Reason
 from core.model.records import OrderState
 from core.model.trade_changes import ChangeCount, changes_to_dict
@@ -248,4 +249,6 @@ def reason_text(code: int) -> str:
     reason = Reason(code)
     if reason is Reason.END_OF_LAP:
         return "final close"
+    if code in WEIGHT_REASONS:
+        return "rebalance"
     return "signal" if reason in (Reason.NONE, Reason.OWN) else reason.name.lower().replace("_", " ")

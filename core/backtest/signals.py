@@ -23,7 +23,7 @@ from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import GuardedStrategy, Question
 from core.strategy.load import StrategyError
 from core.strategy.market_view import market_before
-from core.strategy.user.answers import checked_answer, fingerprint
+from core.strategy.user.answers import fingerprint
 from core.strategy.user.history import BarHistory, strict_window
 
 
@@ -43,6 +43,7 @@ class Signals:
         self._bars = BarHistory(data)
         self._faults: list[str] = []
         self.ensemble = Ensemble(sources, math.inf, lambda _, text: self._faults.append(text))
+        self.ensemble.restrict_weights(is_spot=settings.account == "spot")
         self.ensemble.start_now(partial(market_before, data, self._bars, settings.starting_cash), parameters, classes)
         if self._faults:
             raise self._failure("before its first bar")
@@ -113,7 +114,7 @@ class Signals:
                 if (found := fingerprint(result)) != self._fingerprint:
                     self._fingerprint, self._said = (
                         found,
-                        self.ensemble.alone(checked_answer(result, data.spec.symbols)),
+                        self.ensemble.alone(self.simple.checked(result, data.spec.symbols)),
                     )
                     return row, self._said
             except (Exception, SystemExit) as error:

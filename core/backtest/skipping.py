@@ -53,7 +53,9 @@ class Holdings(NamedTuple):
             sides, entry_steps, highs, lows = tracks.at_close(steps, high, lots)
             if low is not high:
                 lows = [old if old < new else new for old, new in zip(lows, low, strict=True)]
-            tracks = Tracks(steps, last, tracks.signals, tracks.targets, tracks.stops, sides, entry_steps, highs, lows)
+            course = sides, entry_steps, highs, lows
+            weighted = tracks.weights_ppm, tracks.drifting_since
+            tracks = Tracks(steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted)
         closes, none = ticks[-1].tolist(), [0] * len(lots)
         return Books(
             step, closes, lots, none, none, lots, cash, cash + sum(map(mul, lots, closes)), entry_prices, tracks
@@ -73,6 +75,9 @@ class Skipper:
         """Return the first row, at most `stop`, that must be planned even if the strategy repeats `said`.
         `plan` was made at the bar before `held.row`, and `index` is the number of `held.row` in `windows`."""
         row, options, causes, n = held.row, said.options, self._data.causes, len(held.lots)
+        rebalancing = None if options is None else options.rebalancing
+        if rebalancing is not None and (rebalancing.is_requested or rebalancing.tolerances is not None):
+            return row
         is_fixed = (options is not None and not any(options.rebalance.tolist())) or not any(plan.signals)
         has_exits = options and not options.stop_loss is options.take_profit is options.trailing_stop is unset(n)
         if is_fixed:

@@ -10,11 +10,12 @@ import numpy as np
 
 from core.backtest.signals import Signals
 from core.backtest.skipping import Holdings
-from core.strategy.api import Market, Targets, _by_bar, _is_table
+from core.strategy.api import Market, Targets, Weights
 from core.strategy.ensemble import Said
 from core.strategy.load import StrategyError
-from core.strategy.user.answers import Answer, AnswerError, checked_answer, table_of, unset
+from core.strategy.user.answers import Answer, AnswerError, Options, table_of, unset
 from core.strategy.user.history import HistoryError, strict_window
+from core.strategy.user.tables import by_bar, is_table
 
 SAMPLES: Final = 50
 """Number of bars of each kind that are recomputed: any, at a change, before a change, and before the largest moves."""
@@ -46,15 +47,19 @@ class SignalTable:
             self._answer(first, self._length)
         try:
             market = self._market(stop - 1, stop)
-            self._fields = _by_bar(signals.simple.strategy.all_signals(market), market)._asdict()
-            names = [name for name, each in self._fields.items() if _is_table(each)]
-            self._tables = {name: table_of(name, self._fields.pop(name), self._symbols) for name in names}
+            self._fields = by_bar(signals.simple.strategy.all_signals(market), market.closes.shape)._asdict()
+            self._kind: type[Targets | Weights] = Weights if "weights" in self._fields else Targets
+            names = [name for name, each in self._fields.items() if is_table(each)]
+            self._tables = {name: table_of(name, self._fields.pop(name), self._symbols, self._kind) for name in names}
         except (Exception, SystemExit) as error:
             raise signals.stopped(first, error) from None
         self._first = signals.ensemble.alone(self._answer(first))
-        self._votes = self._tables["signals"][:, :, None]
-        self._is_plain = len(names) == 1 and -1.0 <= self._votes[first:].min() <= self._votes[first:].max() <= 1.0
+        self._stop = stop
+        self._is_plain = names == ["signals"]
         """Whether only the signals vary, and all are valid."""
+        if self._is_plain:
+            self._votes = self._tables["signals"][:, :, None]
+            self._is_plain = -1.0 <= self._votes[first:].min() <= self._votes[first:].max() <= 1.0
         bits = [each[first:].view(np.int64) for each in self._tables.values()]  # as bits, NaN equals NaN
         differs = np.any([(each[1:] != each[:-1]).any(axis=1) for each in bits], axis=0)
         changes = first + np.flatnonzero(np.append(True, differs))
@@ -75,19 +80,25 @@ class SignalTable:
         """Return the table's result at `row`, or with a `length`, recompute it from that many bars."""
         try:
             if length:
-                return checked_answer(self._strategy.call(self._market(row, length)), self._symbols)
+                return self._strategy.checked(self._strategy.call(self._market(row, length)), self._symbols)
             values = {name: table[row] for name, table in self._tables.items()}
-            return checked_answer(Targets(**self._fields, **values), self._symbols)
+            return self._strategy.checked(self._kind(**self._fields, **values), self._symbols)
         except (Exception, SystemExit) as error:
             raise self._signals.stopped(row, error) from None
 
     def _difference(self, row: int, length: int) -> str:
         """Describe how the table differs at `row` from the result on `length` bars; empty if it does not."""
-        pairs = zip(Targets._fields, _values(self._answer(row)), _values(self._answer(row, length)), strict=True)
-        for name, whole, cut in pairs:
+        tabled = _values(self._answer(row))
+        recomputed = _values(self._answer(row, length))
+        if tabled.keys() != recomputed.keys():
+            return f"the result is {self._kind.__name__} on all bars, but of another type"
+        for name, whole in tabled.items():
+            cut = recomputed[name]
             if whole.tobytes() != cut.tobytes():
                 for at in np.flatnonzero(
-                    ~np.isclose(whole, cut, rtol=1e-7, atol=1e-7 * (name == "signals") + 1e-9, equal_nan=True)
+                    ~np.isclose(
+                        whole, cut, rtol=1e-7, atol=1e-7 * (name in ("signals", "weights")) + 1e-9, equal_nan=True
+                    )
                 ):
                     return f"`{name}` of {self._symbols[at]} is {whole[at]:.8g} on all bars, but {cut[at]:.8g}"
         return ""
@@ -111,7 +122,7 @@ class SignalTable:
         if row > held.row:
             row = due_row(row)
         if row == self._change:
-            self._change = next(self._changes, len(self._votes))
+            self._change = next(self._changes, self._stop)
             if self._is_plain:
                 self._said = Said(
                     self._votes[row], first.weights, first.sizes, first.limit_prices, False, first.options
@@ -121,6 +132,12 @@ class SignalTable:
         return row, self._said
 
 
-def _values(answer: Answer) -> tuple[Any, ...]:
+def _values(answer: Answer) -> dict[str, Any]:
+    """Return the fields of the `Targets` or `Weights` behind `answer`, each as an array by instrument."""
     none = unset(len(answer.signals))
-    return *answer[:3], *(answer.options or (none, none, none, np.ones(len(none), np.bool_)))
+    options = answer.options or Options(none, none, none, np.ones(len(none), np.bool_))
+    if options.rebalancing is None:
+        return Targets(*answer[:3], *options[:4])._asdict()
+    is_requested, tolerances = options.rebalancing
+    requests = np.full(len(none), is_requested)
+    return Weights(answer.signals * answer.sizes, requests, np.array(tolerances or none), *options[:3])._asdict()

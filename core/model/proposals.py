@@ -32,6 +32,11 @@ class Reason(IntEnum):
     """Like TAKE_PROFIT and TRAILING_STOP: a stop of the user's strategy closes the position or keeps it flat."""
     TAKE_PROFIT = 66
     TRAILING_STOP = 67
+    LONG_WEIGHT = 68
+    """Like SHORT_WEIGHT: the strategy's `Weights` are rebalanced at this step (`core.model.orders.weights`)."""
+    SHORT_WEIGHT = 69
+    KEPT_WEIGHT = 70
+    """The weights are unchanged, so an order only completes the last rebalance."""
     PATTERN = 1
     MOMENTUM = 2
     MEAN_REVERSION = 3
@@ -96,7 +101,7 @@ PROPOSAL_DTYPE: Final = np.dtype(
         ("quantity", "<i8"),  # lots, 0 for HOLD, else positive
         ("limit_price", "<i8"),  # ticks
         ("target", "<i8"),  # signed lots the strategy wants to hold afterwards
-        ("confidence", "<f4"),  # 0..1
+        ("confidence", "<f4"),  # 0..1; for LONG_WEIGHT and SHORT_WEIGHT it encodes the weight
         ("instrument", "<u2"),  # index into MarketSpec.instruments
         ("side", "i1"),  # Side
         ("reason", "u1"),  # Reason

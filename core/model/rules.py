@@ -44,6 +44,8 @@ RULES_OF_REMAINDERS: Final = 5
 """The first version in which the dust that an exit leaves has no price extremes and triggers no stop."""
 RULES_OF_PROCEEDS: Final = 5
 """The first version whose gateways all hold a purchase back until sales have paid for it."""
+RULES_OF_WEIGHTS: Final = 5
+"""The first version that replicates the weights of a strategy's last rebalance."""
 NEWEST_RULES: Final = 5
 """The newest version that this release supports; new sessions start with it."""
 

@@ -13,6 +13,7 @@ import numpy as np
 from core.market.spec import MarketSpec
 from core.model.orders import client_order_id
 from core.model.orders.history import Decision, DeniedDecision, PeerOpinion
+from core.model.orders.weights import WEIGHT_REASONS
 from core.model.proposals import Reason, Side, Veto
 from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
 from net.consensus.payload_batch import payloads_of
@@ -126,10 +127,11 @@ def _opinions(opinions: Iterable[SignedOpinions], row: np.void) -> list[tuple[in
 
 
 def _decision(proposer: int, row: np.void, opinions: Opinions, spec: MarketSpec) -> Decision:
+    is_weighted = int(row["reason"]) in WEIGHT_REASONS
     return Decision(
         proposer=proposer,
-        agent="your own strategy" if row["reason"] == Reason.OWN else _words(Reason, row["reason"]),
-        confidence=float(row["confidence"]),
+        agent="your own strategy" if is_weighted or row["reason"] == Reason.OWN else _words(Reason, row["reason"]),
+        confidence=1.0 if is_weighted else float(row["confidence"]),
         target=float(row["target"]) * spec.lot_sizes[int(row["instrument"])],
         opinions=tuple(
             PeerOpinion(peer, _words(Side, each["side"]), float(each["confidence"]), _veto(each["veto"]))

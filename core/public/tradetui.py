@@ -39,6 +39,7 @@ __all__ = [
     "Strategy",
     "Switch",
     "Targets",
+    "Weights",
     "backtest",
     "parameter",
     "switch",

@@ -520,7 +520,7 @@ class SwarmState:
                 if self.rules >= RULES_OF_REMAINDERS:
                     for at in self.tracks.latest.remainders(held, self.marks.tolist(), self.venue_rules.grids):
                         held[at] = 0
-                self.tracks.decided(rows[priced].tolist(), closes, held)
+                self.tracks.decided(rows[priced].tolist(), closes, held, self.rules)
                 for row in priced.nonzero()[0].tolist() if batch.missed else ():
                     self.tracks.widen(instruments.item(row), *batch.missed[2 * row : 2 * row + 2])
             if self.live_bars is not None:

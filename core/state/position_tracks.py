@@ -7,10 +7,16 @@ continues where the previous one stopped.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from core.model.orders.rules import OrderGrid
-from core.model.proposals import STOP_REASONS, ProposalRow
+from core.model.orders.weights import REBALANCE_REASONS, recorded_weight_ppm
+from core.model.proposals import STOP_REASONS, ProposalRow, Reason
+from core.model.rules import NEWEST_RULES, RULES_OF_WEIGHTS
+
+_ENDS_WEIGHT: Final = frozenset((Reason.OWN.value, Reason.REDUCE_RISK.value, Reason.END_OF_LAP.value))
+"""The reasons of decisions that replace the target of a rebalance."""
+_FIELDS_WITHOUT_WEIGHTS: Final = 9
 
 
 class Tracks(NamedTuple):
@@ -33,6 +39,10 @@ class Tracks(NamedTuple):
     highs: list[int]
     """Highest close since the position was opened; 0 without a position."""
     lows: list[int]
+    weights_ppm: list[int]
+    """Weight at the instrument's last rebalance by `Weights`, in millionths of equity; otherwise 0."""
+    drifting_since: list[int]
+    """The step after that rebalance; 0 if this session has made none."""
 
     @classmethod
     def undecided(cls, instruments: int) -> Tracks:
@@ -69,8 +79,10 @@ class Tracks(NamedTuple):
         order_sides: list[int],
         reasons: Sequence[int],
         held: Sequence[int],
+        confidences: Sequence[float] = (),
     ) -> Tracks:
-        """Return new `Tracks` after one more decision per instrument. Each argument has a value per instrument."""
+        """Return new `Tracks` after one more decision per instrument. Each argument has a value per instrument.
+        Without `confidences`, no weight is recorded."""
         course = self.at_close(steps, closes, held)
         signals, stops = self.signals, [0] * len(targets)
         if targets is not self.targets or any(self.stops):
@@ -81,8 +93,37 @@ class Tracks(NamedTuple):
                 if reason in STOP_REASONS:
                     signals[at] = self.signals[at] if self.stops[at] else -order_sides[at] or course[0][at]
                     stops[at] = reason
+        weighted = self.weights_ppm, self.drifting_since
+        if confidences and (any(self.weights_ppm) or not REBALANCE_REASONS.isdisjoint(reasons)):
+            weighted = self._weights_after(steps, reasons, confidences)
         # Twice as fast as `Tracks(...)`.
-        return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course))
+        return tuple.__new__(Tracks, (steps, closes, signals, targets, stops, *course, *weighted))
+
+    def _weights_after(
+        self, steps: list[int], reasons: Sequence[int], confidences: Sequence[float]
+    ) -> tuple[list[int], list[int]]:
+        weights_ppm = self.weights_ppm.copy()
+        since = self.drifting_since.copy()
+        for at, reason in enumerate(reasons):
+            if reason in REBALANCE_REASONS:
+                weights_ppm[at] = recorded_weight_ppm(reason, confidences[at])
+                since[at] = steps[at] + 1
+            elif reason in _ENDS_WEIGHT:
+                weights_ppm[at] = 0
+        return weights_ppm, since
+
+    def to_rows(self) -> tuple[tuple[int, ...], ...]:
+        """Return each instrument's fields. Unused weights are left out, so that older logs keep their hashes."""
+        has_weights = any(self.weights_ppm) or any(self.drifting_since)
+        return tuple(zip(*self[: None if has_weights else _FIELDS_WITHOUT_WEIGHTS], strict=True))
+
+    @classmethod
+    def from_rows(cls, rows: Sequence[Sequence[int]]) -> Tracks:
+        """Undo `to_rows`. Raises ValueError or TypeError for other values."""
+        fields = [list(map(int, values)) for values in zip(*rows, strict=True)]
+        if len(fields) == _FIELDS_WITHOUT_WEIGHTS:
+            fields += [[0] * len(rows), [0] * len(rows)]
+        return cls._make(fields)
 
     def remainders(self, held: Sequence[int], closes: Sequence[int], grids: Sequence[OrderGrid]) -> list[int]:
         """Return the instruments that hold only the dust of an earlier position. `grids` is empty if unknown.
@@ -141,7 +182,9 @@ class PositionTracks:
         decided = [at for at, last in enumerate(self._latest.steps) if last >= step]
         return self._latest.replaced(decided, self._previous.of(decided))
 
-    def decided(self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int]) -> None:
+    def decided(
+        self, rows: Iterable[ProposalRow], closes: Iterable[int], positions: Sequence[int], rules: int = NEWEST_RULES
+    ) -> None:
         """Record decisions, including denied ones. `closes` has a price per row, and `positions` lots per
         instrument."""
         self._is_used = True
@@ -149,13 +192,15 @@ class PositionTracks:
         if not rows:
             return
         columns: Iterable[list[Any]] = map(list, zip(*rows, strict=True))
-        steps, _, _, targets, _, instruments, sides, reasons = columns
+        steps, _, _, targets, confidences, instruments, sides, reasons = columns
         if len(set(instruments)) < len(rows):  # only from a faulty leader; each row builds on those before it
             for row, close in zip(rows, closes, strict=True):
-                self.decided([row], [close], positions)
+                self.decided([row], [close], positions, rules)
             return
         then = self._latest.of(instruments)
-        now = then.after(steps, list(closes), targets, sides, reasons, [positions[at] for at in instruments])
+        held = [positions[at] for at in instruments]
+        recorded = confidences if rules >= RULES_OF_WEIGHTS else []
+        now = then.after(steps, list(closes), targets, sides, reasons, held, recorded)
         self._previous = self._previous.replaced(instruments, then)
         self._latest = self._latest.replaced(instruments, now)
         self._newest_step = max(self._newest_step, *steps)
@@ -181,7 +226,7 @@ class PositionTracks:
 
     def to_row(self) -> tuple[tuple[int, ...], ...]:
         """Return plain values for the state hash and for snapshots; an empty tuple until the first decision."""
-        return (*zip(*self._latest, strict=True), *zip(*self._previous, strict=True)) if self._is_used else ()
+        return self._latest.to_rows() + self._previous.to_rows() if self._is_used else ()
 
     @classmethod
     def from_row(cls, row: Any, instruments: int) -> PositionTracks:
@@ -190,9 +235,7 @@ class PositionTracks:
         if row:
             if len(row) != 2 * instruments:
                 raise ValueError(f"damaged snapshot: {len(row)} position records; expected {2 * instruments}")
-            made._latest, made._previous = (
-                Tracks._make(list(map(int, values)) for values in zip(*half, strict=True))
-                for half in (row[:instruments], row[instruments:])
-            )
+            made._latest = Tracks.from_rows(row[:instruments])
+            made._previous = Tracks.from_rows(row[instruments:])
             made._is_used, made._newest_step = True, max(made._latest.steps + made._previous.steps)
         return made

@@ -480,22 +480,30 @@ class Targets(NamedTuple):
     """If False, trade to the full size when the signal changes sign, and otherwise leave the position alone."""
 
 
-def _is_table(value: Any) -> bool:
-    return getattr(value, "ndim", 0) > 1
+class Weights(NamedTuple):
+    """`Weights` describe [a portfolio](strategy.md#weights): `Weights([0.6, 0.4])`. When a weight changes, every
+    position is traded to its weight; otherwise the positions drift. `tolerance` and the exits are one value for all
+    instruments, or one value per instrument.
+    """
+
+    weights: Any
+    """Fractions of equity; negative for a short. A dict or Series is aligned by symbol, and omitted symbols get 0."""
+    rebalance: Any = False
+    """If True, trade to the weights at this step although they are unchanged. `all_signals` may give one per bar."""
+    tolerance: Any = math.nan
+    """Rebalance when a position has drifted from its weight by more than this fraction of equity. NaN: never."""
+    stop_loss: Any = math.nan
+    """Exit when the close is worse than the entry price by this fraction. NaN: no such exit."""
+    take_profit: Any = math.nan
+    """Exit when the close is better than the entry price by this fraction. NaN: no such exit."""
+    trailing_stop: Any = math.nan
+    """Exit when the close is worse than the best price since entry by this fraction. NaN: no such exit."""
 
 
-def _by_bar(result: Any, market: Market) -> Targets:
-    """Convert a result of `all_signals` to `Targets`. Raises ValueError unless its tables have a value for each bar."""
-    signals, *others = result if getattr(result, "_fields", ()) == Targets._fields else Targets(result)
-    targets = Targets(signals if _is_table(signals) else np.atleast_2d(signals), *others)
-    n, bars = market.closes.shape
-    for name, each in zip(Targets._fields, targets, strict=True):
-        if _is_table(each) and ((n, len(each)) if hasattr(each, "iloc") else (len(each), each.shape[-1])) != (n, bars):
-            raise ValueError(
-                f"all_signals() returned {name} of shape {each.shape}, but must return an array shaped like"
-                f" market.closes, {(n, bars)}, or a DataFrame with {bars} rows"
-            )
-    return targets
+@cache
+def _tables() -> Any:
+    with _borrowed_names():
+        return import_module("core.strategy.user.tables")
 
 
 class Strategy:
@@ -515,21 +523,18 @@ class Strategy:
         """
 
     def signals(self, market: Market) -> Any:
-        """Return the target position of each instrument: n numbers from -1 (short) to +1 (long), or `Targets`.
+        """Return each instrument's target position: n numbers from -1 (short) to +1 (long), `Targets` or `Weights`.
 
         A signal of 0 means no position. If `signals` returns a dict or a pandas Series, its values are matched to the
         instruments by symbol, and omitted instruments get 0.
         The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
         between calls: nodes can join late or skip steps, so their states would differ.
         """
-        result = _by_bar(self.all_signals(market), market)
-        return Targets._make(
-            (each.iloc[-1] if hasattr(each, "iloc") else each[..., -1]) if _is_table(each) else each for each in result
-        )
+        return _tables().latest_bar(self.all_signals(market), market.closes.shape, Targets)
 
     def all_signals(self, market: Market) -> Any:
         """Return the signals of every bar in `market`: an array shaped like `closes`, or a DataFrame with a row per
-        bar and a column per symbol, or `Targets`, whose other fields may also be such tables.
+        bar and a column per symbol, or `Targets` or `Weights`, whose fields may be such tables.
 
         Implement `all_signals` instead of `signals` for [faster backtests](strategy.md#vectorised-strategies). A bar's
         values may depend only on the last `history` bars up to that bar, and not on the account.

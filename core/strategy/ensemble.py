@@ -98,6 +98,12 @@ class Ensemble:
         if len(self._members) == 1:  # several strategies can never use them
             self._members[0].options_refusal = reason
 
+    def restrict_weights(self, *, is_spot: bool, refusal: str = "") -> None:
+        """Make it an error to return `Weights` that need credit on a spot account, or with a `refusal`, any."""
+        if len(self._members) == 1:  # several strategies can never use them
+            self._members[0].is_spot = is_spot
+            self._members[0].weights_refusal = refusal
+
     @property
     def status(self) -> tuple[StrategyStatus, ...]:
         told = tuple(member.status for member in self._members)

@@ -19,7 +19,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from types import FrameType
 from typing import Any, Final, TypeAlias
@@ -32,7 +32,7 @@ from core.model.toggles import SWITCH_OF_KEY, OwnSwitch, Toggles
 from core.probe.agent.stacks import Frame, stack_from, stack_of
 from core.runtime.plain_text import without_controls
 from core.runtime.strategy_source import StrategySource
-from core.strategy.api import Market, Parameter, Strategy, Switch
+from core.strategy.api import Market, Parameter, Strategy, Switch, Weights
 from core.strategy.load import (
     FAULT_CHARACTERS_MAX,
     StrategyError,
@@ -223,6 +223,10 @@ class GuardedStrategy:
         """Number of bars that the strategy declares in `Strategy.history`, or 0."""
         self.options_refusal = "they need a session with one strategy" if prefix else ""
         """Why the exits of `Targets` and `rebalance=False` cannot be used; empty if they can."""
+        self.weights_refusal = self.options_refusal
+        """Why `Weights` cannot be used; empty if they can."""
+        self.is_spot = False
+        """Whether the account has no credit, so that `Weights` that need some are an error."""
         self.said: Answer | None = None
         """The result of the last step; None if the strategy failed."""
         self.parts: tuple[TimedPart, ...] = ()
@@ -388,7 +392,7 @@ class GuardedStrategy:
         self._take(strategy, question.parameters)
         times.append(time.perf_counter_ns())
         try:
-            answer = checked_answer(self.call(market), question.market.symbols, strategy.agents)
+            answer = self.checked(self.call(market), question.market.symbols)
         except AnswerError as error:
             raise self._mistake(str(error)) from None
         finally:
@@ -397,6 +401,12 @@ class GuardedStrategy:
             names = "stop_loss, take_profit, trailing_stop and rebalance=False"
             raise self._mistake(f"{names} cannot be used: {self.options_refusal}")
         return answer
+
+    def checked(self, result: Any, symbols: Sequence[str]) -> Answer:
+        """Validate a result of `signals` for this session and its account. Raises AnswerError."""
+        if self.weights_refusal and isinstance(result, Weights):
+            raise AnswerError(f"Weights cannot be used: {self.weights_refusal}")
+        return checked_answer(result, symbols, self.agents, is_spot=self.is_spot)
 
     def set_switches(self, toggles: Toggles) -> None:
         for key, (attribute, _) in self._switches.items():

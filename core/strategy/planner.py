@@ -29,7 +29,8 @@ from core.strategy.step.books import Books, Course
 from core.strategy.step.cash import CashRules
 from core.strategy.step.exits import closing_parts, cut_to
 from core.strategy.step.orders import HEADROOM, Orders, Plan
-from core.strategy.user.answers import unset
+from core.strategy.step.weights import Allocation, Costs, Rebalancer
+from core.strategy.user.answers import Rebalancing, unset
 from net.frozen import dataclass
 
 if TYPE_CHECKING:
@@ -62,6 +63,8 @@ class Wishes:
     """Limit prices in ticks; NaN where the strategy sets none."""
     is_silent: bool
     """Whether the strategy failed at this step; then only stops are traded."""
+    allocation: Allocation | None = None
+    """Set if the strategy returned `Weights`."""
 
 
 class Planner:
@@ -78,6 +81,10 @@ class Planner:
         self.closing_only: Collection[int] = ()
         """The instruments whose orders are expected to be refused if they open a position."""
         self.cash = CashRules(reserved_fee_ppm(settings))
+        self.flattened: Collection[int] = ()
+        """The instruments that an operator is closing."""
+        self._plain_grids = [OrderGrid(lots) for lots in spec.order_lots]
+        self._spread_bps = settings.venue_spread_bps
         self._config = replace(OWN_DECISION, gross_max=settings.target_gross_fraction_max)
         self._var_max = settings.target_var_fraction_max
         self._window: tuple[NDArray[np.float64], Windows, int] | None = None
@@ -119,6 +126,8 @@ class Planner:
             if any(stops):
                 signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
         if said.options is not None and needs_sizes:
+            if said.options.rebalancing is not None:
+                return self._weighted(said, said.options.rebalancing, signals, stops)
             rebalances = said.options.rebalance.tolist()
             needs_sizes, last = False, books.tracks.signals
             for at, signal in enumerate(signals):
@@ -136,6 +145,25 @@ class Planner:
             prices = [math.nan if stop else price / tick for price, tick, stop in named]
         return Wishes(
             signals, sizes if needs_sizes else None, weights, gross, stops, rebalances, prices, said.is_silent
+        )
+
+    def _weighted(self, said: Said, rebalancing: Rebalancing, signals: list[float], stops: list[int]) -> Wishes:
+        """Return the wishes of `Weights`. An instrument that cannot be traded uses up no limit with its weight."""
+        assert said.sizes is not None
+        sizes = said.sizes.ravel().tolist()
+        weights = list(map(mul, signals, sizes))
+        each = zip(weights, self.grids or self._plain_grids, strict=True)
+        traded = [0.0 if grid.is_stopped else weight for weight, grid in each]
+        return Wishes(
+            signals=signals,
+            sizes=sizes,
+            weights=traded,
+            gross=math.fsum(map(abs, traded)),
+            stops=stops,
+            rebalances=[False] * len(signals),
+            limit_prices=None,
+            is_silent=False,
+            allocation=Allocation(weights, stops, rebalancing, self.flattened),
         )
 
     def use_window(self, history: NDArray[np.float64], windows: Windows, index: int) -> None:
@@ -193,6 +221,9 @@ class Planner:
             gross_scale = self._config.gross_max / gross if gross > self._config.gross_max else 1.0
             equity_max = HEADROOM * limits.gross_exposure_max / max(gross * gross_scale * var_scale, LEAST)
             orders.set_scale(var_scale, gross_scale, equity_max)
+        if wishes.allocation is not None and not last_of_lap:
+            costs = Costs(self.cash, self._spread_bps)
+            return Rebalancer(wishes.allocation, books, orders, self.grids or self._plain_grids, costs).plan()
         weights, sizes = wishes.weights or [0.0] * len(signals), wishes.sizes or [0.0] * len(signals)
         banded: Sequence[int] = range(len(signals))
         if last_of_lap or wishes.is_silent or any(stops) or not all(wishes.rebalances):

@@ -25,7 +25,7 @@ from core.model.node_status import StrategyStatus
 from core.model.orders.rules import OrderGrid
 from core.model.proposals import bar_rows
 from core.model.records import Severity
-from core.model.rules import RULES_OF_PROCEEDS, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE
+from core.model.rules import RULES_OF_PROCEEDS, RULES_OF_REMAINDERS, RULES_OF_STRATEGY_STATE, RULES_OF_WEIGHTS
 from core.model.toggles import DtwKernel
 from core.runtime.settings import Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters
@@ -70,10 +70,11 @@ TRADES_WAITING_MAX = 10_000
 MEMORY_RETRY_S = 5.0
 MODELLED_LIQUIDITY = "modelled liquidity"
 GPU_CAPTION = "batch DTW on a CUDA device"
-OLD_RULES = (
-    f"they need version {RULES_OF_STRATEGY_STATE} of the log's rules, but this session uses an older one; start a new"
+_NEEDS_RULES = (
+    "they need version {} of the log's rules, but this session uses an older one; start a new"
     " session, or run `tradetui members rules`"
 )
+OLD_RULES = _NEEDS_RULES.format(RULES_OF_STRATEGY_STATE)
 
 
 def _time_strategy(tracer: CycleTracer, start_ns: int, count: int = 0) -> None:
@@ -402,6 +403,8 @@ class Trader:
         if leads:
             self._books = None
         self._ensemble.refuse_options(OLD_RULES if self._state.rules < RULES_OF_STRATEGY_STATE else "")
+        refusal = _NEEDS_RULES.format(RULES_OF_WEIGHTS) if self._state.rules < RULES_OF_WEIGHTS else ""
+        self._ensemble.restrict_weights(is_spot=self._settings.account == "spot", refusal=refusal)
         market = market_at(
             self._feed.data,
             self._bars,
@@ -424,6 +427,7 @@ class Trader:
         logic_ns = perf_counter_ns()
         if self._ensemble.is_own:
             memory = verdict(self._trajectories)[:, : len(said.weights)] if self.weighs_by_memory else None
+            self._update_planner()
             self._wishes = self._planner.wishes(self._opening_books(), said, self._prepare().closes, memory)
         else:
             self._combined = combine(said.votes, verdict(self._trajectories), self._decision)
@@ -501,6 +505,7 @@ class Trader:
     def _update_planner(self) -> None:
         self._planner.grids = self._grids()
         self.cash_rules.counts_sales = self._state.rules >= RULES_OF_PROCEEDS
+        self._planner.flattened = self._state.trading_change.closing if self._state.trading_change else ()
 
     def _grids(self) -> Sequence[OrderGrid]:
         """Return the order rules. An instrument that is not trading is marked as stopped, so it uses no cash or

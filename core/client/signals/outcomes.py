@@ -14,7 +14,7 @@ from core.model.cuts import Cut, cuts_in
 from core.model.instrument_state import Cause
 from core.model.orders import FINAL
 from core.model.orders.ends import LATE_VETOES, classify_end
-from core.model.proposals import Reason, Veto
+from core.model.proposals import STOP_REASONS, Reason, Veto
 from core.model.records import OrderRow, OrderState
 from core.model.signals import GaugeKind, InstrumentSignal, Outcome, Trade
 from core.model.signals.reasons import Code, End, Exit, Idle, Why, why
@@ -49,6 +49,8 @@ def instrument_signal(
         if reasoning is not None and own is not None and not decision.cause:
             reasons = [_with_exceeded_limits(each, reasoning) for each in reasons]
             reasons = _with_strategy_state(reasons, reasoning, own)
+            if reasoning.has_weights and decision.reason in STOP_REASONS:
+                reasons = list(map(_as_option_of_weights, reasons))
         trade = _trade(decision, reasons, logged.lot_size, orders)
     exits = [_trade(each, list(map(why, _exit_codes(each))), logged.lot_size, orders) for each in logged.exits]
     return InstrumentSignal(
@@ -97,6 +99,12 @@ def _band_reason(decision: Decision, own: InstrumentReasoning | None, lot_size: 
     return reason
 
 
+def _as_option_of_weights(reason: Why) -> Why:
+    if not isinstance(reason.code, Exit):
+        return reason
+    return replace(reason, setting=f"Weights({reason.code.name.lower()}=…)")
+
+
 def _with_exceeded_limits(reason: Why, reasoning: Reasoning) -> Why:
     """Name the exceeded limits for a reversal that only closed. The plan does not record which check refused it."""
     if reason.code is not Cut.CLOSING_ONLY:
@@ -132,7 +140,7 @@ def _planning_codes(decision: Decision, position: InstrumentDecisions | Instrume
     if position.pending_lots and (is_at_target or (own is not None and not cuts)):
         return [Idle.OPEN_ORDER, *codes]
     if is_at_target and decision.target_lots:
-        return [*codes, Idle.AT_TARGET]
+        return [*codes, Idle.SAME_WEIGHTS if decision.reason == Reason.KEPT_WEIGHT else Idle.AT_TARGET]
     if own is None:
         return codes or [Idle.NOT_RECORDED]
     if codes or own.signal is None:

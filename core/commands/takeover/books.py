@@ -261,6 +261,7 @@ class FinalBooks:
             stop=tracks.stops[at],
             entered_ms=self._closing_ms(entry_step) if was_decided else 0,
             decided_ms=self._closing_ms(tracks.steps[at]) if was_decided else 0,
+            weight_ppm=tracks.weights_ppm[at],
         )
 
     def _closing_ms(self, step: int) -> int:

@@ -83,6 +83,7 @@ class Conversion:
             tracks.closes[at] = self._ticks(at, position.close)
             tracks.signals[at] = position.signal
             tracks.stops[at] = position.stop
+            tracks.weights_ppm[at] = position.weight_ppm
             if position.signal > 0 and not position.stop:
                 tracks.targets[at] = max(0, lots + int(position.unfilled / self._scale.lots[at].step))
             if lots:
@@ -91,7 +92,7 @@ class Conversion:
                 tracks.entry_steps[at] = self._step_until(position.entered_ms)
                 tracks.highs[at] = self._ticks(at, position.high) if position.amount else entry
                 tracks.lows[at] = self._ticks(at, position.low) if position.amount else entry
-        return tuple(zip(*tracks, strict=True))
+        return tracks.to_rows()
 
     def _ticks(self, at: int, price: Decimal) -> int:
         return max(1, self._scale.ticks[at].count_nearest(price))

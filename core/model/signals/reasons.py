@@ -19,6 +19,7 @@ class Idle(Enum):
     WARM_UP = "the strategy waits for as many bars as its history needs"
     ZERO_SIZE = "the position's size is 0: the strategy set it so, or the price has not moved yet"
     AT_TARGET = "the position is already at its target"
+    SAME_WEIGHTS = "the weights have not changed, so the position stays as the last rebalance left it"
     OPEN_ORDER = "an earlier order, not yet booked as filled, covers the difference"
     OPEN_PURCHASE = "a spot account cannot sell what an open order has yet to buy"
     STRATEGY_ERROR = "the strategy failed at this step"
@@ -49,6 +50,7 @@ Code: TypeAlias = Idle | Exit | Cause | Cut | Veto | End
 
 _SETTINGS: Final[dict[Idle | Exit, str]] = {
     Idle.WARM_UP: "Strategy.history",
+    Idle.SAME_WEIGHTS: "Weights(rebalance=…, tolerance=…)",
     Exit.STOP_LOSS: "Targets(stop_loss=…)",
     Exit.TAKE_PROFIT: "Targets(take_profit=…)",
     Exit.TRAILING_STOP: "Targets(trailing_stop=…)",

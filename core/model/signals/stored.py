@@ -109,6 +109,8 @@ class Reasoning(msgspec.Struct, frozen=True, kw_only=True):
     """The error of a strategy that failed at this step."""
     match_age_steps: _Count = 0
     """If this step keeps no matches, how many steps earlier they were last due."""
+    has_weights: bool = False
+    """Whether the strategy returned `Weights`."""
 
 
 class StoredStep(msgspec.Struct, frozen=True):

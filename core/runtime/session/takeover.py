@@ -56,6 +56,8 @@ class Position(msgspec.Struct, frozen=True, kw_only=True):
     """Closing time of the bar whose order opened the position; 0 if unknown."""
     decided_ms: int = 0
     """Closing time of the last bar at which the stops were checked; 0 if unknown."""
+    weight_ppm: int = 0
+    """The weight at the last rebalance by `Weights`, in millionths of equity; otherwise 0."""
 
 
 class Opening(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from core.market.events import MarketData
 from core.model.cuts import Cut
+from core.model.orders.weights import REBALANCE_REASONS, WEIGHT_REASONS
 from core.model.signals import Memory, News
 from core.model.signals.stored import AGENTS_DTYPE, SERIES_DTYPE, InstrumentReasoning, Match, Reasoning
 from core.runtime.masking import mask_text
@@ -75,6 +76,7 @@ class Explainer:
             band_steps=None if facts.neighbours is None else self._settings.band_steps,
             is_warming_up=facts.voices.is_warming_up,
             fault=_storable(facts.voices.fault),
+            has_weights=said.options is not None and said.options.rebalancing is not None,
         )
 
     def _matches(self, neighbours: Neighbours) -> list[Match]:
@@ -136,6 +138,8 @@ def _wanted_lots(facts: StepFacts) -> list[float]:
     books = facts.books
     intent = facts.intent
     if isinstance(intent, Wishes):
+        if intent.allocation is not None:
+            return _weighted_lots(facts, intent.allocation.weights)
         weights = intent.weights or [0.0] * books.instruments
     else:
         combined, sizing = intent
@@ -148,6 +152,22 @@ def _wanted_lots(facts: StepFacts) -> list[float]:
             if keeps_target:
                 wanted[at] = float(books.tracks.targets[at])
     return wanted
+
+
+def _weighted_lots(facts: StepFacts, weights: list[float]) -> list[float]:
+    """Return the positions that `Weights` ask for: between two rebalances, the targets of the last one."""
+    books = facts.books
+    plan = facts.plan
+    reduced = {at for cut, each in plan.cut_instruments.items() if cut is not Cut.ORDER_LIMIT for at in each}
+    wanted: list[float] = []
+    for at, weight in enumerate(weights):
+        if plan.reasons[at] in WEIGHT_REASONS and plan.targets[at] and at not in reduced:
+            wanted.append(plan.targets[at])  # Leaving cash for the costs is part of what weights mean.
+        elif plan.reasons[at] not in REBALANCE_REASONS and weight * books.tracks.targets[at] > 0:
+            wanted.append(books.tracks.targets[at])
+        else:
+            wanted.append(weight * max(books.equity, 0) / max(books.closes[at], 1))
+    return list(map(float, wanted))
 
 
 def _sellable_lots(facts: StepFacts, at: int) -> int | None:

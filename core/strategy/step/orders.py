@@ -168,6 +168,21 @@ class Orders:
             if _SHORT_UNREPORTED < wanted < _LOTS_UNREPORTED and abs(wanted - lots) > reported * abs(wanted):
                 self._cuts[_LOT_SIZE].add(at)
 
+    def allowed_value(self, weight: float) -> float:
+        """Return the signed value in quanta that `aim` would give a position of this weight."""
+        return max(min(weight * self._scale * self._equity, self._position_max), -self._short_max)
+
+    def change(self, at: int) -> int:
+        """Return the signed lots that are to be ordered so far, before rounding."""
+        return self._changes.get(at, 0)
+
+    def is_cut(self, at: int, cut: Cut) -> bool:
+        return at in self._cuts.get(cut, ())
+
+    def report(self, at: int, cut: Cut) -> None:
+        """Record a cut that the caller has made."""
+        self._cuts[cut].add(at)
+
     def whole_lots(self, at: int, lots: int) -> int:
         """Round signed lots towards zero, to a quantity that can be ordered."""
         rest = abs(lots) % self._order_lots[at]

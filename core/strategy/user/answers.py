@@ -12,17 +12,30 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.symbols import resolve_symbol
-from core.strategy.api import Targets
+from core.model.orders.weights import PPM
+from core.strategy.api import Targets, Weights
 
 _NAMES_SHOWN: Final = 5
 _PLAIN: Final = (np.ndarray, float, int, list, tuple)
 """Result types that have no symbols as labels, and so need no alignment."""
 _NAN_HINT: Final = "; if a window is longer than the history, set `history` in the class"
 _SCALARS: Final = frozenset((float, int, bool))
+LEVERAGE_MAX: Final = 4.0
+"""Largest sum of absolute weights on a margin account, which is what the embedded venue lends."""
+_SUM_ROUNDING: Final = 1e-3
+"""Relative excess of the weights' sum that is put down to rounding, as in six weights of 0.1667."""
 
 
 class AnswerError(Exception):
     """`signals` returned something that cannot be traded."""
+
+
+class Rebalancing(NamedTuple):
+    """When `Weights` that have not changed are rebalanced."""
+
+    is_requested: bool
+    tolerances: list[float] | None
+    """Each instrument's tolerance as a fraction of equity, or NaN; None if all are NaN."""
 
 
 class Options(NamedTuple):
@@ -32,6 +45,8 @@ class Options(NamedTuple):
     take_profit: NDArray[np.float64]
     trailing_stop: NDArray[np.float64]
     rebalance: NDArray[np.bool_]
+    rebalancing: Rebalancing | None = None
+    """Set only for `Weights`, whose signs are then the signals, and whose absolute values are the sizes."""
 
 
 class Answer(NamedTuple):
@@ -47,12 +62,16 @@ class Answer(NamedTuple):
     """None if all options have their defaults."""
 
 
-def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = ()) -> Answer:
+def checked_answer(result: Any, symbols: Sequence[str], agents: Sequence[str] = (), *, is_spot: bool = False) -> Answer:
     """Check the result of `Strategy.signals`, and align labelled values by symbol. Raises AnswerError.
 
     Converting a value can run the strategy's code, so call this where the strategy is allowed to fail.
     """
     if not isinstance(result, Targets):
+        if isinstance(result, Weights):
+            if agents:
+                raise AnswerError("a strategy with `agents` cannot return Weights; remove `agents`, or return signals")
+            return _weights_answer(result, symbols, is_spot=is_spot)
         none = unset(len(symbols))
         return Answer(_signals(result, symbols, agents), none, none)
     signals, others = _signals(result.signals, symbols, agents), result[1:]
@@ -73,17 +92,19 @@ def fingerprint(result: Any) -> object:
         return result.tobytes(), result.dtype, result.shape
     if kind is Targets and _SCALARS.issuperset(map(type, others := result[1:])):
         return fingerprint(result[0]), others
-    if kind in (Targets, list, tuple):
+    if kind in (Targets, list, tuple, Weights):
         return kind, *map(fingerprint, result)
     if kind is dict:
         return kind, tuple(result), *map(fingerprint, result.values())
-    return result if kind in _SCALARS else float(result) if kind is np.float64 else object()
+    return result if kind in _SCALARS else float(result) if kind in (np.float64, np.bool_) else object()
 
 
-def table_of(field: str, value: Any, symbols: Sequence[str]) -> NDArray[np.float64]:
-    """Copy a table that `all_signals` returned as a `field` of `Targets` to float64[bars, n]. Raises AnswerError."""
+def table_of(
+    field: str, value: Any, symbols: Sequence[str], kind: type[Targets | Weights] = Targets
+) -> NDArray[np.float64]:
+    """Copy a table that `all_signals` returned as a `field` of `kind` to float64[bars, n]. Raises AnswerError."""
     if hasattr(value, "iloc"):
-        value = _aligned(field, value.T, symbols, np.full(len(value), Targets._field_defaults.get(field, 0.0)))
+        value = _aligned(field, value.T, symbols, np.full(len(value), kind._field_defaults.get(field, 0.0)))
     return np.array(np.transpose(value), np.float64, order="C")
 
 
@@ -133,6 +154,60 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
     return signals
 
 
+def _weights_answer(result: Weights, symbols: Sequence[str], *, is_spot: bool) -> Answer:
+    weights = _affordable(_weights(result.weights, symbols), symbols, is_spot=is_spot)
+    tolerances = _for_each("tolerance", result.tolerance, symbols).tolist()
+    rebalancing = Rebalancing(
+        is_requested=any(_for_each("rebalance", result.rebalance, symbols, missing=0.0).tolist()),
+        tolerances=None if all(map(math.isnan, tolerances)) else tolerances,
+    )
+    options = Options(
+        stop_loss=_for_each("stop_loss", result.stop_loss, symbols),
+        take_profit=_for_each("take_profit", result.take_profit, symbols),
+        trailing_stop=_for_each("trailing_stop", result.trailing_stop, symbols),
+        rebalance=np.zeros(len(symbols), np.bool_),
+        rebalancing=rebalancing,
+    )
+    return Answer(np.sign(weights), np.abs(weights), unset(len(symbols)), options)
+
+
+def _weights(value: Any, symbols: Sequence[str]) -> NDArray[np.float64]:
+    weights = _numbers(_aligned("weights", value, symbols, 0.0))
+    if weights is None or weights.shape != (len(symbols),):
+        raise AnswerError(
+            f"signals() returned the weights {value!r:.60}, but Weights needs a list with one number for each"
+            f" instrument ({len(symbols)}), or a dict by symbol"
+        )
+    for symbol, weight in zip(symbols, weights.tolist(), strict=True):
+        if not math.isfinite(weight):
+            raise AnswerError(
+                f"signals() returned the weight {weight:g} for {symbol}; use 0 for no position, and check for a"
+                f" division by zero{_NAN_HINT}"
+            )
+    weights[np.abs(weights) < 1 / PPM] = 0.0  # Optimisers return such values, of either sign, for 0.
+    return weights
+
+
+def _affordable(weights: NDArray[np.float64], symbols: Sequence[str], *, is_spot: bool) -> NDArray[np.float64]:
+    """Return `weights` without an excess from rounding. Raises AnswerError if the account lacks the credit for them."""
+    if is_spot and weights.min() < 0.0:
+        raise AnswerError(
+            f"signals() returned the weight {weights.min():g} for {symbols[int(weights.argmin())]}, but a spot account"
+            " cannot sell short; use 0, or a margin account (--account margin)"
+        )
+    gross = float(np.abs(weights).sum())
+    gross_max = 1.0 if is_spot else LEVERAGE_MAX
+    if gross <= gross_max:
+        return weights
+    if gross <= gross_max * (1.0 + _SUM_ROUNDING):
+        return weights * (gross_max / gross)
+    if is_spot:
+        problem = "a spot account cannot borrow; divide them by their sum, or use a margin account (--account margin)"
+    else:
+        problem = f"a margin account holds at most {gross_max:g} times; give fractions, such as 0.6 for 60 %"
+    raise AnswerError(f"signals() returned weights that need {gross:.6g} times the equity, but {problem}")
+
+
 def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
     values = targets[3:]
     if _SCALARS.issuperset(map(type, values)):
@@ -144,7 +219,7 @@ def _options(targets: Targets, symbols: Sequence[str]) -> Options | None:
 def _constant_options(n: int, *values: float) -> Options | None:
     """Validate scalar exits and `rebalance`. Cached, as most strategies return the same values at every step."""
     options = _checked_options(("",) * n, *values)
-    for array in options or ():
+    for array in options[:4] if options else ():
         array.flags.writeable = False
     return options
 
@@ -165,6 +240,7 @@ _EXPECTED: Final = {
     "stop_loss": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "trailing_stop": "a fraction above 0 and below 1, such as 0.05 for 5 %",
     "take_profit": "a fraction above 0, such as 0.05 for 5 %",
+    "tolerance": "a fraction of equity from 0 to below 1, such as 0.05 for 5 percentage points",
     "rebalance": "True or False",
 }
 
@@ -176,6 +252,8 @@ def _is_invalid(name: str, values: Any) -> Any:
     """
     if name == "rebalance":
         return (values != 0.0) & (values != 1.0)
+    if name == "tolerance":
+        return (values < 0.0) | (values >= 1.0)
     if name in ("sizes", "limit_prices"):
         return (values < 0.0) | (values == math.inf)
     return (values <= 0.0) | (values >= (math.inf if name == "take_profit" else 1.0))

@@ -36,8 +36,9 @@ def test_every_field_is_aligned_and_missing_symbols_get_its_default() -> None:
         Targets({}, {"CCC": 0.3}, {"BBB": 9.0}, {"AAA": 0.1}, {"BBB": 2.0}, {"CCC": 0.2}, {"BBB": False}), SYMBOLS
     )
     assert answer.options is not None
+    assert answer.options.rebalancing is None
     np.testing.assert_equal(
-        [*answer[:3], *answer.options],
+        [*answer[:3], *answer.options[:4]],
         [[0, 0, 0], [NAN, NAN, 0.3], [NAN, 9, NAN], [0.1, NAN, NAN], [NAN, 2, NAN], [NAN, NAN, 0.2], [1, 0, 1]],
     )
 
