@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from rich.progress import Progress
 from core.backtest.engine import Backtester
 from core.backtest.grid import TRAIN_FRACTION, Search, parse_grid, search
 from core.backtest.investment.advice import with_advice
-from core.backtest.investment.whole_account import lift_limits
+from core.backtest.investment.whole_account import lift_limits, mark_whole_account
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import parse_time, time_text
 from core.backtest.presentation import Outputs
@@ -82,7 +82,9 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
                 scheduler=request.scheduler,
                 progress=progress,
             )
-    outcome = with_advice(replace(outcome, whole_account=request.whole_account), settings)
+    if request.whole_account:
+        outcome = mark_whole_account(outcome)
+    outcome = with_advice(outcome, settings)
     outcome = reviewed(outcome, starting_portfolio(settings, data.spec), remarks)
     for problem in request.outputs.write(outcome, found):
         console.print(problem, style="yellow", highlight=False)

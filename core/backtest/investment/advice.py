@@ -65,7 +65,7 @@ def with_advice(outcome: BacktestOutcome, settings: Settings) -> BacktestOutcome
     lift = "add --whole-account to lift them"
     if outcome.whole_account:
         flag = ""
-        lift = "--whole-account cannot raise them further, so ask for less, or raise --lot-sizes"
+        lift = "--whole-account cannot raise them further, so lower --starting-cash or the sizes"
     advice = _ADVICE[cause].format(kept=_percent(kept), lost=_percent(1.0 - kept), flag=flag, lift=lift)
     warnings = outcome.warnings
     if outcome.orders["filled_lots"].any():

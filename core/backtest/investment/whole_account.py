@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
+from core.backtest.outcome import BacktestOutcome
+from core.model.cuts import Cut
 from core.runtime.settings import Settings
+from core.state.snapshot import LIMIT_MAX
 
 _UNLIMITED: Final = 1e30
 """An amount of money that `starting_limits` reduces to the largest limit that the log can store."""
@@ -31,3 +35,14 @@ def lift_limits(settings: Settings) -> tuple[Settings, list[str]]:
     if replaced:
         warnings.append(f"--whole-account overrides your {', '.join(replaced)}; omit the flag to apply your settings")
     return settings.model_copy(update=lifted), warnings
+
+
+def mark_whole_account(outcome: BacktestOutcome) -> BacktestOutcome:
+    """Record that the limits were lifted, with a warning if the account outgrew even the largest possible ones."""
+    warnings = list(outcome.warnings)
+    if outcome.cuts & {Cut.ORDER_LIMIT, Cut.POSITION_LIMIT, Cut.EXPOSURE_LIMIT}:
+        warnings.append(
+            "orders were cut despite --whole-account: with this data's ticks and lots, positions can be worth at most"
+            f" {LIMIT_MAX * outcome.data.spec.quantum:,.0f} together; lower --starting-cash, or raise --lot-sizes"
+        )
+    return replace(outcome, whole_account=True, warnings=tuple(warnings))

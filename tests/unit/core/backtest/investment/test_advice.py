@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from core.public.tradetui import backtest
-from core.strategy.api import Market, Targets
+from core.strategy.api import Market, Targets, Weights
 from tests.support.market.backtests import HISTORY, day, run, strategy_of, write_bars, write_walk
 
 pytestmark = pytest.mark.slow
@@ -31,6 +31,10 @@ def held(signal: float = 1.0, sizes: float = 1.0, **options: Any) -> Targets:
         (lambda _: [1], {}, 0.1275, "default sizes", "15 % of equity; return Weights, or Targets with `sizes`, and"),
         (lambda _: [1], WHOLE, 0.1275, "default sizes", "added up to 15 %"),
         (lambda _: held(-1, sizes=0.1), {}, 0.1, "sizes", "added up to 10 %"),
+        (lambda _: Weights([0.3]), WHOLE, 0.3, "sizes", "added up to 30 %"),
+        (lambda _: Weights([1]), {}, 0.2365, "limits", "cut 76 %"),
+        (lambda _: Weights([1], stop_loss=0.00005), WHOLE, 0.02, "exits", "kept 98 %"),
+        (lambda _: Weights([0.05]), {"starting_cash": 1_000, "lot_sizes": 1}, 0, "lot size", "--lot-sizes"),
         (lambda _: held(0.2), WHOLE, 0.2, "weak signals", "left 80 %"),
         (lambda _: held(), {}, 0.2365, "limits", "cut 76 % of the targets; add --whole-account"),
         (lambda _: Targets([1], sizes=1), {}, 0.2013, "limits", "add --whole-account"),

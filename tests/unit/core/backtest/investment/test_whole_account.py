@@ -48,6 +48,14 @@ def test_a_limit_that_the_user_set_is_lifted_with_a_warning(tmp_path: Path) -> N
     assert result["warnings"][0].startswith("--whole-account overrides your position_notional_max;")
 
 
+def test_an_account_beyond_the_largest_limit_gets_a_warning(tmp_path: Path) -> None:
+    strategy = strategy_of(lambda _: Targets([1], sizes=1))
+    data = write_bars(tmp_path / "a.csv", [1.01 * 1.1**row for row in range(70)])
+    (warning,) = backtest(strategy, data, whole_account=True, spread_bps=0, lot_sizes=1e-7)["warnings"]
+    assert "can be worth at most 4,503,600 together" in warning
+    assert backtest(strategy, data, whole_account=True, spread_bps=0, lot_sizes=1)["warnings"] == []
+
+
 def test_text_is_not_taken_for_true(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="whole_account must be True or False, not 'no'"):
         result_of(tmp_path, 1, whole_account="no")
