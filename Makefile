@@ -123,7 +123,7 @@ prove-installation:
 
 prove-peers:
 	PATH="$$PATH:$(BIN)" uv pip install --quiet --python $(BIN)/python --target $(PEERS) --constraint requirements.lock \
-		backtesting empyrical-reloaded TA-Lib
+		backtesting bt empyrical-reloaded TA-Lib
 	PYTHONPATH="$(abspath $(PEERS))" $(PROVE) -m "peers and not swarm" $(THE_REST)
 
 prove-soak:
