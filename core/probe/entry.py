@@ -24,7 +24,8 @@ def _enter(folder: str) -> None:
 
     def unload() -> None:
         if sys.modules.get(PACKAGE) is module:
-            sys.path_importer_cache.pop(package, None)
+            for path in [each for each in list(sys.path_importer_cache) if str(each).startswith(package)]:
+                sys.path_importer_cache.pop(path, None)
             for name in sorted((each for each in list(sys.modules) if str(each).startswith(PACKAGE)), reverse=True):
                 sys.modules.pop(name, None)
 

@@ -7,7 +7,7 @@ import os
 import sys
 
 from .carriers import CARRIERS, PROCESS_CARRIERS
-from .hooks import end_exchanges, hide_exchanges
+from .hooks import begin_hooks, end_hooks
 from .lifetime import watch_forks
 from .probe import FORK_WARNING, Probe, read_config
 from .recording import Recorder
@@ -38,7 +38,7 @@ class AttachedProbe(Probe):
             with self.lock:
                 self.installer.undo.append(watch_forks(self.before_fork, self.after_fork))
                 atexit.register(self.at_exit)
-                hide_exchanges()
+                begin_hooks(has_tries=False)
                 self.connect()
                 self.installer.resolve_all()
             if recorder.active:
@@ -71,7 +71,7 @@ class AttachedProbe(Probe):
         reporter = self.reporter
         self.reporter = None
         self.recorder.pid = 0
-        end_exchanges(super().disconnect)
+        end_hooks(super().disconnect)
         filters = getattr(sys.modules.get("warnings"), "filters", [])
         for each in [each for each in filters if getattr(each[1], "pattern", "") == FORK_WARNING]:
             filters.remove(each)

@@ -167,8 +167,8 @@ class Candidates:
         functions = {site: target for site in source.calls + source.beats if (target := loop.function_at(site))}
         own = {site: target for site, target in functions.items() if self._scouts.is_own(target)}
         sites = sorted((site for site in source.beats if site in functions), key=lambda site: site not in own)
-        stubs = {hook.function for hook in list(self._recorder.hooks.values()) if hook.template is None}
-        blocks = (site for site in sites if stubs.isdisjoint(layers_of(functions[site])))
+        fixed = {hook.function for hook in list(self._recorder.hooks.values()) if hook.is_fixed}
+        blocks = (site for site in sites if fixed.isdisjoint(layers_of(functions[site])))
         beats = ((site, functions[site]) for site in blocks if calls_of(functions[site], True) is not None)
         loop.beat = next(beats, None)
         can_pause = any(site.path[-1] == "sleep" or loop.function_at(site) for site in source.pauses)

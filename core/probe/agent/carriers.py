@@ -10,7 +10,8 @@ from functools import partial
 from time import thread_time_ns
 from types import MethodType
 
-from .hooks import FOLDER, hide_frames
+from .hooking.files import hide_frames
+from .hooks import FOLDER
 from .lookup import layers_of, name_of
 from .recording import Recorder
 from .spans import OUTSIDE, Call, Role, State, get_call, set_call

@@ -8,44 +8,19 @@ from functools import partial
 from operator import getitem
 
 from .candidates import Candidate, Loop
-from .hooks import ASYNC_GENERATOR, COROUTINE, Hook, hide_frames, original_of
+from .hooking.files import hide_frames
+from .hooks import ASYNC_GENERATOR, COROUTINE, Hook, original_of
 from .installer import Installer
 from .recording import Recorder
 from .spans import Call, Role, Span, State, get_call
 from .stacks import Frame, awaiting_frames, stack_of
-from .wrappers import Exit, StageBlock, wrapper_for
+from .wrappers import CycleBlock, Exit, StageBlock, untimed_exit, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
     from typing import Any
-
-
-class _CycleBlock(StageBlock):
-    """The block of a function whose call is a cycle."""
-
-    def enter(self, depth: int = 2) -> Exit:
-        recorder, span = self._recorder, self._span
-        if span.role is not Role.CYCLE or recorder.in_cycle():
-            return super().enter(depth + 1)
-        frame = sys._getframe(1)
-        variables = {} if span.has_cycled else frame.f_locals
-        arguments = tuple(variables.values())
-        if type(variables) is dict:  # Before Python 3.13 this is a copy, which would keep the arguments alive.
-            variables.clear()
-        call = recorder.begin(span, not self._is_plain, self._hook, arguments)
-        call.cycle.frame_id = id(frame)
-        return _CycleExit((recorder, call))
-
-
-class _CycleExit(Exit):
-    __slots__ = ()
-
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        recorder, call = self
-        call.cycle.failed = int(kind is not None)
-        recorder.end(call)
 
 
 class _Passes:
@@ -121,19 +96,19 @@ class _LoopBlock(StageBlock):
         self._passes, self._is_beat, self._is_own = passes, is_beat, is_own
 
     def enter(self, depth: int = 2) -> Exit:
-        passes, recorder, caller = self._passes, self._recorder, sys._getframe(1).f_back
+        passes, recorder, caller = self._passes, self._recorder, sys._getframe(depth - 1).f_back
         while caller and caller.f_code.co_flags & ASYNC_GENERATOR:
             caller = caller.f_back
         line = passes.line_of(caller)
         if line in passes.source.pause_lines:
             passes.end(id(caller))
-            return _PauseExit((passes, id(caller))) if line in passes.resuming_lines else Exit((recorder, bool, None))
+            return _PauseExit((passes, id(caller))) if line in passes.resuming_lines else untimed_exit(recorder)
         if self._is_beat and line in passes.beat_lines:
             passes.beat(id(caller))
         # A library's function would absorb the time of the other stages that call it.
         if recorder.timing and self._span.state is State.TIMED and (line or self._is_own):
             return super().enter(depth + 1)
-        return Exit((recorder, bool, None))
+        return untimed_exit(recorder)
 
 
 class _PauseExit(Exit):
@@ -212,9 +187,9 @@ class ChosenCycle:
         recorder.set_timing(candidate is not None)
         if isinstance(candidate, Loop):
             self._promote(self._intercept(candidate))
-        elif candidate is not None and (hook := self._pin(candidate.target, _CycleBlock)):
+        elif candidate is not None and (hook := self._pin(candidate.target, CycleBlock)):
             self._promote(hook.span)
-            if hook.template is None:
+            if hook.has_stub:
                 hook.use_stub(wrapper_for(hook, recorder))
                 hook.exchange(True)
 
@@ -226,8 +201,10 @@ class ChosenCycle:
             span.has_cycled, span.is_chosen, span.state, span.role = False, True, State.TIMED, Role.CYCLE
 
     def _pin(self, target: Any, block: Callable[[Hook, Recorder], StageBlock]) -> Hook | None:
-        self._undo.append(partial(self._installer.pin, target, None))
-        return self._installer.pin(target, block)
+        hook = self._installer.pin(target, block)
+        if hook is not None:
+            self._undo.append(partial(self._installer.unpin, hook.span))
+        return hook
 
     def _intercept(self, loop: Loop) -> Span | None:
         installer, span = self._installer, self._recorder.span(loop.name, Role.NAMED)

@@ -1,6 +1,7 @@
-"""Intercepts a function by exchanging its code, which reaches every existing reference to the function.
+"""Intercepts the calls of a function, through every existing reference to it.
 
-Reading `__code__` still gives the original, so code that compiles, pickles or hashes the function is unaffected.
+`sys.monitoring` does that without changing the function. Before Python 3.12, and to call something else in the
+function's place, its code is exchanged.
 """
 
 from __future__ import annotations
@@ -12,7 +13,10 @@ from _weakref import proxy
 from functools import partial
 from types import CodeType, FunctionType
 
-from .rewriting import BLOCK, building_tree
+from .hooking.atomic import as_subscript, atomic
+from .hooking.files import OWN_FILES, hide_files, hide_frames
+from .hooking.monitoring import MONITOR
+from .rewriting import BLOCK, building_tree, with_block
 from .spans import Span
 
 TYPE_CHECKING = False
@@ -20,11 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-COROUTINE, GENERATOR, ASYNC_GENERATOR, _VARARGS, _VARKEYWORDS = 0x80, 0x20, 0x200, 0x04, 0x08
+COROUTINE, GENERATOR, ASYNC_GENERATOR, VARARGS, _VARKEYWORDS = 0x80, 0x20, 0x200, 0x04, 0x08
 GENERATORS = GENERATOR | ASYNC_GENERATOR
 FOLDER = os.path.dirname(os.path.dirname(__file__))
 """The private folder that holds this package and `sitecustomize.py`."""
-_OWN_FILES = FOLDER + os.sep
 
 _STUB = """
 def outer({free}):
@@ -43,6 +46,9 @@ running_code: Callable[[FunctionType], CodeType] = _CODE.__get__
 """Returns the code that a call of the function runs."""
 NO_FUNCTION = FunctionType((lambda: None).__code__, {})
 """Takes the place of a function that the probe has released. Its code is never exchanged."""
+_RUNNING_CODE = as_subscript(running_code)
+_copied: dict[int, tuple[CodeType, CodeType]] = {}
+"""The original and the copy for each unchanged copy of code, by the copy's id."""
 _has_ended = False
 
 
@@ -50,29 +56,45 @@ class _Original(tuple):  # type: ignore[type-arg]
     """The last constant of exchanged code. It holds the code that was replaced."""
 
 
-def original_of(code: CodeType, kind: type = _Original, type_of: type = type) -> CodeType:
+def _replaced_by(code: CodeType, kind: type = _Original, type_of: type = type) -> CodeType:
     # The defaults keep this working while the interpreter shuts down and clears the globals.
     constants = code.co_consts
     original: CodeType = constants[-1][0] if constants and type_of(constants[-1]) is kind else code
     return original
 
 
-def hide_exchanges() -> None:
-    """Make every function's `__code__` give the original code from now on. Raise RuntimeError if that fails."""
-    read, original = running_code, original_of
-    # Specialised bytecode would keep a bare pointer to a getter that is a plain function, even after `end_exchanges`.
+def original_of(code: CodeType) -> CodeType:
+    """Return the program's code that `code` stands in for, or `code` itself."""
+    copied = _copied.get(id(code))
+    return copied[0] if copied else _replaced_by(code)
+
+
+def begin_hooks(has_tries: bool) -> None:
+    """Prepare the interpreter for hooks. Raise RuntimeError if that fails."""
+    hide_files()
+    if not MONITOR.start() or has_tries:
+        _hide_exchanges()
+
+
+def _hide_exchanges() -> None:
+    """Make every function's `__code__` give the original code: numba and cloudpickle fail on exchanged code."""
+    read = running_code
+    original = _replaced_by
+    # Specialised bytecode would keep a bare pointer to a getter that is a plain function, even after `end_hooks`.
     _define_code(property(partial(lambda function: original(read(function))), _CODE.__set__, _CODE.__delete__))
     code = hide_frames.__code__
     if FunctionType(with_object(code, BLOCK, None, code), {}).__code__ is not code:
         raise RuntimeError("this Python does not let the probe hide its code")
 
 
-def end_exchanges(restore: Callable[[], None]) -> None:
-    """Refuse further exchanges, even one that another thread has begun. Call `restore`, and undo `hide_exchanges`."""
+def end_hooks(restore: Callable[[], None]) -> None:
+    """Refuse further exchanges, even one that another thread has begun. Call `restore`, and undo `begin_hooks`."""
     global _has_ended
     _has_ended = True
     restore()
-    _define_code(_CODE)
+    MONITOR.stop()
+    if vars(FunctionType)["__code__"] is not _CODE:
+        _define_code(_CODE)
 
 
 def _define_code(descriptor: object) -> None:
@@ -95,18 +117,7 @@ def exchange_code(function: FunctionType, original: CodeType, code: CodeType) ->
 
 
 def is_probe_code(code: CodeType) -> bool:
-    return code.co_filename.startswith(_OWN_FILES) or any(type(each) is Hook for each in code.co_consts)
-
-
-def hide_frames() -> None:
-    """Remove the probe's frames from the current exception's traceback. Python 3.9 and 3.10 keep the first frame."""
-    _, error, first = sys.exc_info()
-    if error is not None and first is not None:
-        rest = first.tb_next
-        while rest is not None and rest.tb_frame.f_code.co_filename.startswith(_OWN_FILES):
-            rest = rest.tb_next
-        first.tb_next = rest
-        BaseException.with_traceback(error, rest)
+    return code.co_filename.startswith(OWN_FILES) or any(type(each) is Hook for each in code.co_consts)
 
 
 def _stub_code(code: CodeType, hook: Hook) -> CodeType:
@@ -116,7 +127,7 @@ def _stub_code(code: CodeType, hook: Hook) -> CodeType:
     names, count = list(code.co_varnames), code.co_argcount
     keywords = names[count : count + code.co_kwonlyargcount]
     rest = names[count + len(keywords) :]
-    star = ["*" + rest.pop(0)] if code.co_flags & _VARARGS else []
+    star = ["*" + rest.pop(0)] if code.co_flags & VARARGS else []
     stars = ["**" + rest[0]] if code.co_flags & _VARKEYWORDS else []
     parameters = names[:count] + (star or ["*"] * bool(keywords)) + keywords + stars
     if code.co_posonlyargcount:
@@ -148,31 +159,79 @@ def _stub_code(code: CodeType, hook: Hook) -> CodeType:
     return with_object(stub.replace(**changes), "<hook>", hook, code)
 
 
-class Hook:
-    """Intercepts one function, with a block around its body or with a stub that passes every call to `call`."""
+class Tap:
+    """Runs a block around the body of one function. That adds no frame to the stack."""
 
-    hide_frames = staticmethod(hide_frames)
-
-    def __init__(self, function: FunctionType, span: Span) -> None:
+    def __init__(self, function: FunctionType) -> None:
         self.function = function
-        self.span = span
-        self.code = self._replacement = function.__code__
-        self.clone = FunctionType(
-            self.code, function.__globals__, function.__name__, function.__defaults__, function.__closure__
-        )
-        """A copy of the function that always has the original code."""
-        self.clone.__kwdefaults__, self.clone.__qualname__ = function.__kwdefaults__, function.__qualname__
-        self.call: Callable[..., Any] = self.clone
-        self.template: CodeType | None = None
-        """The code with a block; None if the hook uses a stub."""
+        self.code = original_of(running_code(function))
+        self._replacement = self.code
+        """The code that the function has while it is intercepted."""
+        self._bypass = self.code
+        """The code that the function has during `bypass`."""
+        self._template: CodeType | None = None
+        self._monitored_block: object = None
+        self._has_lines = False
+        self._is_wanted = False
 
-    def use_block(self, template: CodeType, block: object) -> None:
-        """`template` is the result of `with_block` for the function's code."""
-        self.template, self._replacement = template, with_object(template, BLOCK, block, self.code)
+    @property
+    def is_current(self) -> bool:
+        """False if the program has given the function other code, as tools for hot reloading do."""
+        return original_of(running_code(self.function)) is self.code
 
-    def use_stub(self, call: Callable[..., Any]) -> None:
-        """A stub needs no source and can call another function instead, but it adds frames to the stack."""
-        self.template, self.call, self._replacement = None, call, _stub_code(self.code, self)
+    @property
+    def is_free(self) -> bool:
+        """Whether nothing intercepts the function."""
+        return running_code(self.function) is self.code and MONITOR.block_of(self.code) is None
+
+    def prepare_block(self, has_lines: bool) -> bool:
+        """Return whether `use_block` is possible. With `has_lines`, the block also learns of each finished line."""
+        self._has_lines = has_lines
+        if not MONITOR.is_on:
+            self._template = with_block(self.code, has_lines)
+            return self._template is not None
+        # Events belong to code, and all the wrappers that one decorator returns share theirs.
+        if "<locals>" in self.code.co_qualname:
+            self._replacement = self._copy()
+        return True
+
+    def _copy(self) -> CodeType:
+        copy = self.code.replace()
+        _copied[id(copy)] = (self.code, copy)
+        return copy
+
+    def use_block(self, block: object) -> None:
+        """Set the block that the next `exchange(True)` installs."""
+        self.exchange(False)
+        if self._template is None:
+            self._monitored_block = block
+        else:
+            self._replacement = with_object(self._template, BLOCK, block, self.code)
+
+    def exchange(self, wanted: bool) -> None:
+        """Begin or end the interception."""
+        self._is_wanted = wanted
+        block = self._monitored_block
+        if block is not None and wanted:
+            MONITOR.set_block(self._replacement, block, self._has_lines)
+        elif block is not None and MONITOR.block_of(self._replacement) is block:
+            MONITOR.set_block(self._replacement, None)
+        running = running_code(self.function)
+        code = self._replacement if wanted else self.code
+        if running is not code and (wanted or running is self._replacement or running is self._bypass):
+            exchange_code(self.function, self.code, code)
+
+    def bypass(self) -> None:
+        """Let further calls run at full speed until `resume`, while the open calls still report their end."""
+        if self._bypass is self._replacement:
+            self._bypass = self._copy()
+        if self._is_wanted:
+            exchange_code(self.function, self.code, self._bypass)
+
+    @atomic
+    def resume(self) -> None:
+        if _RUNNING_CODE[self.function] is self._bypass:
+            self.function.__code__ = self._replacement if self._is_wanted and not _has_ended else self.code
 
     def release(self) -> None:
         """Restore the function for good, and drop all references to it.
@@ -180,12 +239,44 @@ class Hook:
         A traceback or coroutine may still hold the exchanged code, whose constants lead here. Python collects no
         reference cycle through code, so the function's globals would never be finalised.
         """
-        if self.function is not NO_FUNCTION:
-            self.exchange(False)
-            self.call = proxy(self.function)  # A stub may have been entered already.
-            self.function = self.clone = NO_FUNCTION
-            self._replacement = self.code
+        self.exchange(False)
+        MONITOR.forget(self._replacement)
+        _copied.pop(id(self._replacement), None)
+        _copied.pop(id(self._bypass), None)
+        self.function = NO_FUNCTION
+        self._monitored_block = None
+        self._replacement = self.code
 
-    def exchange(self, wanted: bool) -> None:
-        if wanted or running_code(self.function) is self._replacement:
-            exchange_code(self.function, self.code, self._replacement if wanted else self.code)
+
+class Hook(Tap):
+    """Intercepts the function of a span, with a block or with a stub that passes every call to `call`."""
+
+    hide_frames = staticmethod(hide_frames)
+
+    def __init__(self, function: FunctionType, span: Span) -> None:
+        super().__init__(function)
+        self.span = span
+        self.clone = FunctionType(
+            self.code, function.__globals__, function.__name__, function.__defaults__, function.__closure__
+        )
+        """A copy of the function that always has the original code."""
+        self.clone.__kwdefaults__, self.clone.__qualname__ = function.__kwdefaults__, function.__qualname__
+        self.call: Callable[..., Any] = self.clone
+        self.has_stub = False
+        self.is_fixed = False
+        """Whether the hook cannot take another block, because it has a stub or times a named cycle."""
+
+    def use_stub(self, call: Callable[..., Any]) -> None:
+        """A stub needs no source and can call another function instead, but it adds frames to the stack."""
+        self.exchange(False)
+        self.has_stub = self.is_fixed = True
+        self.call = call
+        self._monitored_block = None
+        self._replacement = _stub_code(self.code, self)
+
+    def release(self) -> None:
+        function = self.function
+        if function is not NO_FUNCTION:
+            super().release()
+            self.call = proxy(function)  # A stub may have been entered already.
+            self.clone = NO_FUNCTION

@@ -11,12 +11,13 @@ from types import CodeType, FrameType, FunctionType
 
 from . import lookup
 from .carriers import CARRIERS, carry_greenlets
-from .hooks import FOLDER, Hook, hide_frames
+from .hooking.files import OWN_FILES, hide_frames
+from .hooking.monitoring import MONITOR
+from .hooks import Hook, original_of
 from .lookup import ABSENT, STDLIB, is_installed, layers_of, module_names, name_of, refusal_of, vars_of
 from .recording import Recorder
-from .rewriting import with_block
 from .spans import Role, Span, State, now_ns
-from .wrappers import StageBlock, wrapper_for
+from .wrappers import CycleBlock, StageBlock, wrapper_for
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,6 +31,7 @@ SEEDS_MAX = 24
 IMPORT_WAIT_NS = (30_000_000_000, 10_000_000_000)
 """How long to wait for a module before reporting that it is not imported: (from the start, from the first cycle)."""
 WATCH_NS = 60_000_000_000
+NO_SOURCE = "its source is missing or does not match its code"
 
 
 class Installer:
@@ -45,8 +47,12 @@ class Installer:
         self.modules: deque[Namespace] = deque(maxlen=64)
         self.loading: dict[int, CodeType] = {}
         """The code of each module that is being imported, by the id of its namespace."""
+        self.traced: set[int] = set()
+        """The ids of the namespaces whose import is being traced."""
         self.undo: list[Any] = []
         """Functions that remove the callbacks which the probe has given to libraries."""
+        self._pinned: dict[Span, Callable[[Hook, Recorder], StageBlock]] = {}
+        self._hooked_modules: set[str] = set()
         tried = [old for old, _ in config["tries"]]
         roles = ((Role.CYCLE, config["cycles"]), (Role.NAMED, config["spans"] + tried), (Role.INTERNAL, CARRIERS))
         for role, names in roles:
@@ -95,7 +101,8 @@ class Installer:
             except BaseException:
                 hide_frames()
                 raise
-            is_watched = name in modules and self._recorder.pid == os.getpid()
+            has_spans = name in modules or name in self._hooked_modules
+            is_watched = has_spans and self._recorder.pid == os.getpid()
             if is_watched and sys._getframe(1).f_globals.get("__name__") != "runpy":
                 _Watcher.expect(name, self, self._recorder)
             return code
@@ -139,6 +146,7 @@ class Installer:
             if (module in loaded or module in sys.modules) and span.state not in (State.TIMED, State.REMOVED):
                 self.resolve(span)
         self.time_cycle_overrides()
+        self.time_replaced()
         if now_ns() > self._patient_until:
             self.give_up_waiting()
 
@@ -152,13 +160,11 @@ class Installer:
     def resolve(self, span: Span) -> None:
         """Look up the function that `span` names and instrument it. If it cannot appear later, mark it as missing."""
         module, _, path = span.name.partition(":")
-        head, *rest = path.split(".")
+        head = path.partition(".")[0]
         places = self._namespaces_of(module)
         settled = bool(places)
         for namespace in places:
-            target = namespace.get(head, ABSENT)
-            for name in rest:
-                target = target if target is ABSENT else lookup.member_of(target, name)
+            target = lookup.at_path(namespace, path)
             if target is not ABSENT and target is not None:
                 if span.role is Role.INTERNAL:
                     self._install_carrier(span, target, namespace)
@@ -232,18 +238,16 @@ class Installer:
             return
         function = lookup.timed_layer(layers)
         hook = recorder.hooks.get(function)
+        if hook is not None and not hook.is_current and span.role is not Role.INTERNAL:
+            self._forget(hook)
+            hook = None
         if hook is None:
-            inner = layers[-1].__code__
-            hook = Hook(function, span)
-            is_stage = span.role not in (Role.CYCLE, Role.INTERNAL) and not span.trials
-            if template := is_stage and self.may_rewrite and with_block(hook.code, self.is_own(function)):
-                hook.use_block(template, StageBlock(hook, recorder))
-            elif span.role is Role.FOUND:  # Nobody has asked for the frames of a stub.
-                span.reason, span.state = "it cannot be compiled again from its source", State.REMOVED
+            inner = original_of(layers[-1].__code__)
+            hook = self._new_hook(function, span)
+            if hook is None:
                 return
-            else:
-                hook.use_stub(wrapper_for(hook, recorder))
             recorder.hooks[function] = hook
+            self._hooked_modules.add(span.name.partition(":")[0])
             self.names_by_code[id(inner)] = span.name
             span.file, span.line = inner.co_filename, inner.co_firstlineno
             self._forget_old_hooks(span)
@@ -262,6 +266,26 @@ class Installer:
         elif not span.recursion:
             hook.exchange(recorder.wants(span))
 
+    def _new_hook(self, function: FunctionType, span: Span) -> Hook | None:
+        """Return a hook that is ready to be installed; None if the function cannot be timed, which the user is told."""
+        recorder = self._recorder
+        hook = Hook(function, span)
+        needs_stub = span.role is Role.INTERNAL or bool(span.trials)
+        may_have_block = self.may_rewrite or (MONITOR.is_on and span.role is not Role.FOUND)
+        if not needs_stub and may_have_block and hook.prepare_block(has_lines=self.is_own(function)):
+            hook.is_fixed = span.role is Role.CYCLE and span not in self._pinned
+            block = CycleBlock if hook.is_fixed else self._pinned.get(span, StageBlock)
+            hook.use_block(block(hook, recorder))
+        elif span.role is not Role.FOUND:
+            hook.use_stub(wrapper_for(hook, recorder))
+        else:  # Nobody has asked for the frames of a stub.
+            span.reason = NO_SOURCE if self.may_rewrite else "PyTorch's compiler is loaded"
+            span.state = State.REMOVED
+            if self.may_rewrite:
+                recorder.notice(f"{span.name} is not timed: {NO_SOURCE}; name it with --span")
+            return None
+        return hook
+
     def note_framework(self, cycle: Span) -> None:
         """Mark the cycle function's package as a framework if it is an installed package, or has configured stages."""
         package = cycle.name.partition(":")[0].partition(".")[0]
@@ -273,8 +297,68 @@ class Installer:
     def _forget_old_hooks(self, span: Span) -> None:
         """Keep only the span's newest eight hooks, because its module may be reloaded any number of times."""
         for hook in [hook for hook in list(self._recorder.hooks.values()) if hook.span is span][:-8]:
-            self._recorder.hooks.pop(hook.function, None)
-            hook.release()
+            self._forget(hook)
+
+    def _forget(self, hook: Hook) -> None:
+        self._recorder.hooks.pop(hook.function, None)
+        self.names_by_code.pop(id(hook.code), None)
+        hook.release()
+
+    # Functions that the program defines again
+
+    def found_in(self, namespace: Namespace) -> list[Span]:
+        """Return a module's timed functions that were not requested by name."""
+        names = module_names(namespace)
+        spans = dict.fromkeys(hook.span for hook in list(self._recorder.hooks.values()))
+        timed = [span for span in spans if span.state is State.TIMED and span not in self._requested]
+        return [span for span in timed if span.name.partition(":")[0] in names]
+
+    def _is_timed(self, layers: list[FunctionType]) -> bool:
+        hooks = filter(None, map(self._recorder.hooks.get, layers))
+        return any(hook.span.state is State.TIMED and hook.is_current for hook in hooks)
+
+    def _time_again(self, span: Span, target: Any) -> bool:
+        """Time `target` if it is a new version of the span's function, and return whether it is timed only now."""
+        layers = layers_of(target)
+        if target is ABSENT or target is None or self._is_timed(layers):
+            return False
+        if refusal := refusal_of(target, layers):
+            self._recorder.notice(f"the program has replaced {span.name}, and the new one is not timed: {refusal}")
+            return False
+        if span not in self._requested and name_of(layers[-1]) != span.name:
+            return False  # Samples find that function under its own name.
+        if (hook := self._recorder.hooks.get(lookup.timed_layer(layers))) and hook.span is not span:
+            self._forget(hook)  # It was dropped as a stage.
+        self._install(span, target)
+        return self._is_timed(layers)
+
+    def time_reloaded(self, namespace: Namespace) -> None:
+        """Time the new versions of the found functions of a module that has just been imported again."""
+        for span in self.found_in(namespace):
+            self._time_again(span, lookup.at_path(namespace, span.name.partition(":")[2]))
+
+    def time_replaced(self) -> None:
+        """Time the functions that the program has replaced without an import that the probe could watch."""
+        newest = {hook.span: hook for hook in list(self._recorder.hooks.values())}
+        for span, hook in newest.items():
+            if span.state is not State.TIMED or span.role is Role.INTERNAL:
+                continue
+            module, _, path = span.name.partition(":")
+            namespace = vars_of(sys.modules.get(module))
+            if not namespace:  # The script, or a file that the program loads by itself.
+                namespace = (layers_of(hook.function) or [hook.function])[-1].__globals__
+            target = lookup.at_path(namespace, path)
+            is_unchanged = target is hook.function and hook.is_current
+            if not is_unchanged and id(namespace) not in self.traced:
+                self.time_if_replaced(span.name, target)
+
+    def time_if_replaced(self, name: str, target: Any) -> None:
+        """Time `target` if an earlier function of this name is timed, and report the gap."""
+        span = self._recorder.spans.get(name)
+        if span is None or span.state is not State.TIMED or span.role not in (Role.CYCLE, Role.NAMED, Role.FOUND):
+            return
+        if self._time_again(span, target):
+            self._recorder.notice(f"the program has replaced {name}; it is timed again, but some calls may be missing")
 
     # Functions that nobody has named
 
@@ -285,25 +369,33 @@ class Installer:
 
     def time(self, target: Any, role: Role) -> Span | None:
         """Start timing the function `target`, unless it is already timed or was dropped as a stage earlier."""
-        layers, hooks = layers_of(target), self._recorder.hooks
-        if any(hooks[layer].span.state is State.TIMED for layer in layers if layer in hooks):
+        layers = layers_of(target)
+        if self._is_timed(layers):
             return None
         span = self._recorder.span(name_of(layers[-1]), role)
         if span is not None and span.state is not State.REMOVED:
             self._install(span, target)
         return span
 
-    def pin(self, target: Any, block: Callable[[Hook, Recorder], StageBlock] | None) -> Hook | None:
-        """Give a function another block, which stays in place between bursts; None restores the block of a stage."""
-        if block is not None:
-            self.time(target, Role.FOUND)
+    def pin(self, target: Any, block: Callable[[Hook, Recorder], StageBlock]) -> Hook | None:
+        """Give a function another block until `unpin`. The block stays in place between bursts, and after a reload."""
+        self.time(target, Role.FOUND)
         hook = self._recorder.hooks.get(lookup.timed_layer(layers_of(target)))
-        if hook is not None and hook.template is not None:
-            hook.exchange(False)
-            hook.span.is_pinned = block is not None
-            hook.use_block(hook.template, (block or StageBlock)(hook, self._recorder))
-            hook.exchange(self._recorder.wants(hook.span))
+        if hook is not None and not hook.is_fixed:
+            self._pinned[hook.span] = block
+            self._renew_blocks(hook.span)
         return hook
+
+    def unpin(self, span: Span) -> None:
+        if self._pinned.pop(span, None):
+            self._renew_blocks(span)
+
+    def _renew_blocks(self, span: Span) -> None:
+        span.is_pinned = span in self._pinned
+        for hook in list(self._recorder.hooks.values()):
+            if hook.span is span and not hook.is_fixed:
+                hook.use_block(self._pinned.get(span, StageBlock)(hook, self._recorder))
+                hook.exchange(self._recorder.wants(span))
 
     def is_own(self, target: Any) -> bool:
         function = layers_of(target)[-1]
@@ -352,7 +444,7 @@ class Installer:
             return "own"
         if module.partition(".")[0] in self._frameworks:
             return "framework"
-        if module == "tradetui.probe" or file.startswith(FOLDER) or is_installed(file, module):
+        if module == "tradetui.probe" or file.startswith(OWN_FILES) or is_installed(file, module):
             return "library"
         return "stdlib" if file.startswith((STDLIB, "<")) else "own"
 
@@ -397,7 +489,11 @@ class _Watcher:
         heads = {span.name.partition(":")[2].partition(".")[0] for span in self._installer.spans_in(frame.f_globals)}
         definitions = [each for each in frame.f_code.co_consts if isinstance(each, CodeType) and each.co_name in heads]
         self.last_lines[frame] = max((each.co_firstlineno for each in definitions), default=0)
-        self._installer.modules.append(frame.f_globals)
+        if self._installer.found_in(frame.f_globals):  # A reload is watched to its end.
+            self.last_lines[frame] = sys.maxsize
+        self._installer.traced.add(id(frame.f_globals))
+        if heads or frame.f_globals["__name__"] in lookup.MAIN_MODULES:
+            self._installer.modules.append(frame.f_globals)
         self._installer.loading[id(frame.f_globals)] = frame.f_code
         return self.on_line
 
@@ -405,6 +501,7 @@ class _Watcher:
         if frame not in self.last_lines:
             return None
         if event == "return":
+            self._recorder.guarded(self._installer.time_reloaded, frame.f_globals)
             self._installer.loading.pop(id(frame.f_globals), None)
         spans = self._installer.spans_in(frame.f_globals)
         for span in spans:
@@ -412,6 +509,7 @@ class _Watcher:
         is_early = (frame.f_lineno or 0) <= self.last_lines[frame]
         if event != "return" and (is_early or any(span.state is State.WAITING for span in spans)):
             return self.on_line
+        self._installer.traced.discard(id(frame.f_globals))
         del self.last_lines[frame]
         frame.f_trace = None
         if not self.last_lines and not self.expected:
@@ -421,6 +519,7 @@ class _Watcher:
     def stop(self) -> None:
         for frame in self.last_lines:
             frame.f_trace = None
+            self._installer.traced.discard(id(frame.f_globals))
         self.last_lines.clear()
         if getattr(sys.gettrace(), "__self__", None) is self:
             sys.settrace(None)

@@ -43,6 +43,15 @@ def member_of(owner: Any, name: str) -> Any:
     return ABSENT
 
 
+def at_path(namespace: Namespace, path: str) -> Any:
+    """Return the member of a module with the dotted name `path`, or `ABSENT`."""
+    head, *rest = path.split(".")
+    target = namespace.get(head, ABSENT)
+    for name in rest:
+        target = target if target is ABSENT else member_of(target, name)
+    return target
+
+
 def layers_of(target: Any) -> list[FunctionType]:
     """Return the Python functions that a call of `target` passes through, from the outermost decorator inwards."""
     layers = []

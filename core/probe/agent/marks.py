@@ -7,7 +7,8 @@ from _thread import get_ident as thread_id
 from functools import wraps
 from types import CodeType
 
-from .hooks import ASYNC_GENERATOR, COROUTINE, GENERATORS, hide_frames
+from .hooking.files import hide_frames
+from .hooks import ASYNC_GENERATOR, COROUTINE, GENERATORS
 from .lookup import layers_of, refusal_of
 from .recording import SPANS_MAX, SWITCHES_MAX, Recorder
 from .spans import NO_SPAN, OUTSIDE, Call, Role, Span, State, get_call, now_ns, set_call
@@ -61,6 +62,8 @@ class Mark:
                     cycle.intervals += (node.index, call.starts.pop(), end)
                 else:
                     recorder.add_up(cycle, node, call.starts.pop(), end)
+                if cycle.is_detailed:
+                    recorder.read_between_stages(cycle)
                 return
             previous = call.previous
             if previous is None:
@@ -68,6 +71,8 @@ class Mark:
             if call.span is self._span:
                 if call.start:
                     recorder.leave(call)
+                    if call.cycle.is_detailed:
+                        recorder.read_between_stages(call.cycle)
                 elif previous.cycle is call.cycle:
                     set_call(previous)
                 else:

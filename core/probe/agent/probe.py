@@ -17,7 +17,7 @@ from . import marks
 from .candidates import Candidates
 from .carriers import CHILD_VARIABLE, with_probe
 from .chosen import ChosenCycle
-from .hooks import FOLDER, Hook, end_exchanges, hide_exchanges
+from .hooks import FOLDER, Hook, begin_hooks, end_hooks
 from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
 from .link import Link, Reporter
@@ -82,7 +82,7 @@ class Probe:
             link.put("exit")
             link.exchange()
             os._exit(2)
-        hide_exchanges()
+        begin_hooks(has_tries=bool(self.config["tries"]))
         self.recorder.pid, self.recorder.on_first_cycle = os.getpid(), self.before_first_cycle
         self.recorder.is_dormant = is_child
         if not is_child:
@@ -254,7 +254,7 @@ class Probe:
 
     def leave(self) -> None:
         """Restore the program's code for good."""
-        end_exchanges(self.disconnect)
+        end_hooks(self.disconnect)
 
     def release(self) -> None:
         """Drop every reference to the program. Call this after `leave`."""

@@ -7,6 +7,7 @@ from _thread import get_ident as thread_id
 from collections import deque
 from time import thread_time_ns
 
+from .hooking.atomic import CALL, LEN, as_subscript, atomic
 from .hooks import Hook
 from .points import Chain, Points
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
@@ -33,6 +34,7 @@ QUEUE_CYCLES_MAX = 20_000
 SPANS_MAX = 400
 NODES_MAX = 5_000
 SWITCHES_MAX = 4
+_SET_CALL = as_subscript(set_call)
 
 
 class WatchedCycles:
@@ -178,37 +180,40 @@ class Recorder:
         call.cycle.running.add(call)
         return call
 
+    def read_between_stages(self, cycle: Cycle) -> None:
+        """Read the thread's counters in a detailed cycle. That lets other threads run, so a return must not do it."""
+        now = now_ns()
+        if cycle.is_open and now - max(cycle.read_ns, cycle.start) > NOTABLE_NS // 2 and cycle.thread == thread_id():
+            cycle.read_ns = now
+            self.watch.thread().read()
+
+    @atomic
     def leave(self, call: Call) -> None:
-        end = now_ns()
+        end = CALL[now_ns]
         # The garbage collector may close a coroutine in an unrelated context, which must not be changed.
-        if get_call() is call or call in _open_calls():
-            set_call(call.previous or OUTSIDE)
+        if _encloses(call, CALL[get_call]):
+            _SET_CALL[call.previous or OUTSIDE]
         call.previous = None
         cycle = call.cycle
-        cycle.running.discard(call)
-        if len(cycle.intervals) < cycle.room:
+        cycle.running -= {call}
+        if LEN[cycle.intervals] < cycle.room:
             cycle.intervals += (call.node.index, call.start, end)
         else:
             self.add_up(cycle, call.node, call.start, end)
 
+    @atomic
     def add_up(self, cycle: Cycle, node: Node, start: int, end: int) -> None:
         """Add a call's duration to running totals, without storing its start and end.
 
-        This is used if the cycle's list of intervals is full, or if the call ended outside a cycle. A detailed cycle's
-        calls also come here, and are stored with a reading of the thread's counters.
+        This is used if the cycle's list of intervals is full, or if the call ended outside a cycle.
         """
         span = node.span
-        if cycle.is_open and cycle.is_detailed and len(cycle.intervals) < 3 * INTERVALS_MAX:
-            cycle.intervals += (node.index, start, end)
-            if end - cycle.read_ns > NOTABLE_NS // 2 and cycle.thread == thread_id():
-                cycle.read_ns = end
-                self.watch.thread().read()
-        elif cycle.is_open and cycle.is_timed:
-            totals = cycle.folded.setdefault(node, [0, 0])
+        if cycle.is_open and cycle.is_timed:
+            if node not in cycle.folded:
+                cycle.folded[node] = [0, 0]
+            totals = cycle.folded[node]
             totals[0] += 1
             totals[1] += end - start
-            if totals[0] == 1_000 and totals[1] < 1_000 * 5_000 and span.role is Role.FOUND:
-                self.untime(span, "its calls are too short and too many to time")
         elif self.timing and not cycle.is_open:
             began_inside = start < cycle.end  # If so, the cycle has already counted the first part.
             span.background_count += not began_inside
@@ -277,8 +282,8 @@ class Recorder:
             queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read()
             cycle.run_queue_ns, watched.last_thread = queue_ns if log.has_queue else -1, cycle.thread
             if now > watched.detail_due_ns:
-                # With no room, every call ends in `add_up`, so the common path needs no further check.
-                cycle.is_detailed, cycle.room, watched.detail_due_ns = True, 0, now + DETAIL_INTERVAL_NS
+                cycle.is_detailed = True
+                watched.detail_due_ns = now + DETAIL_INTERVAL_NS
             cycle.is_async, cycle.cpu_start_ns = is_async, thread_time_ns()
         cycle.start = now_ns()
         if is_alone:
@@ -379,6 +384,12 @@ class Recorder:
         """Resume timing early if the loop has slowed down. A fast loop is timed in bursts, with a rest between them."""
         if self.rest > 0 and now - self.clock.period_ns > 3e9 * BURST_CYCLES / TIMED_PER_S:
             self.rest = 0
+
+
+@atomic
+def _encloses(call: Call, inner: Call) -> bool:
+    """Return whether `call` is `inner` or one of the calls around it."""
+    return inner is call or (inner.previous is not None and _encloses(call, inner.previous))
 
 
 def _open_calls() -> Iterator[Call]:

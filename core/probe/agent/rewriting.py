@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 BLOCK = "<tradetui block>"
 """The constant that stands for the object whose `enter()` returns the block's context manager."""
 _CALL = methodcaller("__call__")
+_CAN_CHECK = sys.version_info[:2] != (3, 10)
+"""Checkpoints would add thread switches to Python 3.10. Python 3.9 switches anywhere, and later ones have `atomic`."""
 _FILE = "<tradetui source>"
 _NO_SOURCE = (OSError, SyntaxError, ValueError, IndexError, RecursionError)
 _FUTURE_ANNOTATIONS = 0x1000000
@@ -33,8 +35,13 @@ _DEFINITIONS = r"(?m)^(?:def|class|async) .*\n(?:[ \t#)].*\n|\n)*"
 _IMPORTS = r"(?m)^[ \t]*(?:from +\S+ +)?import +(\([^)]*\)|[^;\n]*)"
 
 
-@lru_cache(maxsize=16)
 def _read(path: str) -> tuple[list[str], str]:
+    status = os.stat(path)
+    return _read_version(path, (status.st_mtime_ns, status.st_size))
+
+
+@lru_cache(maxsize=16)
+def _read_version(path: str, version: tuple[int, int]) -> tuple[list[str], str]:
     """Return a file's lines, and a statement that imports the names which the file imports.
 
     From Python 3.11 on, a call of a method compiles differently if its object's name is imported.
@@ -142,10 +149,31 @@ def _counterpart(tree: Any, code: CodeType) -> CodeType:
     return result
 
 
-def _checkpoint(line: int, *values: Any) -> Any:
-    """Return the expression `BLOCK.passed(*values)` on `line`."""
-    at: Any = {"lineno": line, "end_lineno": line, "col_offset": 0, "end_col_offset": 0}
-    return _ast.Call(_ast.Attribute(_ast.Constant(BLOCK, **at), "passed", _ast.Load(), **at), [*values], [], **at)
+def _at(line: int) -> dict[str, Any]:
+    return {"lineno": line, "end_lineno": line, "col_offset": -1, "end_col_offset": -1}
+
+
+def _added_at(line: int) -> dict[str, Any]:
+    """Return the position of added code: none where Python allows that, so that a tracer sees no additional line."""
+    return _at(-1 if sys.version_info[:2] == (3, 11) else line)
+
+
+def _member(name: str, at: dict[str, Any]) -> Any:
+    return _ast.Attribute(_ast.Constant(BLOCK, **at), name, _ast.Load(), **at)
+
+
+def _checkpoint(line: int) -> Any:
+    """Return the expression `BLOCK.tracer or BLOCK.passed(line)`."""
+    at = _added_at(line)
+    passed = _ast.Call(_member("passed", at), [_ast.Constant(line, **at)], [], **at)
+    return _ast.BoolOp(_ast.Or(), [_member("tracer", at), passed], **at)
+
+
+def _before_checkpoint(value: Any, line: int) -> Any:
+    """Return the expression `(value, checkpoint)[0]`."""
+    at = _added_at(line)
+    pair = _ast.Tuple([value, _checkpoint(line)], _ast.Load(), **at)
+    return _ast.Subscript(pair, _ast.Constant(0, **at), _ast.Load(), **at)
 
 
 def _with_checkpoints(body: list[Any]) -> list[Any]:
@@ -160,14 +188,14 @@ def _with_checkpoints(body: list[Any]) -> list[Any]:
             if isinstance(each, _ast.If):
                 each.body[:0], each.orelse[:0] = [_statement(each.lineno)], [_statement(each.lineno)]
         elif isinstance(each, _ast.Return):
-            each.value = each.value if is_trivial else _checkpoint(each.lineno, each.value)
+            each.value = each.value if is_trivial else _before_checkpoint(each.value, each.lineno)
         elif isinstance(each, (_ast.For, _ast.While)) or not is_trivial:
             result.append(_statement(each.lineno))
     return result
 
 
 def _statement(line: int) -> Any:
-    return _ast.Expr(_checkpoint(line), lineno=line, end_lineno=line, col_offset=0, end_col_offset=0)
+    return _ast.Expr(_checkpoint(line), **_added_at(line))
 
 
 def with_block(code: CodeType, has_checkpoints: bool = False) -> CodeType | None:
@@ -177,9 +205,12 @@ def with_block(code: CodeType, has_checkpoints: bool = False) -> CodeType | None
         if _counterpart(tree, code) != code:
             return None
         definition = _definition_in(tree, code)
-        block = _compile("\n" * (definition.lineno - 1) + f"with {BLOCK!r}.enter(): 0", code, _ast.PyCF_ONLY_AST)
-        block.body[0].body = _with_checkpoints(definition.body) if has_checkpoints else definition.body
-        definition.body = block.body
+        body = _with_checkpoints(definition.body) if has_checkpoints and _CAN_CHECK else definition.body
+        # After a final `breakpoint()`, the debugger needs one more line to stop at, or it would stop in the block.
+        has_breakpoint = bool({"breakpoint", "set_trace"}.intersection(code.co_names))
+        at = _at(definition.lineno) if has_breakpoint else _added_at(definition.lineno)
+        enter = _ast.Call(_member("enter", at), [], [], **at)
+        definition.body = [_ast.With([_ast.withitem(enter, None)], body, **at)]
         result = _counterpart(tree, code)
     except _NO_SOURCE:
         return None

@@ -280,10 +280,11 @@ class Sampler:
         """Return the name of the function whose code object is `code`; "" if it is a closure or cannot be timed."""
         for name, target in () if code.co_name.startswith("<") else members_of(namespace):
             layers = layers_of(target) if name.endswith(code.co_name) else []
-            if layers and layers[-1].__code__ is code and not refusal_of(target, layers):
+            if layers and original_of(layers[-1].__code__) is code and not refusal_of(target, layers):
                 name = name_of(layers[-1])
                 if "<locals>" not in name:
                     self.targets[name] = target
+                    self._installer.time_if_replaced(name, target)
                     return name
         return ""
 

@@ -5,17 +5,16 @@ from __future__ import annotations
 from time import thread_time_ns
 from types import FunctionType
 
-from .hooks import GENERATORS, NO_FUNCTION, exchange_code, running_code, with_object
+from .hooking.atomic import CALL, atomic
+from .hooks import GENERATORS, Tap
 from .installer import Installer
 from .lookup import layers_of, members_of, timed_layer
 from .points import Points
 from .recording import Recorder
-from .rewriting import BLOCK, with_block
 from .spans import State, now_ns
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from types import CodeType
     from typing import Any
 
 SCOUTS_MAX = 1_000
@@ -39,32 +38,32 @@ class _Scout:
     def __init__(self, function: FunctionType, points: Points) -> None:
         self._points = points
         self.calls = self._counted_from_ns = 0
-        self.function = function
-        self.code = function.__code__
-        template = with_block(self.code)
-        self.has_source = template is not None
-        self.rewritten: CodeType | None = template and with_object(template, BLOCK, self, self.code)
+        self.tap = Tap(function)
+        self.has_block = self.tap.prepare_block(has_lines=False)
+        self._is_retired = not self.has_block
+        if self.has_block:
+            self.tap.use_block(self)
 
-    def enter(self) -> _Scout:
+    def enter(self, depth: int = 2) -> _Scout:
         now = now_ns()
         if now >= self._points.due_ns:
-            self._points.take(2)
+            self._points.take(depth)
         self.calls += 1
         if self.calls % CALLS_COUNTED == 1:
             if now - self._counted_from_ns < CALLS_MIN_NS:
                 self.exchange(False)
-                self.rewritten = None
+                self._is_retired = True
             self._counted_from_ns = now
         return self
 
+    @atomic
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        if now_ns() >= self._points.due_ns:
+        if CALL[now_ns] >= self._points.due_ns:
             self._points.take(1)
 
     def exchange(self, wanted: bool) -> None:
-        rewritten = self.rewritten
-        if rewritten and running_code(self.function) is (self.code if wanted else rewritten):
-            exchange_code(self.function, self.code, rewritten if wanted else self.code)
+        if not wanted or (not self._is_retired and self.tap.is_free):
+            self.tap.exchange(wanted)
 
 
 class Scouts:
@@ -106,7 +105,7 @@ class Scouts:
             self._add(function)
         scout, hook = self._scouts.get(function), self._recorder.hooks.get(function)
         if hook is None:
-            return scout.calls if scout and scout.has_source else None
+            return scout.calls if scout and scout.has_block else None
         return hook.span.calls + (scout.calls if scout else 0)
 
     def _search(self) -> None:
@@ -120,7 +119,7 @@ class Scouts:
             self._install(scout)
 
     def _install(self, scout: _Scout) -> None:
-        hook = self._recorder.hooks.get(scout.function)
+        hook = self._recorder.hooks.get(scout.tap.function)
         if hook is None or hook.span.state is not State.TIMED:
             scout.exchange(True)
 
@@ -129,9 +128,8 @@ class Scouts:
             scout.exchange(False)
 
     def release(self) -> None:
-        """Drop all references to the program's functions, for the reason given in `Hook.release`."""
+        """Drop all references to the program's functions, for the reason given in `Tap.release`."""
         for scout in list(self._scouts.values()):
-            scout.rewritten = None
-            scout.function = NO_FUNCTION
+            scout.tap.release()
         self._scouts = {}
         self._waiting = []

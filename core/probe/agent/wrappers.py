@@ -1,14 +1,20 @@
-"""The functions that run in place of a hooked function: they time it, or try its replacement."""
+"""The blocks that time a hooked function, and the wrappers that run in its place to try a replacement.
+
+The end of a stage must not let threads switch; `hooking.atomic` has the rules.
+"""
 
 from __future__ import annotations
 
+import sys
 from _thread import get_ident as thread_id
 from contextvars import ContextVar
-from functools import partial
 from time import thread_time_ns
 
 from .carriers import CARRIERS
-from .hooks import COROUTINE, Hook
+from .hooking.atomic import CALL, LEN, as_property, atomic
+from .hooking.files import hide_frames
+from .hooks import COROUTINE, VARARGS, Hook
+from .points import NEVER_NS, SKIPPED
 from .recording import Recorder
 from .spans import Role, get_call, now_ns
 from .watch import NOTABLE_NS
@@ -16,6 +22,7 @@ from .watch import NOTABLE_NS
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from types import FrameType
     from typing import Any
 
     Function = Callable[..., Any]
@@ -36,6 +43,9 @@ def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
 class StageBlock:
     """The block that times the body of a stage. Unlike a wrapper, it adds no frame to the stack."""
 
+    tracer = as_property(sys.gettrace)
+    """Recompiled code skips `passed` while this is set, because a debugger would stop there."""
+
     def __init__(self, hook: Hook, recorder: Recorder) -> None:
         self._hook = hook
         self._span = hook.span
@@ -50,6 +60,11 @@ class StageBlock:
         if now_ns() >= recorder.points.due_ns:
             recorder.points.take(depth)
         node = inside.top.children.get(self._span)
+        cycle = inside.cycle
+        if cycle.is_detailed:
+            recorder.read_between_stages(cycle)
+        if cycle.folded and node is not None and node in cycle.folded:
+            self._untime_if_brief(*cycle.folded[node])
         if node is not None and self._is_plain and inside.thread == thread_id():
             inside.top = node
             inside.starts.append(now_ns())
@@ -58,27 +73,72 @@ class StageBlock:
         if call is not None:
             return Exit((recorder, recorder.leave, call))
         if not self._is_plain:
-            return Exit((recorder, bool, None))
+            return untimed_exit(recorder)
         _begin_recursion(self._hook, recorder)
-        return Exit((recorder, partial(_end_recursion, self._hook), recorder))
+        return Exit((recorder, _end_recursion, self._hook))
 
-    def passed(self, value: Any = None) -> Any:
-        """Take a sample that fell due during the statement that has just ended, and return that statement's `value`."""
+    def _untime_if_brief(self, count: int, total_ns: int) -> None:
+        if count == 1_000 and total_ns < count * 5_000:
+            self._recorder.untime(self._span, "its calls are too short and too many to time")
+
+    @atomic
+    def wants_lines(self) -> bool:
+        return self._points.due_ns != NEVER_NS
+
+    @atomic
+    def passed(self, line: int, depth: int = 1) -> None:
+        """Take a sample that fell due during `line`. `depth` is the number of frames from this one to the function."""
+        if CALL[now_ns] >= self._points.due_ns:
+            self._points.take(depth, line)
+
+
+class CycleBlock(StageBlock):
+    """The block of a function whose call is a cycle."""
+
+    def enter(self, depth: int = 2) -> Exit:
+        recorder = self._recorder
+        span = self._span
+        if span.role is not Role.CYCLE:
+            return super().enter(depth + 1)
+        frame = sys._getframe(depth - 1)
+        frame_id = id(frame)
+        if recorder.rest > 0 and self._is_plain and not recorder.resting_thread and not recorder.open:
+            SKIPPED.frame_id = frame_id
+            span.calls += 1
+            return _SkippedExit((recorder, _begin_skipped(recorder)))
+        if recorder.in_cycle():
+            return super().enter(depth + 1)
         if now_ns() >= self._points.due_ns:
-            self._points.take(1, knows_line=True)
-        return value
+            self._points.take(depth)
+        arguments = () if span.has_cycled else _arguments_of(frame)
+        call = recorder.begin(span, not self._is_plain, self._hook, arguments)
+        call.cycle.frame_id = frame_id
+        return _CycleExit((recorder, call))
+
+
+def _arguments_of(frame: FrameType) -> tuple[Any, ...]:
+    """Return the arguments of a call that has just begun, with a decorator's `*args` unpacked."""
+    variables = frame.f_locals
+    code = frame.f_code
+    values = [variables[name] for name in code.co_varnames if name in variables]
+    if code.co_flags & VARARGS:
+        values += values.pop(code.co_argcount + code.co_kwonlyargcount)
+    if type(variables) is dict:  # Before Python 3.13 this is a copy, which would keep the arguments alive.
+        variables.clear()
+    return tuple(values)
 
 
 class Exit(tuple):  # type: ignore[type-arg]
-    """Ends one call of a `StageBlock`: the recorder, a function to call, and its argument."""
+    """Ends one call of a `StageBlock`: the recorder, an atomic function to call, and its argument."""
 
     __slots__ = ()
     __enter__ = int
 
+    @atomic
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
         recorder, leave, argument = self
         leave(argument)
-        if now_ns() >= recorder.points.due_ns:
+        if CALL[now_ns] >= recorder.points.due_ns:
             recorder.points.take(1)
 
 
@@ -87,16 +147,75 @@ class _PlainExit(Exit):
 
     __slots__ = ()
 
+    @atomic
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        end = now_ns()
+        end = CALL[now_ns]
         recorder, inside, node = self
         inside.top, cycle = node.parent, inside.cycle
-        if len(cycle.intervals) < cycle.room:
-            cycle.intervals += (node.index, inside.starts.pop(), end)
+        start = inside.starts[-1]
+        del inside.starts[-1]
+        if LEN[cycle.intervals] < cycle.room:
+            cycle.intervals += (node.index, start, end)
         else:
-            recorder.add_up(cycle, node, inside.starts.pop(), end)
+            recorder.add_up(cycle, node, start, end)
         if end >= recorder.points.due_ns:
             recorder.points.take(1)
+
+
+class _CycleExit(Exit):
+    """Ends a cycle: the recorder and the call."""
+
+    __slots__ = ()
+
+    @atomic
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        recorder, call = self
+        call.cycle.failed = 0 if kind is None else 1
+        try:
+            recorder.end(call)
+        except BaseException:
+            hide_frames()
+            raise
+
+
+class _SkippedExit(Exit):
+    """Ends a cycle between two bursts: the recorder and the start time."""
+
+    __slots__ = ()
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        SKIPPED.frame_id = 0
+        _end_skipped(self[0], self[1])
+
+
+@atomic
+def _ignore(argument: object) -> None:
+    pass
+
+
+def untimed_exit(recorder: Recorder) -> Exit:
+    """Return the end of a call that is not timed."""
+    return Exit((recorder, _ignore, None))
+
+
+def _begin_skipped(recorder: Recorder) -> int:
+    """Begin a cycle between two bursts, which is only counted and measured as a whole. Return its start time."""
+    recorder.resting_thread = thread_id()
+    recorder.resting_switches = recorder.switches
+    recorder.rest -= 1
+    recorder.begun += 1
+    return now_ns()
+
+
+def _end_skipped(recorder: Recorder, start: int) -> None:
+    wall_ns = now_ns() - start
+    recorder.resting_thread = 0
+    recorder.skipped += 1
+    recorder.skipped_ns += wall_ns
+    if wall_ns > recorder.skipped_max_ns:
+        recorder.skipped_max_ns = wall_ns
+    if wall_ns > NOTABLE_NS:
+        recorder.watch_skipped(recorder.begun, start, start + wall_ns, recorder.resting_switches)
 
 
 def _stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
@@ -125,15 +244,16 @@ def _begin_recursion(hook: Hook, recorder: Recorder) -> None:
     span = hook.span
     span.recursion += 1
     if len(recorder.open) + len(recorder.workers) <= 1:
-        hook.exchange(False)
+        hook.bypass()
     elif span.recursion > 5:
-        hook.exchange(False)
+        hook.bypass()
         recorder.notice(f"{span.name} is recursive and runs in threads, so some of its calls may not be counted")
 
 
-def _end_recursion(hook: Hook, recorder: Recorder) -> None:
+@atomic
+def _end_recursion(hook: Hook) -> None:
     hook.span.recursion -= 1
-    hook.exchange(recorder.wants(hook.span))
+    hook.resume()
 
 
 def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
@@ -141,23 +261,11 @@ def _cycle(function: Function, hook: Hook, recorder: Recorder) -> Function:
 
     def whole_cycle(*args: Any, **kwargs: Any) -> Any:
         if recorder.rest > 0 and not recorder.resting_thread and not recorder.open and span.role is cycle:
-            # Between two bursts a cycle is only counted and measured as a whole.
-            recorder.resting_thread = thread_id()
-            recorder.resting_switches = recorder.switches
-            recorder.rest -= 1
-            recorder.begun += 1
-            start = now_ns()
+            start = _begin_skipped(recorder)
             try:
                 return function(*args, **kwargs)
             finally:
-                wall_ns = now_ns() - start
-                recorder.resting_thread = 0
-                recorder.skipped += 1
-                recorder.skipped_ns += wall_ns
-                if wall_ns > recorder.skipped_max_ns:
-                    recorder.skipped_max_ns = wall_ns
-                if wall_ns > NOTABLE_NS:
-                    recorder.watch_skipped(recorder.begun, start, start + wall_ns, recorder.resting_switches)
+                _end_skipped(recorder, start)
         if recorder.in_cycle() or span.role is not cycle:
             return stage(*args, **kwargs)
         call = recorder.begin(span, False, hook, args)

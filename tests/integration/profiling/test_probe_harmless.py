@@ -13,16 +13,40 @@ import pytest
 from core.profiling.messages import Cycles, Hello, Notice
 from core.profiling.wire import Config, Listener
 from tests.support.paths import REPOSITORY
-from tests.support.profiling.probed import MARKS_FILE, PYTHON, environment, run, run_plain, started, write
+from tests.support.profiling.probed import (
+    MARKS_FILE,
+    PYTHON,
+    environment,
+    python_version,
+    run,
+    run_plain,
+    started,
+    write,
+)
 
 pytestmark = pytest.mark.slow
 
 STEP = Config(cycles=("bot:step",), spans=("bot:stage",), find=False)
 
 
+@pytest.fixture(autouse=True)
+def touched_module(tmp_path: Path) -> None:
+    """Let programs ask whether a function runs its own code, without any events."""
+    source = """
+        import gc, sys
+        class Untouched:
+            def __call__(self, function):
+                tools = range(6) if hasattr(sys, "monitoring") else ()
+                has_events = any(sys.monitoring.get_local_events(tool, function.__code__) for tool in tools)
+                return function.__code__ in gc.get_referents(function) and not has_events
+        is_untouched = Untouched()  # A function would be timed as a stage.
+    """
+    write(tmp_path, touched=source)
+
+
 def has_exact_tracebacks() -> bool:
     """Before Python 3.11, a traceback has one more entry for each timed function."""
-    return subprocess.run([PYTHON, "-c", "import sys; sys.exit(sys.version_info < (3, 11))"]).returncode == 0
+    return python_version() >= (3, 11)
 
 
 @pytest.mark.parametrize(
@@ -81,12 +105,13 @@ def test_the_probe_follows_a_launcher_that_replaces_itself(tmp_path: Path) -> No
 
 def test_forked_children_run_the_original_code_and_report_nothing(tmp_path: Path) -> None:
     source = """
-        import gc, os, sys
+        import os, sys
+        from touched import is_untouched
         def stage(): return "the original"
         def step():
             child = os.fork()
             if not child:
-                print(stage.__code__ in gc.get_referents(stage), stage())
+                print(is_untouched(stage), stage())
                 sys.exit()
             os.waitpid(child, 0)
             stage()
@@ -110,7 +135,8 @@ def test_timed_functions_can_be_sent_to_other_processes(tmp_path: Path) -> None:
 
 
 INSPECTING = """
-    import ast, dis, gc, hashlib, inspect, io, marshal, os, sys, time, traceback, warnings
+    import ast, dis, hashlib, inspect, io, marshal, os, sys, time, traceback, warnings
+    from touched import is_untouched
     def stage(price, *, limit=3):
         "Return what the function can see of itself and its caller."
         warnings.warn("stale price", stacklevel=2)
@@ -127,7 +153,7 @@ INSPECTING = """
             print(marshal.loads(marshal.dumps(code)) == code, inspect.signature(function), function.__doc__)
         print({node.lineno for node in ast.walk(ast.parse("\\n\\nprice + 1")) if hasattr(node, "lineno")})
     originals = {each: each.__code__ for each in (step, stage, found, unrelated)}
-    while "_tradetui_probe" in sys.modules and unrelated.__code__ in gc.get_referents(unrelated):
+    while "_tradetui_probe" in sys.modules and is_untouched(unrelated):
         time.sleep(0.01)
     step()
 """
@@ -152,8 +178,8 @@ def test_numba_compiles_a_function_that_is_being_timed(tmp_path: Path) -> None:
     assert (probed.stdout, probed.calls(probed.cycles[0])) == ("2 4 6\n", {">double": 2})
 
 
-@pytest.mark.parametrize(("spans", "calls"), [((), {}), (("bot:stage",), {">stage": 1})], ids=["found", "named"])
-def test_a_function_whose_source_has_changed_keeps_its_behaviour(tmp_path: Path, spans, calls) -> None:
+@pytest.mark.parametrize("spans", [(), ("bot:stage",)], ids=["found", "named"])
+def test_a_function_whose_source_has_changed_keeps_its_behaviour(tmp_path: Path, spans) -> None:
     source = """
         text = open(__file__).read()
         open(__file__, "w").write(text.replace("a + b", "a - b"))
@@ -163,17 +189,20 @@ def test_a_function_whose_source_has_changed_keeps_its_behaviour(tmp_path: Path,
     """
     with started(tmp_path, source, Config(cycles=("bot:step",), spans=spans)) as probed:
         (cycle,) = probed.finish().cycles
-    assert (probed.stdout, probed.calls(cycle)) == ("5\n", calls)
+    is_timed = bool(spans) or python_version() >= (3, 12)
+    assert (probed.stdout, probed.calls(cycle)) == ("5\n", {">stage": 1} if is_timed else {})
+    assert ["bot:stage is not timed" in notice.text for notice in probed.of(Notice)] == ([] if is_timed else [True])
 
 
 def test_only_named_functions_stay_timed_once_pytorchs_compiler_is_loaded(tmp_path: Path) -> None:
     source = """
-        import gc, sys, time
+        import sys, time
+        from touched import is_untouched
         def stage(): pass
         def step(): stage()
         step()
         sys.modules["torch._dynamo"] = sys
-        while stage.__code__ not in gc.get_referents(stage): time.sleep(0.01)
+        while not is_untouched(stage): time.sleep(0.01)
         step()
     """
     with started(tmp_path, source, Config(cycles=("bot:step",))) as probed:
@@ -262,7 +291,8 @@ time.sleep(120)
 
 def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(tmp_path: Path) -> None:
     source = """
-        import gc, os, random, select, signal, sys
+        import os, random, select, signal, sys
+        from touched import is_untouched
         from copied import switch
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         random.seed(1)
@@ -274,7 +304,7 @@ def test_output_is_identical_when_the_listener_is_killed_and_another_takes_over(
             for _ in range(100): step(True)
             while not select.select([0], [], [], 0.01)[0]:
                 step(False)
-                is_restored = stage.__code__ in gc.get_referents(stage)
+                is_restored = is_untouched(stage)
                 with open("next", "w") as file: file.write(f"{is_restored} {bool(fast)}")
                 os.replace("next", "state")
             os.read(0, 1)

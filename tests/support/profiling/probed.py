@@ -11,6 +11,7 @@ import textwrap
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
@@ -106,6 +107,12 @@ class Probed:
         for span, parent, _, count, _ in cycle.folded.tolist():
             counts[f"{names[parent]}>{names[span]}"] += count
         return counts
+
+
+@cache
+def python_version() -> tuple[int, int]:
+    """Return the version of `PYTHON`."""
+    return 3, int(subprocess.check_output([PYTHON, "-c", "import sys; print(sys.version_info.minor)"]))
 
 
 def write(folder: Path, **modules: str) -> None:

@@ -62,14 +62,14 @@ async def waiting(a):
 
 class Counter:
     calls = 0
+    tracer = None
 
     def enter(self):
         self.calls += 1
         return nullcontext()
 
-    def passed(self, value=None):
-        self.lines = [*getattr(self, "lines", ()), sys._getframe(1).f_lineno]
-        return value
+    def passed(self, line):
+        self.lines = [*getattr(self, "lines", ()), line]
 
 
 @pytest.mark.parametrize("name", ["plain", "annotated", "closure", "Bot.static", "Bot.method", "waiting"])

@@ -1,0 +1,202 @@
+"""Runs a block around each call of a code object through `sys.monitoring` (Python 3.12), without changing the code.
+
+A *block* has `enter(depth)`, whose result has `__exit__`, just as for `rewriting`. Debuggers and coverage tools do not
+see the callbacks, because Python suspends all tracing during them.
+"""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+
+from .atomic import CALL, FRAME, ID, atomic
+from .files import hide_frames
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from types import CodeType
+    from typing import Any
+
+_API: Any = getattr(sys, "monitoring", None)
+_TOOL_IDS = (4, 3)
+"""The ids that Python does not reserve for debuggers, coverage, `cProfile` and optimisers."""
+_LINE = 2
+"""The index of the current line in an open call."""
+
+
+class _Site:
+    """The events of one code object."""
+
+    def __init__(self, tool: int, code: CodeType) -> None:
+        self.block: Any = None
+        self.has_lines = False
+        self.is_muted = False
+        """Whether line events were disabled that a later call may need."""
+        self.open_calls = 0
+        events = _API.events
+        request = partial(_API.set_local_events, tool, code)
+        self.request_nothing = partial(request, 0)
+        self.request_returns = partial(request, events.PY_RETURN)
+        self.request_calls = partial(request, events.PY_RETURN | events.PY_START)
+        self.request_lines = partial(request, events.PY_RETURN | events.PY_START | events.LINE)
+
+
+class Monitor:
+    def __init__(self) -> None:
+        self.is_on = False
+        self._tool = 0
+        self._sites: dict[int, _Site] = {}
+        """By the id of the code, because equal code objects are different sites."""
+        self._active: set[_Site] = set()
+        self._calls: dict[int, list[Any]] = {}
+        """Each open call by frame id: the result of `enter`, the site, the line, and the offsets of its line events."""
+
+    def start(self) -> bool:
+        """Register the callbacks. Return False if Python is too old, or if other tools have taken the ids."""
+        free = [tool for tool in _TOOL_IDS if _API is not None and _API.get_tool(tool) is None]
+        if not free:
+            return False
+        self._tool = free[0]
+        _API.use_tool_id(self._tool, "tradetui")
+        for event, callback in self._callbacks().items():
+            _API.register_callback(self._tool, event, callback)
+        # Python reports the end of a call by an exception either for all code or for none.
+        self._request_unwinds = partial(_API.set_events, self._tool, _API.events.PY_UNWIND)
+        self._cancel_unwinds = partial(_API.set_events, self._tool, 0)
+        self.is_on = True
+        return True
+
+    def _callbacks(self) -> dict[int, Any]:
+        events = _API.events
+        return {
+            events.PY_START: self._on_start,
+            events.LINE: self._on_line,
+            events.PY_RETURN: self._on_return,
+            events.PY_UNWIND: self._on_unwind,
+        }
+
+    def stop(self) -> None:
+        """End all events, and free the tool id. Open calls are abandoned."""
+        if not self.is_on:
+            return
+        self.is_on = False
+        for site in list(self._active):
+            site.request_nothing()
+        self._cancel_unwinds()
+        for event in self._callbacks():
+            _API.register_callback(self._tool, event, None)
+        _API.free_tool_id(self._tool)
+        self._sites.clear()
+        self._active.clear()
+        self._calls.clear()
+
+    def block_of(self, code: CodeType) -> object:
+        site = self._sites.get(id(code))
+        return None if site is None else site.block
+
+    def set_block(self, code: CodeType, block: object, has_lines: bool = False) -> None:
+        """Enter `block` at each further call of `code`; None ends that.
+
+        With `has_lines`, the block's `passed(line, depth)` is called after each line, while it `wants_lines()`.
+        """
+        site = self._sites.get(id(code)) or self._sites.setdefault(id(code), _Site(self._tool, code))
+        if site.block is not block:
+            site.block = block
+            site.has_lines = has_lines
+            self._update(site)
+
+    def forget(self, code: CodeType) -> None:
+        """Drop the reference to `code`, unless it still has events."""
+        if self._sites.get(id(code)) not in self._active:
+            self._sites.pop(id(code), None)
+
+    @atomic
+    def _update(self, site: _Site) -> None:
+        """Request the events that `site` needs now. An open call needs its end even after the block is removed."""
+        if not self.is_on:
+            return
+        site.is_muted = False
+        if site.block is not None:
+            if not self._active:
+                CALL[self._request_unwinds]
+            self._active |= {site}
+            CALL[site.request_calls]
+            if site.has_lines:  # Requested separately, which enables the disabled lines again.
+                CALL[site.request_lines]
+        elif site.open_calls:
+            CALL[site.request_returns]
+        else:
+            CALL[site.request_nothing]
+            self._active -= {site}
+            if not self._active:
+                CALL[self._cancel_unwinds]
+
+    @atomic
+    def _on_start(self, code: CodeType, offset: int) -> None:
+        """Enter the block. Threads may switch once the call is counted, as at the start of any function."""
+        key = ID[code]
+        if key not in self._sites:
+            return
+        site = self._sites[key]
+        block = site.block
+        if block is None:
+            return
+        site.open_calls += 1
+        try:
+            if site.is_muted and site.has_lines and block.wants_lines():
+                self._update(site)
+            key = id(sys._getframe(1))
+            self._calls[key] = [block.enter(3), site, 0, {}]
+        except BaseException:  # A signal handler has raised, as for Ctrl+C.
+            site.open_calls -= 1
+            hide_frames()
+            raise
+
+    @atomic
+    def _on_line(self, code: CodeType, line: int) -> object:
+        frame = FRAME[1]
+        key = ID[frame]
+        if key not in self._calls:  # The call began before the block was set.
+            if ID[code] in self._sites:
+                self._sites[ID[code]].is_muted = True
+            return _API.DISABLE
+        call = self._calls[key]
+        _, site, previous_line, offsets = call
+        if not site.has_lines or not site.block.wants_lines():
+            site.is_muted = True
+            return _API.DISABLE
+        offset = frame.f_lasti
+        if offset in offsets:  # The line is in a loop, which events would slow down.
+            return _API.DISABLE
+        offsets[offset] = True
+        call[_LINE] = line
+        if previous_line and not site.is_muted:
+            site.block.passed(previous_line, 2)
+        return None
+
+    @atomic
+    def _on_return(self, code: CodeType, offset: int, value: object, kind: object = None, depth: int = 1) -> None:
+        key = ID[FRAME[depth]]
+        if key not in self._calls:
+            return
+        exit, site, line, _ = self._calls[key]
+        del self._calls[key]
+        site.open_calls -= 1
+        if site.block is None:
+            self._update(site)
+        elif line and site.has_lines and not site.is_muted:
+            site.block.passed(line, depth + 1)
+        try:
+            exit.__exit__(kind, None, None)
+        except BaseException:  # The end of a cycle is not atomic, so a signal handler may have raised.
+            hide_frames()
+            raise
+
+    @atomic
+    def _on_unwind(self, code: CodeType, offset: int, error: BaseException) -> None:
+        if ID[code] in self._sites:
+            self._on_return(code, offset, None, kind=BaseException, depth=2)
+
+
+MONITOR = Monitor()
+"""The process's monitor. It is global because the events of a code object are."""
