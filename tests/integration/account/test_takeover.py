@@ -102,6 +102,32 @@ def test_a_trailing_stop_keeps_its_high_through_a_crash_and_an_edit(tmp_path: Pa
     asyncio.run(trade())
 
 
+def test_unchanged_weights_keep_drifting_in_a_new_session(tmp_path: Path) -> None:
+    file = tmp_path / "tenth.py"
+    file.write_text(
+        "from tradetui import Strategy, Weights\n"
+        "class Tenth(Strategy):\n"
+        "    def signals(self, market):\n"
+        "        return Weights([0.1])\n",
+        encoding="utf-8",
+    )
+
+    async def trade() -> None:
+        async with account_with(tmp_path, (100, 110, 120)) as account:
+            first = await account.start(strategy=str(file))
+            await account.trade_bars(first, 3)
+            balance = await account.balance("AAA")
+            assert balance > KEPT + 98
+            await account.crash(first)
+            second = await account.start(strategy=str(file))
+            await account.trade_bars(second, 2)
+            assert await account.balance("AAA") == balance
+            await account.shut_down(second)
+            assert verify(second.session).findings == []
+
+    asyncio.run(trade())
+
+
 def test_a_stop_that_was_reached_between_two_sessions_sells_on_another_bar_length(tmp_path: Path) -> None:
     async def trade() -> None:
         async with account_with(tmp_path, (100, *[90] * 4, 100)) as account:

@@ -69,6 +69,19 @@ class Tested(Strategy):
         )
 """
 """`STRATEGY` without the account: sizes are fixed, and a breakout is held for six bars after its last signal."""
+ROTATION = """\
+import numpy as np
+from tradetui import Strategy, Weights
+
+
+class Tested(Strategy):
+    def signals(self, market):
+        last = -1 - market.step % 10
+        gains = np.nan_to_num(market.closes[:, last] / market.closes[:, last - 10], nan=1.0)
+        weights = np.zeros(len(market))
+        weights[gains.argsort(kind="stable")] = -0.1, 0.0, 0.0, 0.05, 0.2, 0.3
+        return Weights(weights, rebalance=market.step % 17 == 0, tolerance=0.02, trailing_stop=0.06)
+"""
 KINDS = ("cross", "breakout", "trailing")
 SYMBOLS = ("AA", "BB", "CC", "DD", "EE", "FF")
 TERMS = ("step", "instrument", "side", "quantity_lots", "limit_ticks", "filled_lots", "value_quanta", "fee_quanta")
@@ -154,6 +167,17 @@ def test_a_swarm_with_jitter_and_a_killed_leader_trades_like_the_backtest(tmp_pa
     # With all toggles on, the leader that reports the delisting may be the one that is killed.
     event = "DD is delisted from step 30; its position stays" if toggles == "baseline" else ""
     assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True, event=event)) == expected
+
+
+@pytest.mark.parametrize("toggles", ["baseline", "optimised"])
+def test_a_rotation_by_weights_trades_like_the_backtest_through_a_change_of_leader(
+    tmp_path: Path, toggles: str
+) -> None:
+    settings = written(tmp_path, KINDS, has_gaps=True, text=ROTATION)
+    steps = 40 if toggles == "baseline" else 100
+    expected = backtest_orders(settings, steps, has_stops=True)
+    assert steps // 10 < len({step for step, *_ in expected}) < steps * 2 // 3, "positions must also drift"
+    assert asyncio.run(swarm_orders(tmp_path, settings, steps, toggles, rough=True)) == expected
 
 
 @ALSO_REAL
