@@ -530,7 +530,7 @@ class Strategy:
         The result may depend only on `market`, on what `start` computed, and on parameters and switches. Keep no state
         between calls: nodes can join late or skip steps, so their states would differ.
         """
-        return _tables().latest_bar(self.all_signals(market), market.closes.shape, Targets)
+        return _tables().latest_bar(self.all_signals(market), market.closes.shape, Targets, Weights)
 
     def all_signals(self, market: Market) -> Any:
         """Return the signals of every bar in `market`: an array shaped like `closes`, or a DataFrame with a row per

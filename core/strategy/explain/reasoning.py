@@ -76,7 +76,7 @@ class Explainer:
             band_steps=None if facts.neighbours is None else self._settings.band_steps,
             is_warming_up=facts.voices.is_warming_up,
             fault=_storable(facts.voices.fault),
-            has_weights=said.options is not None and said.options.rebalancing is not None,
+            has_weights=_has_weights(facts),
         )
 
     def _matches(self, neighbours: Neighbours) -> list[Match]:
@@ -112,6 +112,11 @@ class Explainer:
         return None, None
 
 
+def _has_weights(facts: StepFacts) -> bool:
+    options = facts.said.options
+    return options is not None and options.rebalancing is not None
+
+
 def _memory_factors(facts: StepFacts) -> NDArray[np.float64]:
     """Return the memory's factor for each agent's weight, [instruments, agents]. A single agent is never weighted."""
     agents = len(facts.said.weights)
@@ -123,6 +128,8 @@ def _memory_factors(facts: StepFacts) -> NDArray[np.float64]:
 def _shares(facts: StepFacts, factors: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the terms of the weighted mean that `combine` computes, [instruments, agents]; 1 is a full signal."""
     said = facts.said
+    if _has_weights(facts) and said.sizes is not None:
+        return said.votes * said.sizes  # The votes alone are only the weights' signs.
     weights = factors * said.weights * np.array(facts.config.base_weights)
     if said.sizes is not None and len(said.weights) > 1:
         closes = facts.prices.closes

@@ -1,6 +1,6 @@
 """Checks the shape of what `Strategy.all_signals` returns, and takes the latest bar from it.
 
-An editable installation has the API's classes twice, so results are recognised by their fields and keep their class.
+An editable installation has the API's classes twice, so results are recognised by their fields.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ def is_table(value: Any) -> bool:
     return getattr(value, "ndim", 0) > 1
 
 
-def by_bar(result: Any, shape: tuple[int, ...], default: type[Targets] = Targets) -> Targets | Weights:
-    """Return `result` with each field that varies by bar as a table; plain numbers become a `default`.
+def by_bar(result: Any, shape: tuple[int, ...]) -> Targets | Weights:
+    """Return `result` with each field that varies by bar as a table; plain numbers become `Targets`.
 
     Raises ValueError unless every table fits `shape`, which is that of `Market.closes`.
     """
     fields = getattr(result, "_fields", ())
     found: Targets | Weights
     if fields == Weights._fields:
-        found = _weights_by_bar(result, shape)
+        found = _weights_by_bar(Weights(*result), shape)
     else:
-        targets: Targets = result if fields == Targets._fields else default(result)
+        targets = Targets(*result) if fields == Targets._fields else Targets(result)
         found = targets if is_table(targets.signals) else targets._replace(signals=np.atleast_2d(targets.signals))
     n, bars = shape
     for name, each in found._asdict().items():
@@ -54,9 +54,10 @@ def _weights_by_bar(result: Weights, shape: tuple[int, ...]) -> Weights:
     return result._replace(rebalance=np.broadcast_to(result.rebalance, shape))
 
 
-def latest_bar(result: Any, shape: tuple[int, ...], default: type[Targets]) -> Targets | Weights:
-    """Return the values of the last bar of a result of `all_signals`. The arguments are those of `by_bar`."""
-    found = by_bar(result, shape, default)
-    return found._make(
-        (each.iloc[-1] if hasattr(each, "iloc") else each[..., -1]) if is_table(each) else each for each in found
-    )
+def latest_bar(
+    result: Any, shape: tuple[int, ...], targets: type[Targets], weights: type[Weights]
+) -> Targets | Weights:
+    """Return the last bar of a result of `all_signals`, in the caller's class `targets` or `weights`."""
+    found = by_bar(result, shape)
+    last = [(each.iloc[-1] if hasattr(each, "iloc") else each[..., -1]) if is_table(each) else each for each in found]
+    return weights(*last) if isinstance(found, Weights) else targets(*last)

@@ -330,6 +330,37 @@ def test_a_strategys_warm_up_silence_stops_and_errors_are_named(tmp_path):
     assert "[bold]no idea" in failed[0].trade.reasons[0].message
 
 
+WEIGHTED = """\
+from tradetui import Strategy, Weights
+
+
+class Weighted(Strategy):
+    def signals(self, market):
+        return Weights({0: 0.05, 1: 0.6, 2: 0.05}, stop_loss={2: 1e-6}, take_profit={2: 1e-6})
+"""
+
+
+def test_weights_are_explained_by_their_last_rebalance(tmp_path):
+    file = tmp_path / "weighted.py"
+    file.write_text(WEIGHTED, encoding="utf-8")
+    settings = {"strategy": str(file), "toggles": "b,p,m=raft", "target_var_fraction_max": 1}
+
+    async def trade():
+        async with virtual_swarm(tmp_path, pace="2/s", cycles=4, **settings) as swarm:
+            await settled(swarm, 4)
+            return await every_step(swarm.client.signals)
+
+    entry, *_, later = (step.instruments for step in asyncio.run(trade()))
+    assert [row.signal for row in entry[:4]] == [0.05, 0.6, 0.05, 0.0]
+    assert (codes(entry[0]), entry[0].wanted) == ([], entry[0].trade.filled)
+    assert codes(entry[1]) == [Cut.ORDER_LIMIT, Cut.POSITION_LIMIT]
+    assert entry[1].target / entry[1].wanted == pytest.approx(0.2375 / 0.6, rel=1e-3)
+    assert (codes(later[0]), later[0].wanted) == ([Idle.SAME_WEIGHTS], entry[0].wanted)
+    (stop,) = later[2].trade.reasons
+    assert stop.setting == f"Weights({Exit(stop.code).name.lower()}=…)"
+    assert codes(later[3]) == [Idle.NO_SIGNAL]
+
+
 def test_trading_continues_if_steps_can_be_neither_explained_nor_stored(tmp_path, monkeypatch):
     def fail(*arguments, **options):
         raise sqlite3.OperationalError("database or disk is full")

@@ -59,6 +59,18 @@ def test_a_notebook_shows_warnings_and_plots(installed: Any, tmp_path: Path) -> 
     assert (pickle.loads(stored).round_trip_rows, b"core.backtest" in stored) == (result.round_trip_rows, False)
 
 
+@pytest.mark.parametrize("method", ["signals", "all_signals"])
+def test_a_class_may_return_weights(installed: Any, tmp_path: Path, method: str) -> None:
+    strategy = type("Tenth", (installed.Strategy,), {method: lambda *_: installed.Weights([0.1])})
+    result = installed.backtest(strategy, write_walk(tmp_path / "a.csv"))
+    assert [row["reason"] for row in result.order_rows] == ["rebalance", "final close"]
+
+
+def test_a_vectorised_class_may_return_targets(installed: Any, tmp_path: Path) -> None:
+    members = {"all_signals": lambda _, market: installed.Targets(market.closes > 0, sizes=0.1, rebalance=False)}
+    assert installed.backtest(type("Long", (installed.Strategy,), members), write_walk(tmp_path / "a.csv")).orders == 2
+
+
 def test_a_grid_may_be_a_dict(installed: Any, tmp_path: Path) -> None:
     result = installed.backtest(cross_in_a_cell(), write_walk(tmp_path / "a.csv"), grid={"fast": range(2, 8, 2)})
     assert sorted(each["parameters"]["fast"] for each in result["grid"]["trials"]) == [2, 4, 6]

@@ -113,6 +113,19 @@ def test_all_signals_may_give_constant_weights_and_the_bars_that_rebalance(tmp_p
     assert trades(run(strategy, file)) == [*first, (10, 0, -180), (10, 1, 25)]
 
 
+@pytest.mark.peers
+def test_pandas_weights_are_aligned_by_symbol(tmp_path: Path) -> None:
+    pd = pytest.importorskip("pandas", reason="pip install '.[peers]'")
+    weights = {"S2": 0.12, "S0": 0.1}
+
+    def by_bar(market: Market) -> Weights:
+        months = pd.Series(market.times).dt.month
+        return Weights(pd.DataFrame(weights, index=market.times), rebalance=months != months.shift())
+
+    for all_signals in (by_bar, lambda _: Weights(pd.Series(weights))):
+        assert trades(run(vectorised(all_signals), write(tmp_path, flat(3)))) == [(0, 0, 1_000), (0, 2, 1_200)]
+
+
 @pytest.mark.parametrize("field", ["weights", "rebalance"])
 def test_look_ahead_is_found(tmp_path: Path, field: str) -> None:
     def all_signals(market: Market) -> Weights:

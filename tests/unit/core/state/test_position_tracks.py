@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from random import Random
 
 import pytest
 
+from core.model.orders.weights import confidence_of
 from core.model.proposals import Reason
 from core.state.position_tracks import PositionTracks
 
@@ -29,6 +31,19 @@ def test_whole_steps_and_batches_give_the_same_tracks(batch: int) -> None:
             batched.decided(rows[first : first + batch], closes[first : first + batch], held)
             assert batched.before(step) == opening
         assert batched == whole == PositionTracks.from_row(whole.to_row(), INSTRUMENTS)
+
+
+@pytest.mark.parametrize(
+    ("rules", "confidence", "recorded"),
+    [(5, confidence_of(3.999999), (-3_999_999, 8)), (5, math.nan, (0, 8)), (4, confidence_of(0.5), ())],
+)
+def test_a_weight_enters_the_state_only_from_version_5(
+    rules: int, confidence: float, recorded: tuple[int, ...]
+) -> None:
+    tracks = PositionTracks(1)
+    tracks.decided([(7, 0, 100, -5, confidence, 0, 0, Reason.SHORT_WEIGHT.value)], [100], [0], rules)
+    assert tracks.to_row()[0] == (7, 100, -1, -5, 0, 0, 0, 0, 0, *recorded)
+    assert PositionTracks.from_row(tracks.to_row(), 1) == tracks
 
 
 def test_a_repeated_instrument_builds_on_its_earlier_row() -> None:
