@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from enum import Enum
 
 from .spans import now_ns
 from .waits import read_task_file
-from .watch import ThreadLog, _cpu_ns
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
     from typing import Any
 
 ROWS_MAX = 2_000
@@ -62,22 +59,19 @@ class Outside:
         """The functions that call the cycle."""
         self._totals: dict[tuple[Activity, str, str], list[float]] = {}
         self._read_ns = 0
-        self._cpu_ns: dict[int, int] = {}
         self.shares: dict[int, float] = {}
-        self._native_ids: dict[int, int | None] = {}
+        self._native_ids: dict[int, int] = {}
         self._starvation = Starvation()
 
     def start_over(self) -> None:
         self.loop, self._totals = set(), {}
 
-    def read_clocks(self, threads: Iterable[int], logs: dict[int, ThreadLog]) -> None:
-        """Note the share of a processor that each thread has used since the last call. Only Linux reports it."""
-        known, before, start = getattr(sys.modules.get("threading"), "_active", {}), self._cpu_ns, self._read_ns
-        natives = {key: getattr(logs.get(key) or known.get(key), "native_id", None) for key in threads}
-        self._read_ns, self._cpu_ns = now_ns(), {key: _cpu_ns(native) for key, native in natives.items() if native}
-        self._native_ids = natives
-        used = {key: ns - before[key] for key, ns in self._cpu_ns.items() if 0 <= before.get(key, -1) <= ns}
-        self.shares = {key: min(ns / (self._read_ns - start), 1.0) for key, ns in used.items()}
+    def note_clocks(self, native_ids: dict[int, int], used_ns: dict[int, int]) -> None:
+        """Note the processor time that each thread has used since the last call. Only Linux reports it."""
+        start_ns = self._read_ns
+        self._read_ns = now_ns()
+        self._native_ids = native_ids
+        self.shares = {key: min(ns / (self._read_ns - start_ns), 1.0) for key, ns in used_ns.items()}
 
     def add(self, stacks: dict[int, tuple[int, ...]], thread: int, is_running: bool, in_cycle: bool, ns: int) -> None:
         """Count one sample, with the `stacks` that work for no cycle.

@@ -28,6 +28,8 @@ class OverdueSampler:
         self._watch.places = Places(self._describe)
         self.is_calm = False
         """Whether the cycles only compute and the last one was on time, so that the watchdog can wake less often."""
+        self._uncovered_ns = 0
+        """The clock less the time in finished cycles, at the previous `sample`."""
 
     def _describe(self, frame: Frame) -> tuple[int, str]:
         code = frame.f_code
@@ -42,12 +44,17 @@ class OverdueSampler:
         the same place. The last cycle's thread is then sampled in any case.
         """
         recorder, watch = self._recorder, self._watch
+        now = now_ns()
+        on_time_ns = min(recorder.watched.computed_ns * 3 // 2, ON_TIME_MAX_NS)
+        # A cycle between two bursts takes no reading. It is young if finished cycles fill the time since the last tick.
+        uncovered_ns = now - recorder.clock.covered_ns - recorder.skipped_ns
+        is_flowing = on_time_ns > 0 and abs(uncovered_ns - self._uncovered_ns) < OVERDUE_NS and not is_late
+        self._uncovered_ns = uncovered_ns
         cycles = {each.thread: each for each in list(recorder.open)[:CYCLES_MAX]}
-        threads = {*cycles, *list(recorder.workers)[:WORKERS_MAX], recorder.resting_thread}
+        threads = {*cycles, *self._workers(), 0 if is_flowing else recorder.resting_thread}
         if is_late:
             threads.add(recorder.watched.last_thread)
-        on_time_ns = min(recorder.watched.computed_ns * 3 // 2, ON_TIME_MAX_NS)
-        old_ns = now_ns() - (0 if is_late else max(on_time_ns, OVERDUE_NS))
+        old_ns = now - (0 if is_late else max(on_time_ns, OVERDUE_NS))
         logs = [log for log in map(watch.threads.get, threads) if log is not None and log.read_ns < old_ns]
         self.is_calm = on_time_ns > 0 and not logs
         for log in logs:
@@ -57,6 +64,10 @@ class OverdueSampler:
                     self._sample_task(log, stack, each)
             elif stack:
                 watch.sample(log, callers(stack, cycle.frame_id if cycle is not None else 0))
+
+    def _workers(self) -> list[int]:
+        """Return the threads that work for an open cycle. A thread may outlast the cycle that started it."""
+        return [thread for thread, call in self._recorder.workers.copy().items() if call.cycle.is_open][:WORKERS_MAX]
 
     def _sample_task(self, log: ThreadLog, stack: list[Frame], cycle: Cycle) -> None:
         """Sample a cycle that is a coroutine. A task belongs to the cycle only if the cycle awaits it."""

@@ -22,13 +22,13 @@ from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
 from .link import Link, Reporter
 from .overdue import OverdueSampler
+from .pacing.wakes import Wakes
 from .points import NEVER_NS
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
 from .spans import Role, Span, now_ns
 from .stacks import stack_from, stack_of
-from .watch import TICK_S
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,11 +39,6 @@ BUSY_SEND_NS = 250_000_000
 """The interval for cycles that only compute: each system call of the probe's thread costs them an interruption."""
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
-COMPUTING_WAKES = 25
-"""The program counts as computing once the probe's thread had to interrupt it at this many consecutive wakes.
-
-Fewer would include programs with brief waits, after each of which this thread misses a switch interval.
-"""
 CHILD_WAIT_S = 0.3
 """Without a named cycle, a child that has lived this long may be the bot, unless its stack has one of `_HELPERS`."""
 _HELPERS = {"multiprocessing.pool", "concurrent.futures.process", "subprocess"}
@@ -64,7 +59,7 @@ class Probe:
         self.overdue = OverdueSampler(recorder, self.installer)
         self.scouts = Scouts(recorder, self.installer)
         self.chosen = ChosenCycle(recorder, self.installer)
-        self.forced_wakes = 0
+        self.wakes = Wakes(recorder, self.overdue)
         self.reporter: Reporter | None = None
         self.lock = allocate_lock()
         """Held while sending. The program's threads take it only at exit."""
@@ -290,7 +285,8 @@ class Probe:
         pause_s = FINE_SAMPLE_S
         while recorder.pid:
             if recorder.active:
-                self.watch_for(pause_s)
+                is_searching = now_ns() < self.sampler.fine_until
+                self.wakes.sleep(pause_s, 0 if is_searching else sent_at + BUSY_SEND_NS)
             else:
                 self.threads.pause(RETRY_NS / 1e9)
             with self.lock:
@@ -299,14 +295,14 @@ class Probe:
                     return
                 if recorder.active:
                     try:  # noqa: SIM105
-                        self.sampler.sample(self.forced_wakes > 0)
+                        self.sampler.sample(self.wakes.is_forced)
                     except Exception:  # The program changed the data being read; skip this sample.
                         pass
                 cost_ns = thread_time_ns() - cpu_start_ns
                 if now - retried_at >= RETRY_NS:
                     retried_at = now
                     recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
-                is_busy = self.overdue.is_calm and self.forced_wakes > 0
+                is_busy = self.wakes.is_costly
                 if now - sent_at >= (BUSY_SEND_NS if is_busy and now > self.sampler.fine_until else SEND_NS):
                     sent_at = now
                     if not recorder.begun:
@@ -317,7 +313,7 @@ class Probe:
                 recorder.end_overdue_rest(now)
                 if recorder.active:
                     recorder.guarded(self.rewrite)
-                    pause_s = self.sampler.plan(cost_ns, self.forced_wakes >= COMPUTING_WAKES, is_busy)
+                    pause_s = self.sampler.plan(cost_ns, self.wakes.is_computing, is_busy)
 
     def rewrite(self) -> None:
         """Let further functions take samples, or restore all that nobody has named if they must not be rewritten."""
@@ -330,19 +326,6 @@ class Probe:
         self.scouts.remove()
         for span in list(self.recorder.spans.values()):
             self.recorder.untime(span, "PyTorch's compiler is loaded")
-
-    def watch_for(self, seconds: float) -> None:
-        """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress."""
-        end_ns, is_last = now_ns() + seconds * 1e9, False
-        while not is_last and self.recorder.pid:
-            left_s = max(end_ns - now_ns(), 0) / 1e9
-            tick_s = 2 * TICK_S if self.overdue.is_calm else TICK_S
-            is_last = left_s < 1.4 * tick_s
-            sleep_s, start = left_s if is_last else tick_s, now_ns()
-            is_late = self.recorder.watch.tick(sleep_s, self.overdue.sample)
-            is_forced = (now_ns() - start) / 1e9 - sleep_s >= sys.getswitchinterval()
-            self.forced_wakes = (self.forced_wakes + 1) * is_forced
-            is_last = is_last or is_late or end_ns - now_ns() < 0.3e9 * TICK_S
 
     def send(self) -> None:
         recorder, reporter = self.recorder, self.reporter

@@ -279,7 +279,7 @@ class Recorder:
             if not self.timing and span.role is Role.CYCLE:
                 self.set_timing(True)
             log, watched, now = self.watch.thread(), self.watched, now_ns()
-            queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read()
+            queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read_for_cycle(is_start=True)
             cycle.run_queue_ns, watched.last_thread = queue_ns if log.has_queue else -1, cycle.thread
             if now > watched.detail_due_ns:
                 cycle.is_detailed = True
@@ -321,9 +321,9 @@ class Recorder:
         self.watched.computed_ns = wall_ns if 10 * off_core_ns < wall_ns else 0
         if off_core_ns >= OFF_CORE_MIN_NS or wall_ns > READING_AGE_NS:
             # The probe's own thread takes a computing cycle off its core briefly, which is not worth a file's reading.
-            log = self.watch.thread()
+            log = self.watch.threads.get(thread_id()) or self.watch.thread()
             log.tolerance_ns = min(OFF_CORE_MIN_NS + self.watched.computed_ns // 10, NOTABLE_NS)
-            waited_ns = log.read() - cycle.run_queue_ns
+            waited_ns = log.read_for_cycle() - cycle.run_queue_ns
         else:
             waited_ns = 0
         if cycle.run_queue_ns >= 0:
@@ -370,7 +370,7 @@ class Recorder:
 
     def watch_skipped(self, number: int, start: int, end: int, switches: int) -> None:
         """Report a long cycle between two bursts. Its stages were not timed, but its cause can still be found."""
-        self.watch.thread().read()
+        self.watch.thread().read_for_cycle()
         self.watched.rows.append((number, thread_id(), start, end, switches, False, False))
 
     def _plan_rest(self, now: int) -> None:

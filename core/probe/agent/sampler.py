@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from _thread import get_ident as thread_id
+from collections import deque
 from types import CodeType
 
 from .candidates import Candidates
@@ -11,16 +11,11 @@ from .hooks import is_probe_code, original_of
 from .installer import SEEDS_MAX, Installer
 from .lookup import STDLIB, layers_of, members_of, module_name, name_of, refusal_of
 from .outside import Outside
+from .pacing.threads import ThreadStacks
 from .points import NEVER_NS, Chain, chain_of
 from .recording import Recorder
 from .spans import CURRENT_CALL, Cycle, Role, State, now_ns
-from .stacks import (
-    awaiting_frames,
-    stack_from,
-    stack_of,
-    thread_ids,
-    variables_of,
-)
+from .stacks import awaiting_frames, stack_from, variables_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,6 +30,10 @@ if TYPE_CHECKING:
 
 COARSE_SAMPLE_S = 0.025
 FINE_SAMPLE_S = 0.0025
+PAUSE_MAX_S = 0.05
+BUSY_COST_SHARE = 0.003
+"""The share of a busy program's time that samples may take after the search for stages."""
+BUSY_PERIOD_MAX_S = 1.0
 FIRST_FINE_NS = 2_000_000_000
 FRAMES_MAX = 20_000
 STACK_DEPTH_MAX = 150
@@ -47,6 +46,10 @@ _STDLIB_STAGES = (
 
 Functions that wait for threads or tasks are excluded, because they would absorb the time of the awaited stages.
 """
+
+
+def _main_thread() -> int:
+    return getattr(getattr(sys.modules.get("threading"), "_main_thread", None), "ident", 0)
 
 
 class Sampler:
@@ -72,6 +75,10 @@ class Sampler:
         self.candidates: Candidates | None = None
         """None if a flag has named the cycle."""
         self._tasks: list[Chain] = []
+        self._threads = ThreadStacks(recorder.watch.threads)
+        self._costs_ns: deque[int] = deque([0] * 5, maxlen=5)
+        """The processor time of the latest samples. Their median ignores the first sight of a function."""
+        self._has_sampled = False
 
     def release(self) -> None:
         """Drop all references to the program's functions and globals."""
@@ -80,6 +87,7 @@ class Sampler:
         self.candidates = None
         self._loop_places = []
         self._tasks = []
+        self._threads = ThreadStacks({})
 
     def note_loop(self) -> None:
         """Remember the callers of a cycle that is about to begin in this thread."""
@@ -100,10 +108,16 @@ class Sampler:
         points, now = self._recorder.points, now_ns()
         is_fine = now < self.fine_until
         pause_s = max(FINE_SAMPLE_S, 40e-9 * cost_ns) if is_fine else max(COARSE_SAMPLE_S, 100e-9 * cost_ns)
-        points.period_ns = int(1e9 * min(pause_s, 0.05) * (1 + is_busy) * points.jitter())
+        period_s = min(pause_s, PAUSE_MAX_S) * (2 if is_busy else 1)
+        if self._has_sampled:
+            self._costs_ns.append(cost_ns)
+        if is_busy and not is_fine:
+            usual_cost_s = sorted(self._costs_ns)[len(self._costs_ns) // 2] / 1e9
+            period_s = min(max(period_s, usual_cost_s / BUSY_COST_SHARE), BUSY_PERIOD_MAX_S)
+        points.period_ns = int(1e9 * period_s * points.jitter())
         points.next_ns = now if points.next_ns == NEVER_NS else points.next_ns
         points.due_ns = NEVER_NS if is_computing else points.next_ns
-        return max(points.next_ns - now, 0) / 1e9
+        return min(max(points.next_ns - now, 0) / 1e9, 2 * PAUSE_MAX_S)
 
     def sample(self, is_forced: bool) -> None:
         """Count the samples that the program's threads have taken, and take one here if it is due.
@@ -113,13 +127,14 @@ class Sampler:
         recorder, outside = self._recorder, self.outside
         points, now = recorder.points, now_ns()
         elapsed_ns = points.claim_ns(now)
-        if not elapsed_ns and not points.taken:
+        self._has_sampled = bool(elapsed_ns or points.taken)
+        if not self._has_sampled:
             return
         chains, tasks = self._chains(bool(elapsed_ns))
         self._tasks = tasks if elapsed_ns else self._tasks
         in_cycle, cycle_thread = bool(recorder.open or recorder.resting_thread), recorder.watched.last_thread
         current = {thread: self._stack(chain) for thread, chain in chains.items()}
-        outside.read_clocks(chains, recorder.watch.threads)
+        outside.note_clocks(self._threads.native_ids, self._threads.used_ns)
         while self._loop_places:
             outside.loop.update(self._indices([self._loop_places.pop()], False))
 
@@ -144,7 +159,7 @@ class Sampler:
         shares = {**self.outside.shares, running_thread: 1.0} if running_thread else self.outside.shares
         # The main thread and tasks may be waiting for work that they have handed over.
         whole = min(sum(shares.values()), 1.0)
-        main = getattr(getattr(sys.modules.get("threading"), "_main_thread", None), "ident", None)
+        main = _main_thread()
         stacks = [(each.whole, whole if key == main else shares.get(key, 0.0)) for key, each in chains.items()]
         self.candidates.add(stacks + [(each.whole, whole * each.awaits_work) for each in self._tasks], ns)
 
@@ -193,13 +208,18 @@ class Sampler:
 
     def _chains(self, with_tasks: bool) -> tuple[dict[int, Chain], list[Chain]]:
         """Return the stacks of the program's threads by thread id, and those of its waiting asyncio tasks."""
-        recorder, threads, chains = self._recorder, thread_ids(), {}
-        if not threads:
+        recorder = self._recorder
+        # An idle thread counts separately only if it works for a cycle.
+        wanted = [thread for thread, call in recorder.workers.copy().items() if call.cycle.is_open]
+        wanted += [cycle.thread for cycle in list(recorder.open)]
+        stacks = self._threads.read([*wanted, recorder.resting_thread, recorder.watched.last_thread, _main_thread()])
+        chains = {}
+        if not self._threads.threads:
             recorder.notice("most stack samples are left out while the program has subinterpreters")
         cycles = list(recorder.open)
         loops = {cycle.task.get_loop() for cycle in cycles if cycle.task is not None}
-        for thread in threads:
-            if thread == thread_id() or not (frames := stack_of(thread)[::-1]):
+        for thread, frames in stacks.items():
+            if not frames:
                 continue
             chains[thread] = chain_of(frames, cycles, recorder.workers.get(thread))
             for each in frames[:20] if self.candidates else ():

@@ -35,6 +35,12 @@ LATE_NS = 8_000_000
 OFF_CORE_MIN_NS = 20_000
 """Reading the scheduler's counters takes microseconds, so it is skipped if the thread was off its core for less."""
 NOTABLE_NS = 1_000_000
+WAKE_NS = 100_000
+"""The most that a thread usually waits for a processor after a sleep, on a machine with one to spare."""
+WARY_READINGS = 16
+"""After a notable wait for a processor, this many readings of the scheduler's counters must show no further one."""
+ALONE_NS = 50_000_000
+"""How long the other threads are taken to stay idle, if they have been idle and this thread keeps running."""
 DISK_BYTES_MIN = 100_000
 ROWS_KEPT = 6_000
 THREADS_MAX = 1_000
@@ -67,7 +73,14 @@ class ThreadLog:
         """Whether the system reports the time that the thread waits for a processor."""
         self.tolerance_ns = OFF_CORE_MIN_NS
         """The time off its core that the thread may gather before the scheduler's counters are read again."""
+        self.is_reading_file = False
         self._rows = rows
+        self._wary_readings = WARY_READINGS
+        self._own = (0, 0)
+        """The time and the thread's processor time at its latest reading for a cycle."""
+        self._others = (0, 0)
+        """The time and the other threads' processor time when that was last read for a cycle."""
+        self._alone_until_ns = 0
         self._off_core_ns = -OFF_CORE_MIN_NS
         self._counters = self._sampled_ns = self._disk_bytes = (0, 0)
         self._read_file: Callable[[], bytes] = partial(read_task_file, self.native_id, "schedstat")
@@ -83,6 +96,41 @@ class ThreadLog:
         self.last = row = (now, self.id, cpu_ns, *self._counters, process_ns)
         self._rows.append(row)
         return self._counters[0]
+
+    def read_for_cycle(self, is_start: bool = False) -> int:
+        """Take a reading like `read`, but repeat the costly counters where they can hardly have changed.
+
+        After a cycle's work the caches are cold. Opening a file in /proc then takes about 80 µs, and the process's
+        clock 20 µs for every 100 threads.
+        """
+        now = now_ns()
+        cpu_ns = thread_time_ns()
+        ran_ns = cpu_ns - self._own[1]
+        paused_ns = now - self._own[0] - ran_ns
+        has_only_slept = is_start and ran_ns < NOTABLE_NS and not self._wary_readings and self.read_ns == self._own[0]
+        self.read_ns = now
+        self._own = now, cpu_ns
+        if now >= self._alone_until_ns or paused_ns > NOTABLE_NS // 2:
+            others_ns = process_time_ns() - cpu_ns
+            is_alone = 30 * (others_ns - self._others[1]) < now - self._others[0]
+            self._alone_until_ns = now + ALONE_NS if is_alone else 0
+            self._others = now, others_ns
+        if has_only_slept:
+            self._off_core_ns += max(paused_ns - WAKE_NS, 0)
+        elif abs(now - cpu_ns - self._off_core_ns) >= self.tolerance_ns:
+            self._off_core_ns = now - cpu_ns
+            self._update_counters()
+        self.last = row = (now, self.id, cpu_ns, *self._counters, cpu_ns + self._others[1])
+        self._rows.append(row)
+        return self._counters[0]
+
+    def _update_counters(self) -> None:
+        queue_before_ns = self._counters[0]
+        self.is_reading_file = True
+        self._counters = self.scheduler_counters()
+        self.is_reading_file = False
+        has_queued = self._counters[0] - queue_before_ns > 2 * NOTABLE_NS
+        self._wary_readings = WARY_READINGS if has_queued else max(self._wary_readings - 1, 0)
 
     @property
     def queue_ns(self) -> int:
@@ -114,10 +162,15 @@ def available_evidence() -> dict[str, bool]:
     return {"has_schedstat": log.has_queue, "has_syscall": shows_system_calls(log.native_id)}
 
 
+def clock_of(native_id: int, clock: int = _WHOLE_CLOCK) -> int:
+    """Return the id of a thread's clock on Linux. `pthread_getcpuclockid` may crash if the thread has just ended."""
+    return ~native_id << 3 | clock
+
+
 def _cpu_ns(native_id: int, clock: int = _WHOLE_CLOCK) -> int:
     """Return another thread's processor time, or -1 if the thread has ended or the system is not Linux."""
-    try:  # This builds the clock's id, because `pthread_getcpuclockid` may crash if the thread has just ended.
-        return time.clock_gettime_ns(~native_id << 3 | clock) if sys.platform == "linux" else -1
+    try:
+        return time.clock_gettime_ns(clock_of(native_id, clock)) if sys.platform == "linux" else -1
     except OSError:
         return -1
 
@@ -223,7 +276,8 @@ class Watch:
         If `wait` sleeps longer on purpose, it returns the time and processor time from which `seconds` count.
         """
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
-        self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
+        if now_ns() - self._looked[0] > NOTABLE_NS // 4:
+            self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
         if resumed := wait(seconds):
             self._looked = *resumed, self._looked[2]
         is_late = self._look_for_freeze(seconds)
@@ -244,7 +298,8 @@ class Watch:
                 if frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:
                     self.intervals.append((end, start, Pause.STOPPED, 0))
             self._freezes.clear()
-        self.take_collections()
+        if self._collections:
+            self.take_collections()
         return is_late
 
     def _look_for_freeze(self, slept_s: float) -> bool:

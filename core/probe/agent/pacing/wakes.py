@@ -1,0 +1,80 @@
+"""Decides when the probe's thread wakes, and whether it then does more than look for an overdue cycle.
+
+The thread needs the interpreter lock. A wake is free while the program waits, but it is *forced* if the program has to
+hand the lock over, and then the program stands still until the thread sleeps again.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from ..overdue import OverdueSampler
+from ..recording import Recorder
+from ..spans import now_ns
+from ..watch import TICK_S
+
+COMPUTING_WAKES = 25
+"""The program counts as computing once this many consecutive wakes were forced.
+
+Fewer would include programs with brief waits, after each of which this thread misses a switch interval.
+"""
+CALM_TICK_S = 2 * TICK_S
+
+
+class Wakes:
+    def __init__(self, recorder: Recorder, overdue: OverdueSampler) -> None:
+        self._recorder = recorder
+        self._overdue = overdue
+        self._forced = 0
+        """The number of consecutive forced wakes."""
+
+    @property
+    def is_forced(self) -> bool:
+        return self._forced > 0
+
+    @property
+    def is_computing(self) -> bool:
+        return self._forced >= COMPUTING_WAKES
+
+    @property
+    def is_costly(self) -> bool:
+        """Whether the last wake interrupted cycles that only compute and are on time."""
+        return self._forced > 0 and self._overdue.is_calm
+
+    def sleep(self, seconds: float, may_put_off_until_ns: int) -> None:
+        """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress.
+
+        While wakes are costly, only whole ticks are slept, and the sleep goes on until a stack sample is due or
+        `may_put_off_until_ns` has come.
+        """
+        recorder = self._recorder
+        now = now_ns()
+        end_ns = now + seconds * 1e9
+        while recorder.pid:
+            tick_s = CALM_TICK_S if self._overdue.is_calm else TICK_S
+            left_s = max(end_ns - now, 0) / 1e9
+            if self.is_costly and now < may_put_off_until_ns:
+                tick_s += TICK_S * (recorder.points.jitter() - 1)  # Samples must not lock onto the loop.
+            elif left_s < 1.4 * tick_s:
+                tick_s = left_s
+            is_late = self._tick(tick_s)
+            now = now_ns()
+            if self.is_costly and may_put_off_until_ns:
+                is_due = now >= min(recorder.points.next_ns, may_put_off_until_ns)
+            else:
+                is_due = end_ns - now < 0.3e9 * TICK_S
+            if is_due or is_late:
+                return
+
+    def _tick(self, seconds: float) -> bool:
+        """Sleep once, and return whether the wake was late."""
+        watch = self._recorder.watch
+        start_ns = now_ns()
+        is_late = watch.tick(seconds, self._overdue.sample)
+        if (now_ns() - start_ns) / 1e9 - seconds >= sys.getswitchinterval():
+            self._forced += 1
+        else:
+            log = watch.threads.get(self._recorder.watched.last_thread)
+            if log is None or not log.is_reading_file:  # That frees the lock, although the program does not wait.
+                self._forced = 0
+        return is_late
