@@ -25,6 +25,7 @@ from subprocess import PIPE, Popen
 
 from core.bench.harness import Rows, Run, alternate
 from core.bench.probe import workload
+from core.bench.probe.overhead import overhead_rows
 from core.bench.rows import Figure, Row, row_of_pairs
 from core.profiling.messages import Cycles
 from core.profiling.wire import Config, Listener
@@ -192,7 +193,7 @@ async def fast_rows(rounds: int, seconds: float, otel: bool) -> list[Row]:
     return [Figure("wall_us", "µs per cycle").row("probe.fast_cycle", times["probe"], PLAIN, times[PLAIN])]
 
 
-CASES = {"span": span_rows, "cycle": cycle_rows, "fast": fast_rows}
+CASES = {"span": span_rows, "cycle": cycle_rows, "fast": fast_rows, "overhead": overhead_rows}
 
 
 async def bench_probe(run: Run, cases: Sequence[str], rounds: int, seconds: float) -> Rows:

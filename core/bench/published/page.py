@@ -143,6 +143,9 @@ SECTIONS = (
             r"probe\.cycle\.added": "time added to that cycle",
             r"probe\.cycle\.searching": "that cycle during a search for stages",
             r"probe\.fast_cycle": "a cycle of 10 µs with 4 spans, timed in bursts",
+            r"probe\.overhead\.(\d+)ms\.threads(\d+)": "time added to a cycle of {} ms, idle threads: {}",
+            r"probe\.overhead\.(\d+)ms\.threads(\d+)\.paced": "time added to a paced cycle of {} ms, idle threads: {}",
+            r"probe\.overhead\..+\.(low|high)": "the {} end of its 95 % interval",
         },
     ),
     Section(

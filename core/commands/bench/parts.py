@@ -17,7 +17,7 @@ from core.runtime.consoles import print_error
 from core.runtime.output_file import add_json_flag
 
 QUIC_CASES = ("rounds", "qh3", "multiplexing", "batching", "strangers", "reconnects")
-PROBE_CASES: Final = ("span", "cycle", "fast")
+PROBE_CASES: Final = ("span", "cycle", "fast", "overhead")
 GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
 
 ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
@@ -198,7 +198,8 @@ def add_probe_bench(subjects: Commands) -> None:
         nargs="+",
         choices=PROBE_CASES,
         default=list(PROBE_CASES),
-        help="what to measure: one `span`, a `cycle` of 10 ms, or a `fast` cycle of 10 µs",
+        help="what to measure: one `span`, a `cycle` of 10 ms, a `fast` cycle of 10 µs, or the precise `overhead` "
+        "on cycles of 10 ms and 1 ms",
     )
     add_number(probe, "--rounds N", 20, "number of runs of each variant", low=ROUNDS_MIN)
     add_number(probe, "--seconds S", 0.5, "approximate length of a run, in seconds", above=0, high=10)

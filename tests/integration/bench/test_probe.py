@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from core.bench.probe import cost
+from core.bench.probe import cost, overhead
 from core.bench.published.page import SECTIONS
 from core.profiling.wire import Config
 from core.runtime.session import SessionError
@@ -34,9 +34,17 @@ def test_turns_that_the_probe_did_not_time_are_no_result(monkeypatch: pytest.Mon
         asyncio.run(cost.cycle_rows(6, 0.01, False))
 
 
+def test_an_overhead_without_timed_stages_is_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overhead, "WARM_UP_S", 0.0)
+    monkeypatch.setattr(overhead, "CONFIG", Config(cycles=("sliced:step",), find=False))
+    with pytest.raises(SessionError, match="did not time all"):
+        asyncio.run(overhead.overhead_rows(6, 0.01, False))
+
+
 def test_every_row_has_a_place_on_the_benchmark_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cost, "SEARCH_S", 0.0)
+    monkeypatch.setattr(overhead, "WARM_UP_S", 0.0)
     rows = [row for case in cost.CASES.values() for row in asyncio.run(case(6, 0.01, cost.has_otel()))]
     (section,) = (section for section in SECTIONS if section.heading == "The probe")
-    assert len(rows) == 9 + cost.has_otel() + bool(shutil.which("py-spy"))
+    assert len(rows) == 9 + 3 * len(overhead.SHAPES) + cost.has_otel() + bool(shutil.which("py-spy"))
     assert [row.name for row in rows if section.title_of(row.name) is None] == []
