@@ -6,7 +6,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from core.market.spec import MarketSpec
+from core.model.orders.rules import OrderGrid
+from core.state.cash import affordable_lots, cost_quanta
 from core.state.portfolio import Fill, Portfolio
+from core.strategy.step.cash import in_proportion
 from core.venue.account import Account
 from core.venue.exchange import RecordedBook
 from core.venue.liquidity import Level, ladder_side
@@ -48,6 +51,44 @@ class Broker:
         return (
             "" if self._account.can_afford(instrument, side, lots, value, prices, self._settings) else "venue: balance"
         )
+
+    def fit_cash(self, purchases: Sequence[Order], prices: Sequence[int]) -> dict[int, int]:
+        """Return the lots of each purchase by instrument, cut in proportion; empty if the cash pays for all of them."""
+        lots = {}
+        cost = 0
+        for order in purchases:
+            lots[order.instrument], quanta = self._quote(order, prices[order.instrument])
+            cost += quanta
+        if not cost or cost <= self._account.cash:
+            return {}
+        cash = self._account.cash
+        if self._settings.fees.taker_ppm:
+            cash -= len(purchases) * self._settings.liquidity.levels  # each fill's fee may be rounded up by a quantum
+        cut = in_proportion(lots, cost, cash)
+        return {at: each - each % self._order_lots[at] for at, each in cut.items()}
+
+    def _quote(self, purchase: Order, price_ticks: int) -> tuple[int, int]:
+        """Return the most lots that a purchase can get from the modelled book, and the most that they cost."""
+        left = purchase.quantity_lots
+        fee_ppm = self._settings.fees.taker_ppm
+        if purchase.limit_ticks:
+            return left, cost_quanta(left * purchase.limit_ticks, fee_ppm)
+        least = self._order_lots[purchase.instrument]
+        cost = 0
+        for price, offered in ladder_side(1, price_ticks, self._quantum, self._settings.liquidity):
+            lots = min(left, offered // least * least)
+            cost += cost_quanta(lots * price, fee_ppm)
+            left -= lots
+            if not left:
+                break
+        return purchase.quantity_lots - left, cost
+
+    def affordable(self, purchase: Order) -> Order:
+        """Cut a purchase with a limit price to the cash, as the gateway does on a spot account."""
+        grid = OrderGrid(self._order_lots[purchase.instrument])
+        fee_ppm = self._settings.fees.taker_ppm
+        lots = affordable_lots(self._account.cash, purchase.limit_ticks, fee_ppm=fee_ppm, grid=grid)
+        return purchase if lots >= purchase.quantity_lots else purchase._replace(quantity_lots=lots)
 
     def fill(
         self, order: Order, price_ticks: int, recorded_book: RecordedBook | None = None, *, is_final: bool = False

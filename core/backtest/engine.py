@@ -33,7 +33,7 @@ from core.model.proposals import STOP_REASONS
 from core.model.records import OrderState
 from core.model.rules import NEWEST_RULES, RULES_OF_WHOLE_DATA
 from core.model.scale import scale_of
-from core.model.trade_changes import DENIED, TradeChanges
+from core.model.trade_changes import DENIED, UNFILLED, TradeChanges
 from core.runtime.settings import ConfigError, Settings
 from core.runtime.strategy_source import StrategySource, parse_parameters, strategy_sources
 from core.state.position_tracks import Tracks
@@ -44,6 +44,7 @@ from core.strategy.load import check_classes, history_of, load_strategy, signals
 from core.strategy.planner import Planner
 from core.strategy.sizing import Windows
 from core.strategy.step.books import Books
+from core.strategy.step.cash import CashRules
 from core.strategy.step.orders import Plan
 from core.strategy.user.history import BarHistory
 from core.venue.recorded import ReplayedPrices, exchange_settings
@@ -164,6 +165,9 @@ class _Run:
         """By instrument, a plan with the one order that waits for the open after a gap in its bars."""
         self._limits = starting_limits(settings, spec, self._ledger.portfolio.starting_cash)
         self._planner = Planner(spec, settings)
+        self._planner.cash = CashRules(
+            backtester.exchange.fees.taker_ppm, at_close=backtester.fill is FillRule.NEXT_OPEN
+        )
         self._signals = Signals(self._data, settings, backtester.sources, backtester.classes, parameters)
 
     def trade(self, progress: Progress | None) -> BacktestOutcome:
@@ -267,7 +271,7 @@ class _Run:
         self._ledger.value_until(step)
         if self._books is not None:
             self._books.advance_to(step)
-        recorded_book = None if self._books is None else self._books.recorded_book
+        purchases: list[tuple[Order, int]] = []  # on a spot account they follow the sales; each has its `Reason`
         for proposal, veto in zip(plan.orders, vetoes, strict=True):
             _, lots, limit, _, _, at, side, reason = proposal
             if veto and not is_final:
@@ -275,21 +279,59 @@ class _Run:
                 continue
             is_market = is_final or (at_open and not _has_own_limit(said, at, reason))
             order = Order(step, at, side, lots, 0 if is_market else limit)
-            refusal = "" if is_final else self._broker.refusal(order, prices)
             if causes is not None and (cause := causes[self._period.first + step + at_open, at]):
                 if at_open and cause != Cause.DELISTED:
                     self._waiting[at] = replace(plan, orders=[proposal]), said
                     continue
-                refusal = "venue: market closed"
-            fills = [] if refusal else self._broker.fill(order, prices[at], recorded_book, is_final=is_final)
+                self._changes.add(DENIED, "venue: market closed")
+                self._ledger.book(order, reason, step + at_open, OrderState.REJECTED, [])
+            elif side > 0 and not self._limits.short_max_bps and not is_final:
+                purchases.append((order, reason))
+            else:
+                self._send(order, reason, prices, sent=order, at_open=at_open, is_final=is_final)
+        if purchases and at_open:
+            self._buy_at_open(purchases, prices, plan)
+            return
+        for order, reason in purchases:
+            self._send(order, reason, prices, sent=self._broker.affordable(order))
+
+    def _buy_at_open(self, purchases: list[tuple[Order, int]], opens: list[int], plan: Plan) -> None:
+        """Send a spot account's purchases, cut in proportion if they cost more at the open than the account has."""
+        cut = self._broker.fit_cash([order for order, _ in purchases], opens)
+        for planned, reason in purchases:
+            order = planned
+            if cut:
+                order = planned._replace(quantity_lots=cut[planned.instrument])
+                if order.instrument not in plan.cut_instruments.get(Cut.CASH, ()):
+                    self._cuts[Cut.CASH] += 1
+            if order.quantity_lots:
+                self._send(order, reason, opens, sent=order, at_open=True)
+
+    def _send(
+        self,
+        order: Order,
+        reason: int,
+        prices: list[int],
+        *,
+        sent: Order,
+        at_open: bool = False,
+        is_final: bool = False,
+    ) -> None:
+        """Give the broker `sent`, which is `order` or its affordable part, and book the result."""
+        recorded_book = None if self._books is None else self._books.recorded_book
+        refusal = "" if is_final else self._broker.refusal(sent, prices)
+        fills = [] if refusal else self._broker.fill(sent, prices[order.instrument], recorded_book, is_final=is_final)
+        state = OrderState.EXPIRED
+        if refusal:
+            state = OrderState.REJECTED
+            self._changes.add(DENIED, refusal)
+        elif sum(fill.quantity for fill in fills) < sent.quantity_lots:
+            self._changes.add_unfilled(partly=bool(fills))
+        elif sent is not order:
+            self._changes.add(UNFILLED, "cash")
+        else:
             state = OrderState.FILLED
-            if refusal:
-                state = OrderState.REJECTED
-                self._changes.add(DENIED, refusal)
-            elif sum(fill.quantity for fill in fills) < lots:
-                state = OrderState.EXPIRED
-                self._changes.add_unfilled(partly=bool(fills))
-            self._ledger.book(order, reason, step + at_open, state, fills)
+        self._ledger.book(order, reason, order.step + at_open, state, fills)
 
     def _outcome(self) -> BacktestOutcome:
         backtester = self._backtester

@@ -31,6 +31,11 @@ QUOTES: Final = ("USDT", "USDC", "FDUSD", "BUSD", "TUSD", "EUR", "TRY", "BRL", "
 """Quote assets that are recognised at the end of a symbol."""
 PRICE_BAND: Final = 5.0
 NOTIONAL_MIN: Final = 5
+COARSE_LOTS: Final = 100
+"""An instrument gets a smaller lot if the account's cash buys fewer lots than this."""
+SMALL_CASH: Final = 1_000
+"""Less cash than this makes lots no smaller, because `NOTIONAL_MIN` then limits the orders."""
+LOT_MIN: Final = Decimal("1e-8")
 OPEN_ORDERS_MAX: Final = 200
 SYMBOLS_MAX: Final = 10_000
 OLDER_TRADES_MAX: Final = 1_000_000
@@ -172,10 +177,9 @@ def _keys_file(ed25519: bool) -> Path:
 def _exchange(arguments: argparse.Namespace, console: Console) -> int:
     import uvloop
 
-    from core.market.load import load_market
     from core.venue.process import serve
 
-    data = load_market(arguments.data)
+    data = load_exchange_market(arguments)
     with tempfile.TemporaryDirectory(prefix="tradetui-exchange-") as folder:
         try:
             venue = open_exchange(data, arguments, Path(folder))
@@ -203,6 +207,43 @@ def _exchange(arguments: argparse.Namespace, console: Console) -> int:
 
         uvloop.run(serve(venue, ready))
     return 0
+
+
+def load_exchange_market(arguments: argparse.Namespace) -> MarketData:
+    """Load the data, with lots that the account can trade. Raises MarketDataError and ConfigError."""
+    from core.market.choices import Wanted
+    from core.market.load import load_market
+
+    data = load_market(arguments.data)
+    if not arguments.balance:
+        return data
+    try:
+        balances = dict(map(_balance, arguments.balance))
+        quote_asset = _scale(data, 1).quote_asset
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    cash = max(float(balances.get(quote_asset, 0)), SMALL_CASH)
+    lots = _smaller_lots(data, cash)
+    return load_market(arguments.data, wanted=Wanted(cash, lots)) if lots else data
+
+
+def _smaller_lots(data: MarketData, cash: float) -> dict[str, float]:
+    """Return every symbol's lot, divided by a power of ten where it is coarse for `cash`; empty if none is."""
+    from core.market.units import LOTS_OF_CASH
+    from core.model.orders.rules import session_steps
+
+    spec = data.spec
+    highest = spec.price(data.events.closes(0, spec.steps_total).max(axis=0)).tolist()
+    lots = {}
+    is_changed = False
+    for at, price in enumerate(highest):
+        _, lot = session_steps(spec, at)
+        is_coarse = float(lot) * price * COARSE_LOTS > cash
+        while is_coarse and float(lot) * price * LOTS_OF_CASH > cash and lot / 10 >= LOT_MIN:
+            lot /= 10
+            is_changed = True
+        lots[spec.symbols[at]] = float(lot)
+    return lots if is_changed else {}
 
 
 def open_exchange(data: MarketData, arguments: argparse.Namespace, folder: Path) -> Venue:

@@ -34,6 +34,7 @@ from core.gateway.release import (
     VenueUnavailable,
 )
 from core.gateway.rules.watch import RulesWatch
+from core.gateway.sending.funds import Funds
 from core.gateway.settings import GatewaySettings
 from core.model.orders import ExecutionReport, InvalidOrder, Order, OrderRequest, initialise, is_client_order_id, move
 from core.model.records import OrderState, VenueState
@@ -283,6 +284,10 @@ class Gateway(Generic[CertificateT]):
             raise ValueError(
                 f"in_flight = {in_flight}; must be 1 to {IN_FLIGHT_ASKED_MAX} orders awaiting the venue's response"
             )
+
+    def limit_purchases(self, funds: Funds) -> None:
+        """Send purchases only as far as `funds` pay for them. Call this before `inherit`."""
+        self._placement.limit_purchases(funds)
 
     def inherit(self, orders: Sequence[Order]) -> None:
         """Take over orders that an earlier gateway may have sent (`Placement.inherit`). Call this before `start`."""

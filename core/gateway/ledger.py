@@ -17,6 +17,7 @@ from core.gateway.holdings import EarlierBooks, Holdings
 from core.gateway.journal import Cost, OrderJournal
 from core.gateway.trade_numbers import number_by_time
 from core.model.orders import FINAL, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
+from core.model.orders.ends import LACKS_CASH
 from core.model.records import OrderState as S
 from core.state.generations import CountedFills
 
@@ -68,6 +69,8 @@ class OrderLedger:
         self.on_unpriced_fee: Callable[[str], None] = lambda asset: None
         """Receives the asset of a commission whose value is estimated, unless the previous estimate had that asset."""
         self._unpriced_asset = ""
+        self.cut_to_cash: set[str] = set()
+        """The ids of the open purchases that were sent with fewer lots than decided."""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -151,6 +154,7 @@ class OrderLedger:
         if order.state in FINAL:
             self._open.pop(name, None)
             self._recent[name] = order
+            self.cut_to_cash.discard(name)
         else:
             self._open[name] = order
 
@@ -209,6 +213,8 @@ class OrderLedger:
             state, reason = S.EXPIRED, "the venue takes no larger order"
             if skipped:
                 reason = f"{skipped} of its lots are trades of another order"
+            elif update.client_order_id in self.cut_to_cash:
+                reason = LACKS_CASH
         if state is not None:
             after = move(order, state, reason, update.venue_order_id)
             self.stage(after)

@@ -28,9 +28,10 @@ from core.gateway.doubts import FIRST_PAUSE_S, DoubtWatch
 from core.gateway.ledger import OrderLedger
 from core.gateway.reconcile import Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
+from core.gateway.sending.funds import Funds
 from core.gateway.sending.outbox import Outbox as Outbox
 from core.model.orders import FINAL, ExecutionReport, Order, OrderRequest, RefusedTransition, move
-from core.model.orders.ends import NEVER_REACHED
+from core.model.orders.ends import LACKS_CASH, NEVER_REACHED
 from core.model.records import OrderState
 
 BEING_ANSWERED: Final = frozenset({OrderState.SUBMITTED, OrderState.UNKNOWN})
@@ -91,6 +92,9 @@ class Placement:
         self._settled: list[str] = []
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._funds: Funds | None = None
+        self._cash_timer: asyncio.TimerHandle | None = None
+        """Checks the queue again while a purchase waits for cash."""
 
     @property
     def _reconciler(self) -> Reconciler:
@@ -110,7 +114,34 @@ class Placement:
                 self._ledger.mark(sent, OrderState.UNKNOWN, "an earlier gateway may have sent it")
             elif known.state not in FINAL:
                 self._ledger.stage(replace(known, request=order.request))
+            if self._funds is not None and (known is None or known.state not in FINAL):
+                self._funds.sent(order.request)
         self.commit()
+
+    def limit_purchases(self, funds: Funds) -> None:
+        self._funds = funds
+        self._outbox.hold_purchases(self)
+
+    # `outbox.CashGate`
+
+    def needs_cash(self, request: OrderRequest) -> bool:
+        return self._funds is not None and self._funds.needs_cash(request)
+
+    def holds_back(self, purchase: OrderRequest) -> bool:
+        assert self._funds is not None
+        wait_ms = self._funds.wait_ms(self.known(purchase.client_order_id).request)  # with the committed deadline
+        if wait_ms:
+            self._check_cash_after(wait_ms / 1e3)
+        return wait_ms > 0
+
+    def _check_cash_after(self, delay_s: float) -> None:
+        if self._cash_timer is not None:
+            self._cash_timer.cancel()
+        self._cash_timer = asyncio.get_running_loop().call_later(delay_s, self._check_cash)
+
+    def _check_cash(self) -> None:
+        self._cash_timer = None
+        self._outbox.pump()
 
     # `doubts.Sender`
 
@@ -218,7 +249,10 @@ class Placement:
             await self._committed.wait()
 
     async def stop(self) -> None:
-        """Cancel all background lookups."""
+        """Cancel all background lookups, and the wait of any purchase for cash."""
+        if self._cash_timer is not None:
+            self._cash_timer.cancel()
+            self._cash_timer = None
         await self.doubts.stop()
         for task in self._tasks:
             task.cancel()
@@ -241,10 +275,19 @@ class Placement:
     def _send(self, order: EncodedOrder) -> None:
         request = self.known(order.request.client_order_id).request
         if reason := self._reason_to_withhold(request):
-            self._expire([order], reason)
-            # Deferred, because the outbox is calling this method and must not be re-entered.
-            asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
+            self._withhold(order, reason)
             return
+        if self._funds is not None:
+            lots = self._funds.grant(request)
+            if not lots:
+                self._withhold(order, LACKS_CASH)
+                return
+            if lots < request.quantity_lots:
+                # The journal keeps the decided terms, so the order will end as partly filled.
+                request = replace(request, quantity_lots=lots)
+                order = self._connector.encode(request)
+                self._ledger.cut_to_cash.add(request.client_order_id)
+            self._funds.sent(request)
         if order.request.deadline_ms != request.deadline_ms:
             # The order was prepared before its commit, and only the committed deadline counts.
             order = self._connector.encode(request)
@@ -255,6 +298,11 @@ class Placement:
         if request.deadline_ms and self._clock_ms() >= request.deadline_ms:
             return DEADLINE_PASSED
         return "an earlier order of this instrument is in doubt" if self.doubts.blocks(request.instrument) else ""
+
+    def _withhold(self, order: EncodedOrder, reason: str) -> None:
+        self._expire([order], reason)
+        # Deferred, because the outbox is calling `_send` and must not be re-entered.
+        asyncio.get_running_loop().call_soon(self._withheld, order.request.client_order_id)
 
     def _withheld(self, name: str) -> None:
         self._outbox.answered(name)
@@ -373,6 +421,10 @@ class Placement:
     def tell(self, reports: list[ExecutionReport]) -> None:
         for report in reports:
             self._on_report(report)
+            if self._funds is not None:
+                self._funds.reported(report)
+        if reports and self._cash_timer is not None:
+            self._check_cash_after(0.0)
 
     def _holds_cancellable(self) -> bool:
         return any(order.state in _CANCELLABLE for order in self._ledger.unfinished())

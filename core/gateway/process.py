@@ -51,6 +51,7 @@ from core.runtime.session import GATEWAY_ID, OPERATOR_ID, Session, SessionError,
 from core.runtime.session.market import live_market, market_data
 from core.runtime.session.presence import FolderWatch
 from core.runtime.settings import Settings
+from core.state.cash import USUAL_FEE_PPM, reserved_fee_ppm
 from core.state.deadlines import deadlines_of
 from core.state.order_messages import (
     Appointed,
@@ -121,7 +122,18 @@ class GatewayProcess:
         self._quotes = None if source is None else self._live_quotes(session, settings, source, limits)
         self._paper_rules = _paper_rules(session) if settings.market and not settings.venue_address else None
         chosen, trace = _gateway_settings(settings, folder, None if source is None else source.clock), OrderTrace()
-        parts = GatewayParts(chosen, data.spec, self._swarm, guard, self._feed, trace, self._quotes, self._paper_rules)
+        listed_fee_ppm = live_market(session).taker_ppm if settings.market else USUAL_FEE_PPM
+        parts = GatewayParts(
+            settings=chosen,
+            spec=data.spec,
+            swarm=self._swarm,
+            guard=guard,
+            feed=self._feed,
+            trace=trace,
+            quotes=self._quotes,
+            paper_rules=self._paper_rules,
+            fee_ppm=reserved_fee_ppm(settings, listed_fee_ppm),
+        )
         self._failover = Failover(
             parts, self._switch, lambda: make_connector(session, settings, scale_of(data.spec), chosen)
         )

@@ -66,6 +66,7 @@ _EXPLANATIONS: Final[dict[tuple[str, str], tuple[str, str]]] = {
     (DENIED, "venue: other"): ("the venue rejected the order; the order's row shows why", ""),
     (UNFILLED, "no fill"): ("nothing was offered within the limit price", "limit_prices, venue_spread_bps"),
     (UNFILLED, "partial fill"): ("too little was offered within the limit price", "limit_prices, venue_depth_notional"),
+    (UNFILLED, "cash"): ("the step's sales brought in less cash than planned", ""),
     (UNFILLED, "reason unknown"): ("the order ended before the gateway restarted or took over", ""),
     (UNFILLED, "cancelled"): ("the order was cancelled before it was filled", ""),
     (UNFILLED, "not delivered"): ("the order did not reach the venue, or the venue lost it", ""),

@@ -259,6 +259,9 @@ class CycleRunner:
 
     async def _coordinate(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Gather opinions on all proposals and commit them, either one at a time or in concurrent batches."""
+        if self._prices.is_live and not self._state.limits.short_max_bps and not toggles.batching:
+            # If this leader fails, the next one sends what is decided at once. No purchase may then lack its sales.
+            proposals = proposals[np.argsort(proposals["side"] > 0, kind="stable")]
         if not toggles.batching:
             rows = (proposals[row : row + 1] for row in range(proposals.size))
             return await self._decide_in_turn(step, rows, toggles, reports=True)

@@ -381,22 +381,36 @@ class OrderFlow:
     def _messages(
         self, decisions: Sequence[OpenDecision], in_flight: int, fence: Fence, since: int | None
     ) -> list[Application]:
-        """Build the EXECUTE messages for `decisions`, one per log payload, each with its entry's commit certificate.
+        """Build the EXECUTE messages for `decisions`, each with its entry's commit certificate.
 
         Unless `since` is None, the last message also requests the execution reports after that number.
         """
-        by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
-        for decision in decisions:
-            by_payload.setdefault((decision.committed.entry.index, decision.part), []).append(decision)
+        groups = _by_message(decisions)
         messages: list[Application] = []
-        for (index, part), rows in by_payload.items():
+        for rows in groups:
+            index = rows[0].committed.entry.index
+            part = rows[0].part
             committed = self._certify(rows[0].committed)
             proof = encode(CommittedEntries(committed.epoch, index, (committed,)), CodecKind.MSGPACK_COLUMNS)
             positions, names = [row.position for row in rows], [row.client_order_id for row in rows]
             request = Execute(fence.epoch, fence.term, in_flight, part, positions, names, proof)
             if self._single_round is not None:
                 request.opinions = self._single_round.opinions_on(index, part) or b""
-            if since is not None and len(messages) + 1 == len(by_payload):
+            if since is not None and len(messages) + 1 == len(groups):
                 request.since = since
             messages.append(request.message(rows[0].step))
         return messages
+
+
+def _by_message(decisions: Sequence[OpenDecision]) -> list[list[OpenDecision]]:
+    """Group decisions by log payload. If all sales precede all purchases, as on a spot account, they still do."""
+    by_payload: dict[tuple[int, int], list[OpenDecision]] = {}
+    for decision in decisions:
+        by_payload.setdefault((decision.committed.entry.index, decision.part), []).append(decision)
+    groups = list(by_payload.values())
+    if len(groups) == 1:
+        return groups
+    sales = sum(each.side < 0 for each in decisions)
+    if 0 < sales < len(decisions) and all(each.side < 0 for each in decisions[:sales]):
+        return _by_message(decisions[:sales]) + _by_message(decisions[sales:])
+    return groups

@@ -44,6 +44,7 @@ from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
+from core.state.cash import sales_first
 from core.state.entries import OpenDecision
 from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
@@ -532,7 +533,7 @@ class LeaderLoop:
         if self._is_lockstep and self._state.trading is not TradingState.HALTED:
             # Hold back the orders of a partly decided step: their fills would influence its remaining decisions.
             decisions = [each for each in decisions if self._state.is_decided(each.step)]
-        return decisions
+        return sales_first(decisions, self._state.limits)
 
     async def _resend(self, decisions: list[OpenDecision]) -> None:
         epoch, term = self._agreement.place()

@@ -19,6 +19,7 @@ from core.gateway.order_desk import OrderDesk
 from core.gateway.order_history import OrderHistories
 from core.gateway.resolution import Resolutions
 from core.gateway.rules.watch import RulesWatch
+from core.gateway.sending.funds import Funds
 from core.gateway.storage.rows import REPORTS_BEFORE
 from core.model.messages import OrderKind
 from core.model.orders import TRANSFER, initialise
@@ -146,6 +147,15 @@ class ActiveGateway:
             earlier = (each.request for each in handover.orders if not each.request.deadline_ms)
             last_ids = {each.client_order_id: handover.last_trade_ids[each.instrument] for each in earlier}
             self.gateway.ledger.counted_until = last_ids
+        funds = Funds(
+            guard=parts.guard,
+            spec=parts.spec,
+            settings=parts.settings,
+            rules=self.gateway.rules,
+            fee_ppm=parts.fee_ppm,
+            warn=lambda text: parts.feed.event(Severity.WARNING, text),
+        )
+        self.gateway.limit_purchases(funds)
         self.gateway.inherit([initialise(each.request) for each in handover.orders])
 
     def _restore_feed(self, handover: Handover) -> None:

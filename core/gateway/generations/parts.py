@@ -13,6 +13,7 @@ from core.gateway.order_trace import OrderTrace
 from core.gateway.rules.paper import PaperRules
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
+from core.state.cash import USUAL_FEE_PPM
 from net.messages import Application
 from net.transport.endpoint import Endpoint
 from net.transport.roster.chain import RosterChain
@@ -81,3 +82,5 @@ class GatewayParts:
     quotes: LiveQuotes | None = None
     paper_rules: PaperRules | None = None
     """The exchange's rules, if the session's own venue fills paper orders on a live market."""
+    fee_ppm: int = USUAL_FEE_PPM
+    """The fee for which a purchase on a spot account must leave cash, in millionths of its value."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from math import ceil
+from typing import Protocol
 
 from core.gateway.connector import EncodedOrder
 from core.model.orders import OrderRequest
@@ -21,6 +22,14 @@ class _Turn:
     forget: Callable[[], object]
 
 
+class CashGate(Protocol):
+    """Holds purchases back, and calls `Outbox.pump` when they should be checked again."""
+
+    def needs_cash(self, request: OrderRequest) -> bool: ...
+
+    def holds_back(self, purchase: OrderRequest) -> bool: ...
+
+
 class Outbox:
     """The queue of orders to be sent. `send` is called once for each order, unless the order is dropped first."""
 
@@ -32,6 +41,11 @@ class Outbox:
         self._busy: set[int] = set()
         self._exits: set[str] = set()
         """The ids of the exits that were queued at the last call of `expedite`."""
+        self._cash: CashGate | None = None
+
+    def hold_purchases(self, cash: CashGate) -> None:
+        """From now on, leave a purchase in the queue while `cash` holds it back."""
+        self._cash = cash
 
     def room(self) -> int:
         return self._queued_max - len(self._queue)
@@ -117,6 +131,7 @@ class Outbox:
     def pump(self) -> None:
         """Send queued orders, up to the limit of orders in flight. Those of one instrument keep their order."""
         position = 0
+        awaits_cash = False
         while position < len(self._queue):
             waiting = self._queue[position]
             if isinstance(waiting, _Turn):
@@ -132,6 +147,12 @@ class Outbox:
             if request.instrument in self._busy:
                 position += 1
                 continue
+            if self._cash is not None and self._cash.needs_cash(request):
+                # Purchases keep their order, so that timing does not decide which of them is cut. Sales pass them.
+                awaits_cash = awaits_cash or self._cash.holds_back(request)
+                if awaits_cash:
+                    position += 1
+                    continue
             del self._queue[position]
             self._busy.add(request.instrument)
             self._in_flight[request.client_order_id] = request.instrument

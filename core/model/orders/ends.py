@@ -32,6 +32,8 @@ WITHDRAWN_BY_REDUCE: Final = "trading is reducing"
 """These follow `NEVER_REACHED` in the reason for an order that the kill switch took out of the queue."""
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
+LACKS_CASH: Final = "too little cash"
+"""The reason for a purchase that the gateway cut. It follows `NEVER_REACHED` if nothing was sent."""
 
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
@@ -83,6 +85,11 @@ def is_withdrawn(reason: str) -> bool:
     return reason.removeprefix(f"{NEVER_REACHED}: ").startswith((WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE))
 
 
+def was_unaffordable(reason: str) -> bool:
+    """Return whether the gateway sent no part of a purchase, for lack of cash."""
+    return reason == f"{NEVER_REACHED}: {LACKS_CASH}"
+
+
 def was_too_late(reason: str) -> bool:
     """Return whether the gateway denied a live order because the prices of its decision had grown old."""
     return _matching(_GATEWAY, reason) == "old prices"
@@ -105,6 +112,8 @@ def classify_end(state: OrderState, reason: str, *, has_fills: bool) -> tuple[st
         return DENIED, BY_GATEWAY + _matching(_GATEWAY, text)
     if state is OrderState.REJECTED:
         return DENIED, f"venue: {_matching(_VENUE, text)}"
+    if reason.endswith(LACKS_CASH):
+        return UNFILLED, "cash"
     if any(words in text for words in _UNDELIVERED):
         return UNFILLED, "not delivered"
     if state is OrderState.CANCELLED:

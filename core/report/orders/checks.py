@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.model.orders import PREFIX, OrderRequest, TimeInForce
-from core.model.orders.ends import NEVER_REACHED, Cause, cause_of
+from core.model.orders.ends import LACKS_CASH, NEVER_REACHED, Cause, cause_of
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.report.node_book import NodeBook
@@ -215,10 +215,23 @@ class OrderChecks:
         if ours.filled[0]:
             self._found("fills", name, f"{ours.filled[0]} lots filled, but the venue never accepted the order")
 
+    def _is_cut_to_cash(self, ours: Reported, theirs: AtVenue) -> bool:
+        """Return whether the venue has a smaller purchase than was decided, as a spot account's gateway may send."""
+        is_spot = not self._state.limits.short_max_bps or ours.reason == LACKS_CASH  # the limit may have changed since
+        if ours.terms is None or not is_spot:
+            return False
+        instrument, side, lots, price = ours.terms[:4]
+        sent_lots = theirs.terms[2]
+        return side > 0 and sent_lots < lots and theirs.terms == (instrument, side, sent_lots, price)
+
     def _compare(self, name: str, ours: Reported, theirs: AtVenue, reported: tuple[int, int, int]) -> None:
-        if ours.terms is not None and ours.terms[:4] != theirs.terms:
+        is_cut = self._is_cut_to_cash(ours, theirs)
+        if ours.terms is not None and ours.terms[:4] != theirs.terms and not is_cut:
             self._found("order is at the venue", name, "the venue has it with different terms")
-        if ours.state != STATE_OF[OrderStatus(theirs.status)]:
+        expected = STATE_OF[OrderStatus(theirs.status)]
+        if is_cut and expected == S.FILLED:
+            expected = S.EXPIRED
+        if ours.state != expected:
             self._found(
                 "order is at the venue", name, f"it is {ours.state} in the journal, {theirs.status} at the venue"
             )

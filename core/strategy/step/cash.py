@@ -40,10 +40,11 @@ def cut_purchases(orders: Sequence[ProposalRow], books: Books, free_quanta: int,
             free_quanta += value - fee_quanta(value, rules.fee_ppm)
     if cost <= free_quanta:
         return {}
+    if rules.fee_ppm:
+        free_quanta -= len(purchases)  # each fee may be rounded up by a quantum
     return in_proportion(purchases, cost, free_quanta)
 
 
 def in_proportion(purchases: dict[int, int], cost: int, cash: int) -> dict[int, int]:
     """Scale down purchases (lots by instrument) that together cost `cost` quanta, until `cash` quanta pay for them."""
-    cash = max(cash - len(purchases), 0)  # each fee may be rounded up by a quantum
-    return {at: lots * cash // cost for at, lots in purchases.items()}
+    return {at: lots * max(cash, 0) // cost for at, lots in purchases.items()}

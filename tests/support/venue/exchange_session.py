@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from core.commands.exchange import open_exchange
-from core.market.load import load_market
+from core.commands.exchange import load_exchange_market, open_exchange
 from core.protocols.credentials import Credentials, load_credentials
 from core.venue.process import Venue
 from tui.cli.commands import build_parser
@@ -20,7 +19,7 @@ from tui.cli.commands import build_parser
 async def running_exchange(folder: Path, *arguments: str) -> AsyncIterator[tuple[Venue, str]]:
     """A running exchange and its address, such as 127.0.0.1:41234. TRADETUI_HOME must be a folder of the test."""
     parsed = build_parser().parse_args(["exchange", *arguments])
-    venue = open_exchange(load_market(parsed.data), parsed, folder)
+    venue = open_exchange(load_exchange_market(parsed), parsed, folder)
     port = await venue.start()
     try:
         yield venue, f"127.0.0.1:{port}"

@@ -6,9 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from core.commands.exchange import open_exchange
+from core.commands.exchange import load_exchange_market, open_exchange
+from core.model.orders.rules import session_steps
 from core.venue.process import TRADER, Venue
 from tests.support.market.tape import panel
+from tests.support.virtual.account import write_prices
 from tui.cli.commands import build_parser
 
 
@@ -55,3 +57,21 @@ def test_names_without_a_common_quote_currency_are_assets_themselves(tmp_path: P
 def test_what_cannot_be_is_refused_by_name(tmp_path: Path, arguments: str, text: str) -> None:
     with pytest.raises(ValueError, match=text):
         opened(tmp_path, *arguments.split())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("balance", "lots"),
+    [
+        ("USDT=1000000", [0.01, 0.01]),
+        ("USDT=100000", [0.01, 0.01]),
+        ("USDT=1000", [0.00001, 0.01]),
+        ("AAA=0.5", [0.00001, 0.01]),
+    ],
+)
+def test_only_a_small_account_gets_smaller_lots(tmp_path: Path, balance: str, lots: list[float]) -> None:
+    prices = write_prices(tmp_path / "prices.csv", {"AAAUSDT": lambda _: 60_000.01, "BBBUSDT": lambda _: 20.01})
+    spec = load_exchange_market(
+        build_parser().parse_args(["exchange", "--data", str(prices), "--balance", balance])
+    ).spec
+    assert [float(session_steps(spec, at)[1]) for at in range(2)] == lots

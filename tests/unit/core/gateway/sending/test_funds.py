@@ -1,0 +1,144 @@
+"""A gateway on a spot account holds purchases back until there is cash. Every price is 100, and the fee is 1 %."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.gateway.connector import Answer, Refusal, VenueTrade, VenueUpdate
+from core.gateway.sending.funds import SENDING_MS, Funds
+from core.model.orders import OrderRequest, initialise
+from core.model.orders.ends import why_not_filled
+from core.model.records import OrderState
+from tests.support.gateway.fake_connector import authority, request, run_gateway
+from tests.support.gateway.guard import byzantine
+from tests.support.gateway.order_desk import PAYLOAD, Desk
+from tests.support.state.machine import make_state
+
+pytestmark = pytest.mark.virtual
+
+LIFETIME_MS = 4_000
+SALE = request("sale", instrument=0, side=-1, lots=100)
+PURCHASE = request("purchase", instrument=1, lots=100)
+
+
+class SpotDesk(Desk):
+    """Has the cash for ten lots."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        self.guard.set_limits(replace(self.guard.limits, short_max_bps=0))
+        self.guard.portfolio.cash = 1_010
+        self.warnings: list[str] = []
+        funds = Funds(
+            guard=self.guard,
+            spec=make_state().spec,
+            settings=self.gateway.settings,
+            rules=None,
+            fee_ppm=10_000,
+            warn=self.warnings.append,
+        )
+        self.gateway.limit_purchases(funds)
+
+    def send(self, *requests: OrderRequest) -> None:
+        deadline_ms = self.gateway.settings.now_ms() + LIFETIME_MS
+        dated = [replace(each, deadline_ms=deadline_ms) for each in requests]
+        self.gateway.send(dated, replace(authority(), certificate=byzantine(PAYLOAD)), in_flight=8)
+
+    async def answer_with(self, name: str, answer: Answer) -> None:
+        self.connector.answers[name](answer)
+        self.gateway._placement.commit()
+        await asyncio.sleep(0.01)
+
+    async def update(self, name: str, state: OrderState, lots: int = 0) -> None:
+        trades = (VenueTrade(1, lots, 100, lots, 1),) if lots else ()
+        update = VenueUpdate(
+            client_order_id=name,
+            venue_order_id=1,
+            instrument=self.gateway.order(name).request.instrument,
+            reason="",
+            state=state,
+            cumulative_quantity=lots,
+            trades=trades,
+            ts_ns=1,
+        )
+        self.connector.at_venue[name] = update
+        await self.answer_with(name, update)
+
+    def placed(self) -> list[tuple[str, int]]:
+        return [(each.client_order_id, each.quantity_lots) for each in self.connector.placed]
+
+
+def run(directory: Path, work: Callable[[SpotDesk], Awaitable[None]]) -> None:
+    run_gateway(lambda: SpotDesk(directory), work)
+
+
+def test_a_purchase_waits_for_the_fill_and_not_just_the_acknowledgement(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(SALE, PURCHASE)
+        await desk.update("sale", OrderState.ACCEPTED)
+        assert desk.placed() == [("sale", 100)]
+        await desk.update("sale", OrderState.FILLED, 100)
+        assert desk.placed() == [("sale", 100), ("purchase", 100)]
+        assert desk.warnings == []
+
+    run(tmp_path, work)
+
+
+def test_neither_a_covered_purchase_nor_a_later_exit_waits(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(SALE, request("covered", instrument=1), request("waiting", instrument=1))
+        await desk.update("covered", OrderState.FILLED, 10)
+        desk.send(request("exit", instrument=1, side=-1))
+        assert desk.placed() == [("sale", 100), ("covered", 10), ("exit", 10)]
+
+    run(tmp_path, work)
+
+
+def test_a_partly_filled_sale_cuts_the_purchase_and_the_rest_is_never_sent(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(SALE, PURCHASE)
+        await desk.update("sale", OrderState.EXPIRED, 50)
+        await desk.update("purchase", OrderState.FILLED, 59)
+        desk.send(SALE, PURCHASE)  # as a new leader would
+        assert desk.placed() == [("sale", 100), ("purchase", 59)]
+        assert desk.guard.portfolio.cash == 1
+        assert why_not_filled(desk.gateway.order("purchase")) == ("unfilled", "cash")
+        assert "was cut to 59" in desk.warnings[0]
+
+    run(tmp_path, work)
+
+
+def test_after_a_rejected_sale_the_first_purchase_gets_the_cash(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(SALE, PURCHASE, request("second", instrument=0, lots=1))
+        await desk.answer_with("sale", Refusal(-2010, "insufficient balance"))
+        await desk.update("purchase", OrderState.FILLED, 10)
+        assert desk.placed() == [("sale", 100), ("purchase", 10)]
+        assert why_not_filled(desk.gateway.order("second")) == ("unfilled", "cash")
+
+    run(tmp_path, work)
+
+
+def test_an_unanswered_sale_holds_the_purchase_only_until_shortly_before_its_deadline(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(SALE, PURCHASE)
+        await asyncio.sleep((LIFETIME_MS - SENDING_MS) / 1e3 - 0.1)
+        assert desk.placed() == [("sale", 100)]
+        await asyncio.sleep(0.2)
+        assert desk.placed() == [("sale", 100), ("purchase", 10)]
+
+    run(tmp_path, work)
+
+
+def test_cash_stays_reserved_for_a_purchase_that_an_earlier_gateway_may_have_sent(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.gateway.inherit([initialise(request("earlier", instrument=0, lots=6))])
+        desk.send(PURCHASE)
+        assert desk.placed() == [("purchase", 4)]
+
+    run(tmp_path, work)
