@@ -16,6 +16,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import core.probe
+from core.probe.agent.pacing.entering import ANY_MODULE, CYCLE_MODULES_FILE
 from core.profiling.messages import Closed, Command, Decoder, Message, Notice, ProbeError
 
 AGENT_FOLDER = Path(core.probe.__file__).with_name("agent")
@@ -28,7 +29,7 @@ _ENTRY = """\
 import sys
 
 if sys.version_info >= (3, 9):  # The program may start a helper with any Python.
-    from _tradetui_probe.probe import enter_program
+    from _tradetui_probe.pacing.entering import enter_program
 
     enter_program()
 """
@@ -157,6 +158,10 @@ class Listener:
         (self.folder / "sitecustomize.py").write_text(_ENTRY, encoding="utf-8")
         settings = asdict(config) | {"socket": str(self._path), "trial_file": str(TRIAL_FILE)}
         (self.folder / "probe.json").write_text(json.dumps(settings), encoding="utf-8")
+        modules = {name.partition(":")[0] for name in (*config.cycles, *config.cycle_overrides)}
+        if config.chooses:
+            modules.add(ANY_MODULE)
+        (self.folder / CYCLE_MODULES_FILE).write_text("\n".join(sorted(modules)), encoding="utf-8", errors="replace")
 
     def environment(self, base: Mapping[str, str]) -> dict[str, str]:
         """Return a copy of the environment `base` with the probe's folder first on PYTHONPATH."""

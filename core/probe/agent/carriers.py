@@ -13,6 +13,7 @@ from types import MethodType
 from .hooking.files import hide_frames
 from .hooks import FOLDER
 from .lookup import layers_of, name_of
+from .pacing.entering import CHILD_VARIABLE
 from .recording import Recorder
 from .spans import OUTSIDE, Call, Role, State, get_call, set_call
 
@@ -24,13 +25,11 @@ if TYPE_CHECKING:
     Function = Callable[..., Any]
 
 _JOB_ENDS = "_tradetui_jobs"
-CHILD_VARIABLE = "TRADETUI_PROBE_CHILD"
-"""Tells the probe in a child process to stay dormant. The probe removes it."""
 _CHILD_ENTRY = f"""
 import sys
 sys.path.append({FOLDER!r})
 try:
-    from _tradetui_probe.probe import enter_child
+    from _tradetui_probe.pacing.entering import enter_child
 except ImportError:  # The collector has ended, and removed the folder.
     pass
 else:

@@ -108,7 +108,8 @@ class Installer:
             return code
 
         self.replace(SourceFileLoader, "get_code", watched_get_code)
-        _Watcher.expect(main_module, self, self._recorder)
+        if main_module:
+            _Watcher.expect(main_module, self, self._recorder)
 
     def before_first_cycle(self, hook: Hook | None, args: tuple[Any, ...]) -> None:
         self._patient_until = now_ns() + IMPORT_WAIT_NS[1]

@@ -9,26 +9,26 @@ import os
 import sys
 from _thread import allocate_lock, get_ident  # Bound now: gevent replaces them.
 from functools import partial
-from importlib.machinery import ModuleSpec
 from time import thread_time_ns
-from types import ModuleType
 
 from . import marks
 from .candidates import Candidates
-from .carriers import CHILD_VARIABLE, with_probe
+from .carriers import with_probe
 from .chosen import ChosenCycle
 from .hooks import FOLDER, Hook, begin_hooks, end_hooks
 from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
 from .link import Link, Reporter
 from .overdue import OverdueSampler
+from .pacing.children import CHILD_WAIT_S, HELPERS, block_signals, is_helper
+from .pacing.entering import MarksImporter
 from .pacing.wakes import Wakes
 from .points import NEVER_NS
 from .recording import Recorder
 from .sampler import FINE_SAMPLE_S, Sampler
 from .scouts import Scouts
 from .spans import Role, Span, now_ns
-from .stacks import stack_from, stack_of
+from .stacks import stack_from
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,9 +39,6 @@ BUSY_SEND_NS = 250_000_000
 """The interval for cycles that only compute: each system call of the probe's thread costs them an interruption."""
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
-CHILD_WAIT_S = 0.3
-"""Without a named cycle, a child that has lived this long may be the bot, unless its stack has one of `_HELPERS`."""
-_HELPERS = {"multiprocessing.pool", "concurrent.futures.process", "subprocess"}
 FORK_WARNING = r"This process \(pid=\d+\) is multi-threaded"
 FREE_THREADED = (
     "the program was not started: its stacks cannot be sampled safely without the interpreter lock; "
@@ -89,22 +86,17 @@ class Probe:
 
     def wake_child_later(self) -> None:
         def wait(thread: int) -> None:
-            _block_signals()
+            block_signals()
             while self.recorder.is_dormant:
                 self.threads.pause(CHILD_WAIT_S)
-                stack = [(each.f_globals.get("__name__"), each.f_code.co_name) for each in stack_of(thread)]
-                is_server = ("multiprocessing.forkserver", "main") in stack and (
-                    "multiprocessing.spawn",
-                    "_main",
-                ) not in stack
-                if is_server or _HELPERS & dict(stack).keys():
+                verdict = is_helper(thread)
+                if verdict:
                     return
-                # A spawned process shows only after its imports whether it is a pool's worker.
-                if "multiprocessing.spawn" not in dict(stack) or "multiprocessing.process" in dict(stack):
+                if verdict is not None:
                     self.wake_if_dormant()
 
         modules = {each.f_globals.get("__name__") for each in stack_from(sys._getframe())}
-        if self.recorder.is_dormant and self.config["chooses"] and not _HELPERS & modules:
+        if self.recorder.is_dormant and self.config["chooses"] and not HELPERS & modules:
             self.recorder.watch.thread()
             self.threads.start(partial(self.recorder.guarded, wait, get_ident()))
 
@@ -244,7 +236,7 @@ class Probe:
                 empty_at_shutdown(list(self.installer.own_namespaces()))
             self.leave()
             self.release()
-            sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder) is not _Importer]
+            sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder) is not MarksImporter]
             weaken_imports()
 
     def leave(self) -> None:
@@ -280,7 +272,7 @@ class Probe:
 
     def run(self) -> None:
         recorder = self.recorder
-        _block_signals()
+        block_signals()
         sent_at = retried_at = now_ns()
         pause_s = FINE_SAMPLE_S
         while recorder.pid:
@@ -362,12 +354,6 @@ class Probe:
                 self.installer.time(targets[name], Role.FOUND)
 
 
-def _block_signals() -> None:
-    """Keep signals from the calling thread, because they must wake the program's threads."""
-    signal = __import__("_signal")
-    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-
-
 def _load_package(name: str, path: str) -> Any:
     from importlib.util import module_from_spec, spec_from_file_location
 
@@ -377,55 +363,13 @@ def _load_package(name: str, path: str) -> Any:
     return module
 
 
-class _Importer:
-    """Supplies `tradetui.probe` to a program in whose environment tradetui is not installed."""
-
-    def find_spec(self, name: str, path: object = None, target: object = None) -> Any:
-        return ModuleSpec(name, self, is_package=True) if name in ("tradetui", "tradetui.probe") else None  # type: ignore[arg-type]
-
-    def create_module(self, spec: object) -> None:
-        return None
-
-    def exec_module(self, module: ModuleType) -> None:
-        if module.__name__ == "tradetui.probe":
-            vars(module).update(cycle=marks.cycle, span=marks.span, switch=marks.switch)
-            marks.imported.add("cycle")
-
-
 def read_config() -> Any:
     with open(os.path.join(FOLDER, "probe.json"), encoding="utf-8") as file:
         return json.load(file)
 
 
-def _start(is_child: bool, main_module: str) -> None:
-    Probe(marks.recorder, read_config()).start(is_child, main_module)
-
-
-def _prepare_imports() -> None:
-    sys.path[:] = [path for path in sys.path if path != FOLDER]
-    sys.meta_path.append(_Importer())
-
-
-def enter_child() -> None:
-    """Start a dormant probe in a process that `multiprocessing` has spawned."""
-    _prepare_imports()
-    marks.recorder.guarded(_start, True, "__mp_main__")
-
-
-def enter_program() -> None:
-    """Start the probe, then import the user's `sitecustomize`, if any, which the probe's file of that name shadows."""
-    _prepare_imports()
-    paths = os.environ.get("PYTHONPATH", "").split(os.pathsep)
-    if FOLDER in paths:  # A subinterpreter comes here too, after the folder has been removed.
-        del os.environ["PYTHONPATH"]
-        if others := [path for path in paths if path != FOLDER]:
-            os.environ["PYTHONPATH"] = os.pathsep.join(others)
-        marks.recorder.guarded(_start, bool(os.environ.pop(CHILD_VARIABLE, "")), "__main__")
-    ours = sys.modules.pop("sitecustomize")
-    try:
-        __import__("sitecustomize")
-    except ImportError as error:
-        if error.name != "sitecustomize":
-            raise
-    finally:
-        sys.modules.setdefault("sitecustomize", ours)
+def start_probe(is_child: bool, main_module: str) -> Probe:
+    """Start this process's probe. `main_module` is the name of the script's module, or empty if that has begun."""
+    probe = Probe(marks.recorder, read_config())
+    marks.recorder.guarded(probe.start, is_child, main_module)
+    return probe
