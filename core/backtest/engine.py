@@ -257,7 +257,8 @@ class _Run:
         while first < self._period.stop:
             length = min(full_length, first + 1)
             stop = min(first + (bars if length == full_length else 1), self._period.stop)
-            yield first, stop, Windows(self._bars.at(stop - 1).closes(length + stop - first - 1), length)
+            closes = self._bars.at(stop - 1).closes(length + stop - first - 1)
+            yield first, stop, Windows(closes, length, self._data.listed_counts(first, stop))
             first = stop
 
     def _execute(self, plan: Plan, vetoes: list[int], said: Said, step: int, closes: list[int]) -> None:
@@ -339,7 +340,7 @@ class _Run:
             self._changes.add_cuts((code,), count)
         data = self._period.of(backtester.data)
         curve, orders = self._ledger.finish(backtester.name, data)
-        warnings = self._signals.ensemble.warnings
+        warnings = self._signals.warnings(backtester.data.layout.history_rows)
         warnings += [] if self._extras is None else self._extras.warnings
         if any(len(each.agents) > 1 for each in backtester.classes):
             warnings.append("the strategy's agents have equal weights here; in a swarm, closed trades adjust them")

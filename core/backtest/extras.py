@@ -13,7 +13,7 @@ from core.market.events import MarketData
 from core.market.feed import Feed
 from core.runtime.settings import ConfigError, Settings
 from core.strategy.market_view import book_in_units, recorded_book
-from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator
+from core.strategy.news.headlines import SampleHeadlines, SentimentAggregator, news_symbols
 from core.strategy.news.tone import score
 from core.strategy.patterns.library import PatternConfig, forecast_from_neighbours, hindsight, library_of
 from kernels.dtw_sliding import start_sliding
@@ -44,7 +44,7 @@ class Extras:
                     "a backtest has no past headlines from an RSS feed; change the setting `headlines` to `sample`"
                 )
             self.warnings.append("the strategy sees sample headlines, which are unrelated to these prices")
-            self._headlines = SampleHeadlines(traded.spec.symbols)
+            self._headlines = SampleHeadlines(news_symbols(settings, traded))
             self._sentiment = SentimentAggregator(traded.spec.symbols)
 
     def at(self, step: int) -> dict[str, Any]:

@@ -167,9 +167,13 @@ class BacktestOutcome:
     def buy_and_hold(self) -> NDArray[np.float64]:
         """Return the cumulative return of buying at the first traded close and holding, for each value of `curve`."""
         closes, first, stop = self.data.events.closes, self.period.first, self.period.stop
-        paid = closes(first, first + 1)[0]
-        rows = max(1, VALUES_AT_ONCE // len(paid))
-        parts = [buy_and_hold(paid, closes(row, min(row + rows, stop))) for row in range(first, stop, rows)]
+        bought = self.data.listed_at_start()
+        paid = closes(first, first + 1)[0, bought]
+        rows = max(1, VALUES_AT_ONCE // len(self.data.spec.instruments))
+        parts = [
+            buy_and_hold(paid, closes(row, min(row + rows, stop)).take(bought, axis=1))
+            for row in range(first, stop, rows)
+        ]
         return np.concatenate([*parts, parts[-1][-1:]])
 
     def figures(self) -> dict[str, Any]:

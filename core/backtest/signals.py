@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache, partial
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,6 +26,8 @@ from core.strategy.market_view import market_before
 from core.strategy.user.answers import fingerprint
 from core.strategy.user.history import BarHistory, strict_window
 
+_HISTORY_SAMPLES: Final = 12
+
 
 class Signals:
     """The strategies of one run. Every method raises StrategyError at a strategy's first failure."""
@@ -42,6 +44,9 @@ class Signals:
         self.data, self._parameters, self._toggles = data, parameters, parse_toggles(settings.toggles)
         self._bars = BarHistory(data)
         self._faults: list[str] = []
+        self._cash = settings.starting_cash
+        self.remarks: list[str] = []
+        """Warnings about how the signals were computed."""
         self.ensemble = Ensemble(sources, math.inf, lambda _, text: self._faults.append(text))
         self.ensemble.restrict_weights(is_spot=settings.account == "spot")
         self.ensemble.start_now(partial(market_before, data, self._bars, settings.starting_cash), parameters, classes)
@@ -55,6 +60,14 @@ class Signals:
             only.set_switches(self._toggles)
         self._fingerprint = object()
         self._shared = dict(vars(self.market(data.layout.first_trading_row, 1)), _wrap=strict_window)
+
+    def warnings(self, length: int) -> list[str]:
+        """Return the warnings of a finished run. A strategy without `history` has seen `length` bars."""
+        layout = self.data.layout
+        rows = np.linspace(layout.steps_total - 1, layout.first_trading_row, _HISTORY_SAMPLES, dtype=int).tolist()
+        for member in self.ensemble.members:
+            member.check_history(self.market(row, max(length, member.history), cash=self._cash) for row in rows)
+        return [*self.ensemble.warnings, *self.remarks]
 
     def _failure(self, when: str) -> StrategyError:
         fault = next(status.fault for status in self.ensemble.status if status.fault)
@@ -114,7 +127,7 @@ class Signals:
                 if (found := fingerprint(result)) != self._fingerprint:
                     self._fingerprint, self._said = (
                         found,
-                        self.ensemble.alone(self.simple.checked(result, data.spec.symbols)),
+                        self.ensemble.alone(self.simple.watched(result, market)),
                     )
                     return row, self._said
             except (Exception, SystemExit) as error:

@@ -78,6 +78,11 @@ class Feed:
         return self._step
 
     @property
+    def listed(self) -> NDArray[np.bool_] | None:
+        """Whether each instrument has had a price by the current step; None if all have."""
+        return self._data.listed(self._row)
+
+    @property
     def bars(self) -> Bars:
         """Open, high, low, close and volume of the current step. Raises RuntimeError before the first `advance_to`."""
         if self._bars is None:

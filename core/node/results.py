@@ -189,14 +189,18 @@ class NodeResults(LogFollower):
             # An instrument whose first price came after this step was not bought yet.
             closes = [close or paid for close, paid in zip(step.closes, first, strict=False)]
             return float(buy_and_hold(first, closes)) if first else None
-        paid, lap_return = self._whole_lap
-        return float(step.number // self._data.layout.steps_per_lap * lap_return + buy_and_hold(paid, step.closes))
+        bought, paid, lap_return = self._whole_lap
+        laps = step.number // self._data.layout.steps_per_lap
+        return float(laps * lap_return + buy_and_hold(paid, np.take(step.closes, bought)))
 
     @cached_property
-    def _whole_lap(self) -> tuple[NDArray[np.float64], float]:
-        """A recording's first closes, and the buy-and-hold return of one pass. Every status report needs them."""
-        first = np.array(self._closes_at(0), np.float64)
-        return first, float(buy_and_hold(first, self._closes_at(self._data.layout.steps_per_lap - 1)))
+    def _whole_lap(self) -> tuple[NDArray[np.int64], NDArray[np.float64], float]:
+        """The instruments that buy-and-hold buys, their first closes, and the return of one pass through a recording.
+        Every status report needs them."""
+        bought = np.array(self._data.listed_at_start(), np.int64)
+        first = np.array(self._closes_at(0), np.float64)[bought]
+        last = np.take(self._closes_at(self._data.layout.steps_per_lap - 1), bought)
+        return bought, first, float(buy_and_hold(first, last))
 
     def _history(self, unsettled: list[float]) -> ProfitHistory | None:
         if not unsettled:

@@ -130,6 +130,10 @@ def situation_vectors(inputs: AgentInputs) -> NDArray[np.float32]:
         raise ValueError(f"the returns have shape {returns.shape}: must be [steps, {n}] with 1 step or more")
     situations = np.empty((n, DIMENSIONS), np.float32)
     kernels.describe(*inputs.for_kernels(), returns, np.zeros((DIMENSIONS, n)), situations)
+    if (listed := inputs.listed) is not None:  # two features are means over the market
+        close, indicators, volatility, long_volatility = (each[listed] for each in inputs.for_kernels())
+        only_listed = AgentInputs(close, returns[:, listed], indicators, volatility, long_volatility)
+        situations[listed] = situation_vectors(only_listed)
     return situations
 
 

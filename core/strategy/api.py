@@ -254,8 +254,8 @@ class Market:
 
     @property
     def known(self) -> NDArray[np.bool_]:
-        """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. In a
-        file, the bars before an instrument's listing repeat its first close.
+        """Whether each bar is known, bool[n, t]. An unknown bar repeats the last known close, with volume 0. An
+        instrument [has no prices until its listing](strategy.md#late-listings); then earlier bars repeat its first.
         """
         if self._past is None:
             return np.broadcast_to(np.True_, self.closes.shape)

@@ -119,6 +119,10 @@ class Ensemble:
         return [warning for member in self._members for warning in member.warnings()]
 
     @property
+    def members(self) -> Sequence[GuardedStrategy]:
+        return self._members
+
+    @property
     def only(self) -> GuardedStrategy | None:
         """The user's strategy, if there is exactly one."""
         return self._members[0] if len(self._members) == 1 else None

@@ -19,7 +19,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from types import FrameType
 from typing import Any, Final, TypeAlias
@@ -48,6 +48,8 @@ from core.strategy.load import (
 from core.strategy.user import trial
 from core.strategy.user.answers import Answer, AnswerError, checked_answer, unset
 from core.strategy.user.history import strict_window
+from core.strategy.user.listings.late_listings import LateListings, late_listings
+from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
 from core.strategy.user.state_watch import StateWatch, state_warning
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.sampling import sampled_thread
@@ -215,6 +217,9 @@ class GuardedStrategy:
         self._told: set[str] = set()
         self._steps = self._silent = self._lines = self._bytes = 0
         self._watch: StateWatch | None = None
+        self._results: ResultWatch | None = None
+        self.listings: LateListings | None = None
+        """Set if some instrument has no price yet when trading starts."""
         self.is_warming_up = False
         """Whether the last step had fewer bars than the strategy's `history`."""
         self._waited = 0
@@ -269,6 +274,9 @@ class GuardedStrategy:
             )
         if self._watch is not None and self._watch.changed:
             yield state_warning(self._source.name, without_controls(self._watch.changed)[:60])
+        for source in (self.listings, self._results):
+            if source is not None:
+                yield from source.warnings(self._source.name)
 
     @property
     def needs(self) -> tuple[str, ...]:
@@ -308,11 +316,17 @@ class GuardedStrategy:
             self._is_wrong(self.described(error), tell=True)
 
     def _begin(self, kind: type[Strategy], history: Market, parameters: Mapping[str, float]) -> Strategy:
-        strategy = kind()
+        def started(market: Market) -> Strategy:
+            instance = kind()
+            self._take(instance, parameters)
+            instance.start(market)
+            return instance
+
         self.history = history_of(kind)
         self._parameters = parameters_of(kind, self._prefix)
-        self._take(strategy, parameters)
-        strategy.start(history)
+        self.listings = late_listings(history, self.history)
+        strategy = self.listings.start(started, history) if self.listings else started(history)
+        self._results = ResultWatch(strategy, self.listings)
         self._watch = StateWatch(strategy)
         return strategy
 
@@ -392,7 +406,7 @@ class GuardedStrategy:
         self._take(strategy, question.parameters)
         times.append(time.perf_counter_ns())
         try:
-            answer = self.checked(self.call(market), question.market.symbols)
+            answer = self.watched(self.call(market), market)
         except AnswerError as error:
             raise self._mistake(str(error)) from None
         finally:
@@ -400,7 +414,22 @@ class GuardedStrategy:
         if answer.options is not None and self.options_refusal:
             names = "stop_loss, take_profit, trailing_stop and rebalance=False"
             raise self._mistake(f"{names} cannot be used: {self.options_refusal}")
+        # The extra calls must not push a slow strategy over its time limit.
+        if self._is_quick and self._steps in HISTORY_CHECK_STEPS:
+            self.check_history((market,))
         return answer
+
+    def watched(self, result: Any, market: Market) -> Answer:
+        """Validate the strategy's result at `market`, and look for likely mistakes in it. Raises AnswerError."""
+        assert self._results is not None
+        answer = self.checked(result, market.symbols)
+        self._results.look(answer, market)
+        return answer
+
+    def check_history(self, markets: Iterable[Market]) -> None:
+        """Try the strategy on longer versions of `markets`, unless it keeps state, which that would disturb."""
+        if self._results is not None and self._watch is not None and not self._watch.changed:
+            self._results.check_history(markets)
 
     def checked(self, result: Any, symbols: Sequence[str]) -> Answer:
         """Validate a result of `signals` for this session and its account. Raises AnswerError."""
@@ -416,7 +445,10 @@ class GuardedStrategy:
         """Return the unchecked result of `signals`, without time limits or handling of errors."""
         assert self.strategy is not None
         self.strategy.__dict__.pop("_parts", None)
-        result = self.strategy.signals(market)
+        if self.listings is None:
+            result = self.strategy.signals(market)
+        else:
+            result = self.listings.call(self.strategy.signals, market, self.strategy.agents)
         if self._watch is not None:
             self._watch.look()
         return result

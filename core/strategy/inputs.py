@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -34,6 +34,12 @@ class AgentInputs:
     """Each instrument's volatility per step over the last 20 steps; never 0, see `moves`."""
     long_volatility: NDArray[np.float64]
     """Each instrument's volatility per step over the whole history; never 0, see `moves`."""
+    listed: NDArray[np.bool_] | None = None
+    """Whether each instrument has had a price yet; None if all have."""
+
+    @property
+    def listed_count(self) -> int:
+        return len(self.close) if self.listed is None else int(self.listed.sum())
 
     @property
     def moves(self) -> NDArray[np.bool_]:
@@ -74,6 +80,11 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
     returns, close, volatility, long_volatility = np.empty((t - 1, n)), np.empty(n), np.empty(n), np.empty(n)
     read_prices(np.asarray(history, np.float64), table, returns, close, volatility, long_volatility)
     return AgentInputs(close, returns, table, volatility, long_volatility)
+
+
+def with_listings(inputs: AgentInputs, listed: NDArray[np.bool_] | None) -> AgentInputs:
+    """Return `inputs` for a market in which only the instruments `listed` have had a price; None stands for all."""
+    return inputs if listed is None else replace(inputs, listed=listed)
 
 
 def follow_indicators(stream: IndicatorStream | None, history: NDArray[np.float64]) -> IndicatorStream | None:

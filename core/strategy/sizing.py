@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike, NDArray
 
 from core.state.limits import Limits, total, worst_exposure
 from core.state.portfolio import Portfolio
@@ -88,14 +88,16 @@ def position_sizing(inputs: AgentInputs, config: RiskConfig | None = None) -> Si
 
     An instrument whose price never moves gets size 0. The scale is 1 until `within_value_at_risk` sets it.
     """
-    return Sizing(_full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS), 1.0)
+    return Sizing(
+        _full_weights(inputs.volatility, inputs.long_volatility, config or _DEFAULTS, inputs.listed_count), 1.0
+    )
 
 
 def _full_weights(
-    volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig
+    volatility: NDArray[np.float64], long_volatility: NDArray[np.float64], config: RiskConfig, listed: int
 ) -> NDArray[np.float64]:
     # Both the volatility target and the Kelly fraction, mean / variance, are a constant divided by the volatility.
-    target = config.volatility_target_step / math.sqrt(volatility.shape[-1])
+    target = config.volatility_target_step / math.sqrt(listed)
     risk = min(target, config.kelly_multiplier * config.sharpe_step)
     if not (0.0 < risk < math.inf and config.weight_max > 0.0):
         raise ValueError(f"invalid {config}: the volatility target, Kelly fraction and largest weight must be positive")
@@ -156,8 +158,12 @@ class Windows:
     A node has one step at a time. A backtest takes many, which spreads the fixed cost of each numpy call.
     """
 
-    def __init__(self, closes: NDArray[np.float64], length: int) -> None:
-        """Split `closes`, [instruments, length + k - 1], into k overlapping windows of `length` steps."""
+    def __init__(self, closes: NDArray[np.float64], length: int, listed: ArrayLike | None = None) -> None:
+        """Split `closes`, [instruments, length + k - 1], into k overlapping windows of `length` steps.
+
+        `listed` counts the instruments that have had a price, for all windows or for each. By default, all have.
+        """
+        self._listed = len(closes) if listed is None else listed
         self._closes = closes
         self._length = length
 
@@ -188,7 +194,14 @@ class Windows:
         volatility = self._volatilities
         if self.returns.shape[-1] >= BAND_PERIOD:
             volatility = _root_mean_square(np.log1p(self.returns[..., -BAND_PERIOD:]))
-        return _full_weights(volatility, self._volatilities, _DEFAULTS)
+        if isinstance(self._listed, int):
+            return _full_weights(volatility, self._volatilities, _DEFAULTS, self._listed)
+        counts = np.asarray(self._listed)
+        sizes = np.empty(volatility.shape)
+        for count in set(counts.tolist()):
+            same = counts == count
+            sizes[same] = _full_weights(volatility[same], self._volatilities[same], _DEFAULTS, count)
+        return sizes
 
 
 def _slid(values: NDArray[np.float64], length: int) -> NDArray[np.float64]:

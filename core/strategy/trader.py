@@ -36,12 +36,12 @@ from core.strategy.agents import AGENTS, DIMENSIONS, all_votes, situation_vector
 from core.strategy.decide import Combined, combine, plan_of_agents, target_weights
 from core.strategy.ensemble import Ensemble, Said
 from core.strategy.guarded import Question
-from core.strategy.inputs import StepPrices, agent_inputs, follow_indicators
+from core.strategy.inputs import StepPrices, agent_inputs, follow_indicators, with_listings
 from core.strategy.judgement import judge
 from core.strategy.market_view import BarHistory, Levels, market_at, market_before, recorded_book
 from core.strategy.memory import ReasoningBank, Trajectories, verdict
 from core.strategy.memory_file import MemoryFileError
-from core.strategy.news.headlines import SentimentAggregator
+from core.strategy.news.headlines import SentimentAggregator, news_symbols
 from core.strategy.news.headlines import headline_feed as headline_feed
 from core.strategy.news.tone import score
 from core.strategy.patterns import matcher
@@ -51,6 +51,7 @@ from core.strategy.planner import Planner, Wishes
 from core.strategy.sizing import (
     RiskConfig,
     Sizing,
+    Windows,
     exposure_checks,
     position_sizing,
     var_calculation,
@@ -152,7 +153,7 @@ class Trader:
         self.refused_exits = RefusedExits(state)
         self._bank = ReasoningBank(folder / "memory.sqlite", len(symbols), DIMENSIONS, self._ensemble.agents_max)
         # Last, because an RSS feed starts a thread that nothing would stop if this constructor raised.
-        self._headlines = headline_feed(settings, symbols)
+        self._headlines = headline_feed(settings, news_symbols(settings, data))
 
     async def start(self) -> None:
         """Load the user strategies, if any, and start them with the history."""
@@ -271,9 +272,11 @@ class Trader:
             # Incremental indicators depend on the step at which this process started; a user's trades must not.
             stream = self._indicators = None if is_own else follow_indicators(self._indicators, closes)
             inputs = agent_inputs(closes, None if stream is None else stream.table)
+            inputs = with_listings(inputs, self._feed.listed)
             if is_own:
                 for seen in (closes, inputs.returns, *inputs.for_kernels()):
                     seen.setflags(write=False)  # user strategies get these arrays
+                self._planner.use_window(closes, Windows(closes, closes.shape[1], inputs.listed_count), 0)
             self._prices = StepPrices(closes, inputs, situation_vectors(inputs))
         return self._prices
 

@@ -568,7 +568,9 @@ def _has_value(column: str) -> str:
 def _lenient_number(column: str, comma: bool) -> str:
     """Return SQL that parses a number in any format. True and false give 1 and 0, and other text gives infinity."""
     flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
-    return f"coalesce({_number(column, comma)}, CASE WHEN {_has_value(column)} THEN {flag} END)"
+    # Accounting formats write -1.5 as (1.5) or 1.5-.
+    signed = rf"regexp_replace({column}, '^\s*(?:\((.+)\)|(.+)-)\s*$', '-\1\2')"
+    return f"coalesce({_number(signed, comma)}, CASE WHEN {_has_value(column)} THEN {flag} END)"
 
 
 def _number(column: str, comma: bool | None) -> str:

@@ -133,7 +133,7 @@ def _shares(facts: StepFacts, factors: NDArray[np.float64]) -> NDArray[np.float6
     weights = factors * said.weights * np.array(facts.config.base_weights)
     if said.sizes is not None and len(said.weights) > 1:
         closes = facts.prices.closes
-        usual = Windows(closes, closes.shape[1]).sizes[0, :, None]
+        usual = Windows(closes, closes.shape[1], facts.prices.inputs.listed_count).sizes[0, :, None]
         weights = weights * np.where(np.isnan(said.sizes), usual, said.sizes)
     total = np.maximum(weights.sum(axis=1, keepdims=True), LEAST)
     shares: NDArray[np.float64] = said.votes * weights / total / facts.config.full_signal

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from core.market.events import MarketData
 from core.runtime.masking import mask_text, mask_url
 from core.runtime.settings import Settings
 from core.strategy.news.feed_parser import DOCUMENT_BYTES_MAX, FeedEntry, parse_entries, unpacked
@@ -288,6 +289,12 @@ def _patterns(instruments: Sequence[str], aliases: Mapping[str, Sequence[str]]) 
         either = rf"\b{re.escape(symbol)}\b" + (rf"|(?i:\b(?:{names})\b)" if names else "")
         patterns.append((symbol, re.compile(either)))
     return patterns
+
+
+def news_symbols(settings: Settings, data: MarketData) -> Sequence[str]:
+    """Return the symbols that get headlines. The sample is shared out, so a late listing would take the others'."""
+    symbols = data.spec.symbols
+    return [symbols[at] for at in data.listed_at_start()] if settings.headlines == "sample" else symbols
 
 
 def headline_feed(settings: Settings, symbols: Sequence[str]) -> HeadlineFeed:

@@ -58,10 +58,12 @@ def build_library(
 ) -> PatternLibrary:
     """Build a library of windows spread evenly over the instruments and the first 40 % of the data.
 
-    Each window and its forward return end inside that part. Every instrument gives the same number of equally spaced
-    windows; any remainder goes to the first instruments. `seed` only offsets each instrument's grid, so that their
-    dates differ. A recording with fewer than `count` distinct windows gives all it has. Raises ValueError if it has
-    none, or if `count`, `length` or `horizon` is below 1.
+    Each window begins after its instrument's listing, and its forward return ends inside that part.
+
+    Every instrument that has such windows gives the same number, equally spaced; any remainder goes to the first
+    instruments. `seed` only offsets each instrument's grid, so that their dates differ. A recording with fewer than
+    `count` distinct windows gives all it has. Raises ValueError if it has none, or if `count`, `length` or `horizon` is
+    below 1.
     """
     # Imported late, so that checking the settings and data does not load numba.
     from kernels.dtw import z_normalise
@@ -78,7 +80,7 @@ def build_library(
             "Make the window or the horizon shorter, or give a longer recording"
         )
     closes = data.closes(0, rows)
-    instrument, end_row = _choose(count, len(closes), first=length - 1, stop=rows - horizon, seed=seed)
+    instrument, end_row = _choose(count, data.listing_rows() + length - 1, stop=rows - horizon, seed=seed)
     steps = np.arange(-length + 1, 1)
     windows = closes[instrument[:, None], end_row[:, None] + steps]
     library = PatternLibrary(
@@ -159,18 +161,19 @@ def library_of(settings: Settings, data: MarketData) -> PatternLibrary:
     return build_library(data, count=settings.pattern_count, length=settings.window_steps)
 
 
-def _choose(
-    count: int, instruments: int, first: int, stop: int, seed: int
-) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    """Return the instrument and the last row of each window; the last rows lie in [first, stop)."""
-    available = stop - first
+def _choose(count: int, firsts: NDArray[np.int64], stop: int, seed: int) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Return the instrument and the last row of each window; the last rows lie in [firsts[instrument], stop)."""
+    usable = np.flatnonzero(firsts < stop)
+    instruments = len(usable)
     phases = np.random.default_rng(seed).random(instruments)
     chosen = []
     for index, phase in enumerate(phases):
+        first = int(firsts[usable[index]])
+        available = stop - first
         quota = min(available, count // instruments + (index < count % instruments))
         # The spacing is at least one row, so no window is chosen twice.
         offsets = ((np.arange(quota) + phase) * available / quota).astype(np.int64) if quota else np.arange(0)
-        chosen.append(np.column_stack((np.full(quota, index), first + offsets)))
+        chosen.append(np.column_stack((np.full(quota, usable[index]), first + offsets)))
     table = np.concatenate(chosen).astype(np.int64)
     return np.ascontiguousarray(table[:, 0]), np.ascontiguousarray(table[:, 1])
 

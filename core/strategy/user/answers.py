@@ -293,6 +293,13 @@ def _labelled(value: Any) -> list[tuple[Any, Any]] | None:
     return None
 
 
+def in_row_order(field: str, value: Any, symbols: Sequence[str], missing: float, agents: Sequence[str] = ()) -> Any:
+    """Convert a labelled `field` of a result to a list in the order of `symbols`. Raises AnswerError."""
+    if isinstance(value, _PLAIN):
+        return value
+    return _aligned_signals(value, symbols, agents) if agents else _aligned(field, value, symbols, missing)
+
+
 def _aligned_signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> Any:
     if not agents or (rows := _labelled(value)) is None:
         return _aligned("signals", value, symbols, 0.0)

@@ -76,7 +76,7 @@ class BarHistory:
         self._known.forget_from(row)
 
     def at(self, row: int) -> PastBars:
-        return PastBars(self._closes, self._bars, self._times, row + 1, self._known, self._columns)
+        return PastBars(self._closes, self._bars, self._times, row + 1, self._known, self._columns, self._data)
 
     def until(self, row: int, rows: int) -> Bars:
         return self.at(row).bars(rows)
@@ -120,6 +120,7 @@ class PastBars:
     known_block: _Block
     column_blocks: dict[str, _Block] | None = None
     """None on a live market."""
+    data: MarketData | None = None
 
     def columns(self, count: int) -> dict[str, NDArray[np.float64]]:
         if self.column_blocks is None:

@@ -60,6 +60,10 @@ def strategy_of(signals: Callable[[Market], Any], **members: Any) -> type[Strate
     return type("Tested", (Strategy,), {"history": HISTORY, "signals": lambda _, market: signals(market)} | members)
 
 
+def vectorised(function: Callable[[Market], Any]) -> type[Strategy]:
+    return type("Tested", (Strategy,), {"history": HISTORY, "all_signals": lambda _, market: function(market)})
+
+
 def run(
     strategy: type[Strategy], data: Path | str, fill: str = "next-open", start: str = "", until: str = "", **flags: Any
 ) -> BacktestOutcome:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 
-from core.strategy.api import Market, Strategy, Targets
+from core.strategy.api import Market, Targets
 from core.strategy.load import StrategyError
-from tests.support.market.backtests import HISTORY, day, run, strategy_of, write_bars, write_walk
+from tests.support.market.backtests import HISTORY, day, run, strategy_of, vectorised, write_bars, write_walk
 
 LOOKS_AHEAD = {
     "next close": lambda closes: np.sign(np.roll(closes, -1) - closes),
@@ -24,10 +25,6 @@ LOOKS_AHEAD = {
         closes.take(np.arange(len(closes)) // 5 * 5 + 4, mode="clip") - closes
     ),
 }
-
-
-def vectorised(function: Callable[[Market], Any]) -> type[Strategy]:
-    return type("Tested", (Strategy,), {"history": HISTORY, "all_signals": lambda _, market: function(market)})
 
 
 @pytest.fixture
@@ -100,3 +97,35 @@ def test_look_ahead_at_the_one_large_move_of_a_busy_strategy_is_found(tmp_path: 
 
     with pytest.raises(StrategyError, match=f"at {day(332)}: .*looks ahead"):
         run(vectorised(peeking), write_bars(tmp_path / "a.csv", [100 + k % 2 + 30 * (k > 332) for k in range(999)]))
+
+
+def above_average(market: Market, span: int) -> Any:
+    """Return the relative distance of each close from its exponential average."""
+    closes = market.closes[0].tolist()
+    return np.divide(closes, list(accumulate(closes, lambda old, new: old + (new - old) * 2 / (span + 1)))) - 1
+
+
+def test_the_fading_start_of_an_average_is_tolerated(walk: Path) -> None:
+    outcome = run(vectorised(lambda market: np.tanh(30 * above_average(market, 15))), walk)
+    assert len(outcome.orders) > 10
+    assert outcome.warnings == ()
+
+
+def test_an_average_that_has_not_faded_is_refused(walk: Path) -> None:
+    with pytest.raises(StrategyError, match="differently in a swarm"):
+        run(vectorised(lambda market: np.tanh(30 * above_average(market, 100))), walk)
+
+
+def test_slight_look_ahead_cannot_hide_behind_a_fading_average(walk: Path) -> None:
+    def peeking(market: Market) -> Any:
+        return above_average(market, 15) + 1e-5 * LOOKS_AHEAD["next close"](market.closes[0])
+
+    with pytest.raises(StrategyError, match="looks ahead"):
+        run(vectorised(peeking), walk)
+
+
+def test_a_crossing_that_the_fading_start_moves_by_a_bar_is_reported(tmp_path: Path) -> None:
+    # At row 120 the average of all bars is still 100.02, and that of the last 64 is 100.
+    file = write_bars(tmp_path / "a.csv", [120] * 51 + [100] * 69 + [100.01] + [110] * 20)
+    (warning,) = run(vectorised(lambda market: above_average(market, 20) > 1e-9), file).warnings
+    assert "at 1 of the checked bars, a swarm's signal would change one bar earlier or later" in warning

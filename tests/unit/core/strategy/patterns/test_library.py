@@ -108,8 +108,8 @@ def test_the_look_ahead_test_sees_a_window_shifted_by_one(stocks: MarketData, mo
     """Mutation: the last window ends one row late, so that its return would end outside: it cannot even be built."""
     honest = patterns._choose
 
-    def late(count: int, instruments: int, first: int, stop: int, seed: int) -> tuple[np.ndarray, np.ndarray]:
-        return honest(count, instruments, first, stop + 1, seed)
+    def late(count: int, firsts: np.ndarray, stop: int, seed: int) -> tuple[np.ndarray, np.ndarray]:
+        return honest(count, firsts, stop + 1, seed)
 
     monkeypatch.setattr(patterns, "_choose", late)
     with pytest.raises(IndexError):

@@ -1,0 +1,1 @@
+"""Keeps an instrument from influencing a user's strategy before its first price."""

@@ -1,0 +1,144 @@
+"""Notices results that are valid but hardly meant: a `take_profit` given as a price, and too short a `history`."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import io
+from collections.abc import Iterable, Iterator
+from contextlib import redirect_stdout, suppress
+from functools import cached_property
+from types import CodeType
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.strategy.api import Market, Strategy
+from core.strategy.user.answers import Answer, checked_answer, unset
+from core.strategy.user.history import strict_window
+from core.strategy.user.listings.late_listings import LateListings
+
+HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7))
+"""The numbers of steps after which a node checks the history of a strategy whose signals have never changed."""
+_LENGTHS_TRIED: Final = 4
+_LENGTH_MAX: Final = 10_000
+_GAIN_MAX: Final = 10.0
+_NEVER_MIN: Final = 999.0
+"""From here on, a `take_profit` far above the price is taken to mean "never"."""
+
+
+class ResultWatch:
+    """Follows the results of one strategy."""
+
+    def __init__(self, strategy: Strategy, listings: LateListings | None) -> None:
+        self._strategy = strategy
+        self._listings = listings
+        self._first_signals = b""
+        self._has_changed = False
+        self._take_profit: NDArray[np.float64] | None = None
+        self._take_profit_problem = ""
+        self._history_problem = ""
+
+    def look(self, answer: Answer, market: Market) -> None:
+        """Note the strategy's result at `market`. A result that repeats the previous one may be left out."""
+        if not self._has_changed:
+            signals = (answer.signals + 0.0).tobytes()  # adding 0 turns -0 into 0
+            self._first_signals = self._first_signals or signals
+            self._has_changed = signals != self._first_signals
+        if answer.options is not None and answer.options.take_profit is not self._take_profit:
+            self._take_profit = answer.options.take_profit
+            self._check_take_profit(self._take_profit, market)
+
+    def _check_take_profit(self, values: NDArray[np.float64], market: Market) -> None:
+        if self._take_profit_problem or values is unset(len(values)):
+            return
+        for at, value in enumerate(values.tolist()):
+            if value > 1.0 and _looks_like_price(value, float(market.closes[at, -1])):
+                self._take_profit_problem = (
+                    f"sets take_profit={value:g} for {market.symbols[at]}, which looks like a price but means a gain"
+                    f" of {100 * value:,.0f} %; give a fraction of the entry price, such as 0.1 for 10 %"
+                )
+                return
+
+    def check_history(self, markets: Iterable[Market]) -> None:
+        """If the signals have never changed, find out whether more bars would change them at one of `markets`.
+
+        A comparison with NaN is False, so an average that is longer than the history gives valid, constant signals.
+        """
+        if self._has_changed or self._history_problem or not self._first_signals:
+            return
+        for market in markets:
+            seen = market.closes.shape[1]
+            for length in [each for each in self._lengths if each >= seen][:_LENGTHS_TRIED]:
+                # A return over `length` bars needs one more close.
+                longer = market._for_strategy(length + 1, strict_window)
+                if longer is not None and self._differ(market, longer):
+                    self._history_problem = (
+                        f"never changed its signals on the {seen:,} bars that it sees, but would on {length + 1:,}:"
+                        f" an indicator is probably NaN for lack of bars; set `history = {length + 1}` in its class"
+                    )
+                    return
+
+    def _differ(self, market: Market, longer: Market) -> bool:
+        with suppress(Exception), redirect_stdout(io.StringIO()):
+            return not np.array_equal(self._signals(market), self._signals(longer))
+        return False
+
+    def _signals(self, market: Market) -> NDArray[np.float64]:
+        trial = copy.copy(self._strategy)
+        vars(trial).pop("_parts", None)
+        result = self._listings.call(trial.signals, market, trial.agents) if self._listings else trial.signals(market)
+        return checked_answer(result, market.symbols, trial.agents).signals
+
+    @cached_property
+    def _lengths(self) -> list[int]:
+        """The integers in the strategy's attributes, methods and helpers, any of which may be a window's length."""
+        classes = [kind for kind in type(self._strategy).__mro__ if kind not in (Strategy, object)]
+        owners = [vars(self._strategy), *map(vars, classes)]
+        pending: list[object] = [value for each in owners for name, value in each.items() if not name.startswith("__")]
+        modules = {kind.__module__ for kind in classes}
+        visited: set[int] = set()
+        found: set[int] = set()
+        while pending:
+            value = pending.pop()
+            if isinstance(value, int):
+                found.add(value)
+            elif id(value) not in visited:
+                visited.add(id(value))
+                pending += _parts_of(value, modules)
+        return sorted(each for each in found if each <= _LENGTH_MAX)
+
+    def warnings(self, name: str) -> Iterator[str]:
+        if self._take_profit_problem:
+            yield f"{name} {self._take_profit_problem}"
+        if self._history_problem and not self._has_changed:
+            yield f"{name} {self._history_problem}"
+
+
+def _looks_like_price(take_profit: float, close: float) -> bool:
+    if take_profit >= _GAIN_MAX:
+        return take_profit < max(_NEVER_MIN, 10 * close)
+    is_round = take_profit % 0.5 == 0.0  # 2 may well mean +200 %, even at a price of 2
+    return not is_round and 0.5 < take_profit / close < 2.0
+
+
+def _parts_of(value: object, modules: set[str]) -> Iterable[object]:
+    """Return the constants, defaults and globals that `value` refers to. Functions of other modules are skipped."""
+    if isinstance(value, CodeType):
+        return value.co_consts
+    if isinstance(value, (tuple, list)):
+        return value[:_LENGTHS_TRIED]
+    if isinstance(value, (staticmethod, classmethod)):
+        return (value.__func__,)
+    if inspect.isfunction(value) and value.__module__ in modules:
+        used = [value.__globals__.get(name) for name in _names_in(value.__code__)]
+        return (value.__code__, *(value.__defaults__ or ()), *used)
+    return ()
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)

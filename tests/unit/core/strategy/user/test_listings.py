@@ -1,0 +1,108 @@
+"""What a strategy sees of an instrument before its first price. `tests/property/test_late_listings.py` has more."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from core.strategy.api import Market, Strategy, Targets
+from core.strategy.load import StrategyError
+from tests.support.market.backtests import HISTORY, ROWS, day, orders_of, run, strategy_of, vectorised, write_bars
+
+pytestmark = pytest.mark.slow
+
+LISTING_ROW = 100
+REVEALED = "saw the first price of AA too early"
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    """Write prices in which the first instrument is listed late, at 77."""
+    walks = (100 + np.random.default_rng(1).normal(0, 1, (ROWS, 2)).cumsum(axis=0)).round(2)
+    late = [""] * LISTING_ROW + [str(77 + row % 7) for row in range(ROWS - LISTING_ROW)]
+    lines = [f"{day(row)},{late[row]},{walks[row, 0]},{walks[row, 1]}" for row in range(ROWS)]
+    path = tmp_path / "a.csv"
+    path.write_text("\n".join(["date,AA,BB,CC", *lines]), encoding="utf-8")
+    return path
+
+
+def test_prices_are_nan_until_the_listing(file: Path) -> None:
+    seen: dict[int, list[float]] = {}
+
+    class Looking(Strategy):
+        history = HISTORY
+
+        def start(self, market: Market) -> None:
+            assert np.isnan(market.closes[0]).all()
+
+        def signals(self, market: Market) -> Any:
+            prices = [market.closes[0, 0], market.bars.open[0, -1], market.indicators.ema_fast[0]]
+            seen[HISTORY + market.step] = [*prices, market.inputs.close[0], market.equity]
+            return [0, 0, 0]
+
+    assert run(Looking, file).warnings == ()
+    np.testing.assert_allclose([seen[LISTING_ROW - 1], seen[LISTING_ROW]], [[np.nan] * 4 + [1e6], [77] * 4 + [1e6]])
+
+
+def test_a_row_number_keeps_its_instrument(file: Path) -> None:
+    outcome = run(strategy_of(lambda market: np.eye(len(market))[1]), file)
+    assert set(orders_of(outcome, "instrument")) == {("BB",)}
+    assert outcome.warnings == ()
+
+
+@pytest.mark.parametrize(
+    "strategy",
+    [
+        strategy_of(lambda market: [0, np.sign(market.closes[1, -1] - market.closes[0, -1]), 0]),
+        strategy_of(lambda market: np.eye(3)[market.closes[:, -1].argmax()]),
+        strategy_of(lambda _: [0, 1, 0], start=lambda self, market: setattr(self, "mean", market.closes.mean())),
+        strategy_of(lambda _: [0, 1, 0], start=lambda _, market: int(market.closes[0, 0])),
+    ],
+    ids=["pair", "ranking of fixed rows", "start fits NaN", "start raises"],
+)
+def test_a_strategy_that_cannot_handle_nan_trades_with_a_warning(file: Path, strategy: type[Strategy]) -> None:
+    outcome = run(strategy, file)
+    assert orders_of(outcome, "market_time")[0] == (day(HISTORY),)
+    assert [REVEALED in text for text in outcome.warnings] == [True]
+
+
+def test_nan_does_not_get_into_a_strategys_state(file: Path) -> None:
+    class Smoothing(Strategy):
+        mean: Any = 0.0
+
+        def signals(self, market: Market) -> Any:
+            self.mean = (self.mean + market.closes[:, -1]) / 2
+            return np.sign(market.closes[:, -1] - self.mean)
+
+    outcome = run(Smoothing, file)
+    assert ("AA",) in orders_of(outcome, "instrument")
+    assert REVEALED in outcome.warnings[-1]
+
+
+@pytest.mark.parametrize(("result", "message"), [([0, np.nan, 0], "nan for BB"), ([0] * 4, r"must be \(3,\)")])
+def test_mistakes_are_still_explained(file: Path, result: list[float], message: str) -> None:
+    with pytest.raises(StrategyError, match=message):
+        run(strategy_of(lambda _: result), file)
+
+
+def test_a_table_gives_the_orders_of_single_steps_across_a_listing(file: Path) -> None:
+    def ranks(market: Market) -> Any:
+        returns = market.closes / np.roll(market.closes, 5, axis=1)
+        return np.sign(returns - returns.mean(axis=0))
+
+    stepwise = run(strategy_of(lambda market: Targets(ranks(market)[:, -1], sizes=0.2 / len(market))), file)
+    tabled = run(vectorised(lambda market: Targets(ranks(market), sizes=0.2 / len(market))), file)
+    assert set(stepwise.orders["instrument"]) == {0, 1, 2}
+    assert tabled.orders.tolist() == stepwise.orders.tolist()
+    with pytest.raises(StrategyError, match="looks ahead"):
+        run(vectorised(lambda market: np.roll(ranks(market), -1, axis=1)), file)
+
+
+def test_a_later_file_of_closes_leaves_the_opens_of_the_others(tmp_path: Path) -> None:
+    write_bars(tmp_path / "a.csv", [100] * 60, [99] * 60)
+    (tmp_path / "b.csv").write_text(f"date,close\n{day(58)},50\n{day(59)},50\n", encoding="utf-8")
+    outcome = run(strategy_of(lambda _: Targets({"A": 1}, sizes=0.01)), tmp_path)
+    assert orders_of(outcome, "average_price")[0] == (pytest.approx(99, abs=0.01),)
