@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
 from core.analysis.verdict.slowdowns import slowdown_sentence
+from core.client.hangs.words import hang_text
 from core.market.live.exchange_clock import skew_text
+from core.model.hangs import Hang, HangState
 from core.model.instrument_state import InstrumentState
 from core.model.node_status import (
     InstrumentStatus,
@@ -128,7 +131,7 @@ def voters(snapshot: SwarmSnapshot) -> tuple[int, ...]:
 
 
 def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mended: bool = False) -> tuple[Alert, ...]:
-    """Return the alerts, worst first. A swarm that is still starting reports only a failure or a full disk.
+    """Return the alerts, worst first. A swarm that is still starting reports only a failure, full disk or hang.
 
     `drift` is the latest drift check. `mended` is True if the user's strategies have recovered from their failures.
     """
@@ -141,7 +144,7 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     elif disk := FullDisk.in_phase(snapshot.phase):
         found.append(Alert(Severity.ERROR, plain(disk.message), _FULL_DISK))
     if not has_started(snapshot):
-        return tuple(found)
+        return (*found, *_hangs(snapshot.hangs))
     if snapshot.run_state is RunState.STOPPED:
         # Every other alert would only be a consequence of the stop.
         return (Alert(Severity.WARNING, "the swarm was stopped: the figures shown are final"),)
@@ -176,8 +179,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
         found.append(Alert(Severity.ERROR, plain(snapshot.shared_account), _SHARED_ACCOUNT))
     found += _orders(snapshot)
     found += _disagreements(snapshot)
+    found += _hangs(each for each in snapshot.hangs if each.cycle is None)  # the reason why a node is unreachable
     found += _nodes(snapshot)
     found += _prices(snapshot)
+    found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
@@ -204,6 +209,10 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
         found.append(Alert(Severity.ERROR, "the connection to the program was lost: it may still be running"))
     elif program.state is ProgramState.RUNNING and silent_s > STALE_AFTER_S:
         found.append(Alert(Severity.WARNING, f"no update from the program for {age(silent_s)}: the figures are stale"))
+    if program.state is ProgramState.RUNNING:
+        found += _hangs(program.hangs)
+    elif program.is_over:
+        found += _hangs(program.hangs[-1:], HangState.UNFINISHED)
     for each in program.tries:
         is_on = each.key in program.loop.keys and snapshot.toggles.is_on(each.key)
         if is_on and each.equal is False and program.state is ProgramState.RUNNING:
@@ -213,6 +222,11 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
         Alert(Severity.ERROR if text in program.errors else Severity.WARNING, plain(text)) for text in program.warnings
     ]
     return found + [Alert(Severity.WARNING, plain(slowdown_sentence(each))) for each in program.slowdowns]
+
+
+def _hangs(hangs: Iterable[Hang], state: HangState = HangState.OPEN) -> list[Alert]:
+    """Return an alert about the oldest hang in `state`. Later ones usually wait for the same thing."""
+    return [Alert(Severity.WARNING, hang_text(each)) for each in hangs if each.state is state][:1]
 
 
 def _orders(snapshot: SwarmSnapshot) -> list[Alert]:

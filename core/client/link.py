@@ -519,6 +519,7 @@ class SwarmLink:
     async def _follow(self) -> None:
         """Poll the session's files for the supervisor's phase, injected faults and events, until cancelled."""
         failure, was_starting = "", False
+        directory = str(self._place.session.directory) if isinstance(self._place, LocalPlace) else ""
         while True:
             try:
                 told = self._place.read_news()
@@ -534,6 +535,7 @@ class SwarmLink:
                 was_starting = not told.ready
                 self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
+            self._news.inspect_silent_leaders(directory)
             is_starting = not (self._ready or self.is_remote) and time.monotonic() < self._connecting_s + STARTING_S
             await QUIET.sleep(STARTING_INTERVAL_S if is_starting else FOLLOW_INTERVAL_S)
 

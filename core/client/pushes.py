@@ -13,6 +13,7 @@ from typing import Any
 
 from core.client.dates import SwarmDates
 from core.client.gateways import GatewayNews
+from core.client.hangs.swarm import SwarmHangs
 from core.market.live.quiet_period import LONG_STEP_MS, QUIET
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
@@ -130,6 +131,7 @@ class SwarmNews:
         self.phase = ""
         self.traced: tuple[TracedCycle, ...] | None = None
         self.hosts: dict[str, str] = {}
+        self._hangs = SwarmHangs(self.add_events)
 
     def add_events(self, events: Iterable[EventRow]) -> None:
         """Add events and sort all of them by time now, so that the far more frequent snapshots need not sort."""
@@ -150,6 +152,7 @@ class SwarmNews:
             self._follow_rest(self._nodes.get(sender), report)
             self._nodes[sender] = report
             self._log_ends.hear(report)
+            self._hangs.hear(sender, report, self._heard[sender])
             self.dates.hear(sender, report)
             self._add_events(sender, report.events)
             return report
@@ -158,6 +161,10 @@ class SwarmNews:
             self._add_events(sender, gateway.events)
             self._hear_gateway(sender, gateway)
         return None
+
+    def inspect_silent_leaders(self, directory: str) -> None:
+        """Find out why a leader sends nothing. `directory` is the session's; empty if it is not on this machine."""
+        self._hangs.look(self._clock(), self._stale_after_s, directory, faulty=self.faults)
 
     def _follow_rest(self, previous: NodeReport | None, report: NodeReport) -> None:
         """Note whether the swarm rests between bars, and end this process's rest if the node's log has grown."""
@@ -292,6 +299,7 @@ class SwarmNews:
             captions=(newest.captions if newest else settings.captions()) + self._fault_captions(reachable),
             phase=self.phase,
             traced=self.traced,
+            hangs=self._hangs.hangs,
             trading=trading.trading if trading else "active",
             trading_reason=trading.trading_reason if trading else "",
             limits=newest.limits if newest else {},

@@ -239,6 +239,8 @@ def _run_without_screen(
 async def _collect(
     collector: Collector, environment: Mapping[str, str], file: Path, console: Console, is_watched: bool
 ) -> int:
+    from core.client.hangs.words import hang_sentence, hang_text
+    from core.model.hangs import HangState, hangs_json
     from core.profiling.signals import SignalRelay
 
     relay, reported = None if collector.plan.pid else SignalRelay(lambda: collector.child_pid), set[str]()
@@ -257,11 +259,18 @@ async def _collect(
             else:
                 console.print(mask_text(f"tradetui: {text}"), style="yellow", highlight=False, soft_wrap=True)
 
+    had_hang = False
     try:
         async with collector.running(environment, detached=False):
             following = asyncio.create_task(collector.follow(leaving))
             while not (await asyncio.wait([following], timeout=1.0))[0]:
                 report_errors()  # A bot may run for hours, so report errors such as a mistyped name at once.
+                overdue = [each for each in collector.observation.hangs.log.open if each.usual_ms is not None]
+                if overdue and not had_hang:
+                    text = f"tradetui: {hang_text(overdue[0])}"
+                    with contextlib.suppress(OSError, SystemExit):  # A closed pipe must not end the profile.
+                        console.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
+                had_hang = bool(overdue)
             following.result()
     finally:
         if relay:
@@ -272,6 +281,7 @@ async def _collect(
     seen, status = collector.observation, collector.status()
     summary, tries = seen.summary(), seen.tries()
     results = [{name: getattr(each, name) for name in TRY_FIELDS} for each in tries]
+    unfinished = [hang_sentence(each) for each in status.hangs if each.state is HangState.UNFINISHED]
     figures = {
         "cycles": seen.cycles_counted,
         "untimed_ms": summary.untimed_ms,
@@ -280,10 +290,11 @@ async def _collect(
     }
     figures |= {
         "slow_cycles": slow_cycles_json(seen.tracer.traced),
-        "notes": [*status.choice_notes, *result_notes(summary, tries)],
+        "notes": [*status.choice_notes, *result_notes(summary, tries), *unfinished],
         "run": list(map(asdict, status.run)),
         "sampled_lines": list(map(asdict, status.lines)),
         "slowdowns": slowdowns_json(status.slowdowns),
+        "hangs": hangs_json(status.hangs),
     }
     write_json(file, figures)
     with contextlib.suppress(OSError, SystemExit):  # The terminal or pipe may have closed when the program ended.
@@ -359,10 +370,12 @@ def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
     from core.analysis.verdict.slowdowns import slowdown_sentence
     from core.analysis.what_if import try_lines
+    from core.client.hangs.words import hang_text
     from core.model.tries import NOT_A_SANDBOX
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]
     warnings += map(slowdown_sentence, program.slowdowns)
+    warnings += map(hang_text, program.hangs)
     lines = [(note, "") for note in (*program.notes, *program.choice_notes)]
     for each in (each for each in tries if not each.error):
         lines += [

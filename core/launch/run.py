@@ -19,10 +19,12 @@ from core.analysis.fills import FillSummary, summarise_fills, summarise_pace
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
+from core.client.hangs.words import hang_sentence, hang_text
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.market.spec import Instruments
+from core.model.hangs import HangState, hangs_json
 from core.model.node_status import done, strategy_faults, strategy_warnings
 from core.model.phase import RunState
 from core.model.records import CycleRecord, Severity, SwarmSnapshot
@@ -121,11 +123,12 @@ class MarketTrouble:
 
 
 class WaitNotices:
-    """Explains why a run makes no progress: a halt, or a long first bar. Each is reported once."""
+    """Explains why a run makes no progress: a halt, a hang, or a long first bar. Each is reported once."""
 
     def __init__(self) -> None:
         self._trading = "active"
         self._has_announced_bar = False
+        self._open_hangs: set[int] = set()
 
     def lines(self, snapshot: SwarmSnapshot, now_ns: int) -> list[str]:
         """Return the new lines to print. `now_ns` is Unix time."""
@@ -142,6 +145,9 @@ class WaitNotices:
                 lines.append(f"trading is {snapshot.trading}{reason}; {remedy}")
             else:
                 lines.append(f"trading is {snapshot.trading}{reason}; `tradetui resume` ends that")
+        hangs = {each.started_ns: each for each in snapshot.hangs if each.state is HangState.OPEN}
+        lines += [hang_text(each) for started_ns, each in hangs.items() if started_ns not in self._open_hangs]
+        self._open_hangs = set(hangs)
         if not snapshot.cycles and not self._has_announced_bar:
             left_s = next_bar_s(snapshot, now_ns) or 0.0
             if left_s >= COUNTDOWN_S_MIN:
@@ -261,7 +267,7 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     for name in dict.fromkeys(strategy.name for strategy in told if strategy.printed_lines):
         text = f"{name} printed {max(each.printed_lines for each in told if each.name == name):,} lines"
         console.print(f"{text}: {session.directory / 'log'}/node-*.log", highlight=False, soft_wrap=True)
-    for sentence in strategy_warnings(measured.snapshot.nodes):
+    for sentence in (*map(hang_sentence, measured.snapshot.hangs), *strategy_warnings(measured.snapshot.nodes)):
         console.print(sentence, style="yellow", highlight=False, markup=False)
     faults = strategy_faults(measured.snapshot.nodes)
     for sentence in faults:
@@ -406,6 +412,7 @@ def result_of(measured: RunOutcome, settings: Settings) -> dict[str, Any]:
         "fill_latency_ms": _fill_latency(fills),
         "pace": _pace(cycles, settings),
         **_trading(measured.snapshot),
+        "hangs": hangs_json(measured.snapshot.hangs),
     }
 
 

@@ -16,6 +16,7 @@ import numpy as np
 
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
+from core.model.hangs import Hang
 from core.model.node_status import NodeStatus
 from core.model.order_times import OrderTimes
 from core.model.records import LIVE_TIMES, CycleRecord, EventRow, InControl, OrderRow, OwnSpan, PositionRow, ResultsRow
@@ -202,6 +203,8 @@ class NodeReport:
     claimed_ns: int = 0
     """Timestamp of the newest request by an operator to take control that this node has received."""
     condition: Condition = Condition.NONE
+    hangs: tuple[Hang, ...] = ()
+    """The latest overdue cycles that this node has led."""
 
 
 @dataclass(frozen=True, slots=True)

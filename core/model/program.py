@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from core.model.hangs import Hang
 from core.model.loop import Loop, function_of
 from core.model.tries import TryResult
 
@@ -172,6 +173,8 @@ class ProgramStatus:
     """The number of cycles from before the cycle last changed. The figures leave them out."""
     slowdowns: tuple[Slowdown, ...] = ()
     """The stages that have become slower over the run, the largest growth first."""
+    hangs: tuple[Hang, ...] = ()
+    """The overdue cycles, by their start."""
 
     @property
     def choice_notes(self) -> list[str]:

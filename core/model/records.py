@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from core.model.books import BooksCheck
 from core.model.conditions import Condition
+from core.model.hangs import Hang
 from core.model.loop import SWARM_SPANS, Loop, SpanTree, swarm_loop
 from core.model.node_status import Accusation as Accusation
 from core.model.node_status import LogEnd as LogEnd
@@ -362,6 +363,8 @@ class SwarmSnapshot:
     """The injected condition that is in force."""
     shared_account: str = ""
     """A warning that names other swarms on the same account and symbols; empty if none is known."""
+    hangs: tuple[Hang, ...] = ()
+    """A swarm's overdue cycles, by their start. Those of a profiled program are in `program`."""
 
     @property
     def loop(self) -> Loop:

@@ -52,6 +52,7 @@ from core.state.order_messages import ExitsPriced
 from core.state.signed_changes import ConditionChange, ToggleChange, TradingState
 from core.state.snapshot import is_proven
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
+from core.tracing.hangs.leader import LeaderHangs
 
 CHECK_INTERVAL_S = 0.05
 TROUBLE_AGAIN_S = 1.0
@@ -115,6 +116,7 @@ class LeaderLoop:
         )
         self._reports = ReportCommitter(parts, venue=lambda: self.venue, event=event)
         self._exits = ExitSender(parts)
+        self.hangs = LeaderHangs()
         self._woken = Wakeup()
         self._retry_step_s = 0.0
         self._pressed_ns = 0
@@ -215,8 +217,6 @@ class LeaderLoop:
                     return
                 self._event(Severity.WARNING, f"this node is restarting its work as leader after an error: {error}")
                 await asyncio.sleep(0.05)
-            except asyncio.CancelledError:
-                raise
             except Exception as error:
                 self._event(Severity.ERROR, f"the cycle failed: {type(error).__name__}: {error}")
                 raise
@@ -245,9 +245,10 @@ class LeaderLoop:
             await self._end_lap()
         try:
             if self._is_lockstep:
-                record = await self._cycle.run_in_lockstep(step, self._state.toggles, self._settlement)
+                cycle = self._cycle.run_in_lockstep(step, self._state.toggles, self._settlement)
             else:
-                record = await self._cycle.run(step, self._state.toggles)
+                cycle = self._cycle.run(step, self._state.toggles)
+            record = await self.hangs.watch(cycle, self._state.cycles_done + 1)
         except OtherBarsError as error:
             if self._prices.overruled(error.bars):
                 self._event(Severity.WARNING, f"{error} than this node: using the other nodes' prices")
@@ -264,6 +265,7 @@ class LeaderLoop:
             self._event(Severity.WARNING, f"restarting the cycle: {error}")
             await self._reconcile()
         else:
+            self.hangs.note_success()
             if self._late_ms is not None:
                 record = replace(record, late_ms=self._late_ms)
             if self._state.is_decided(record.step):
@@ -466,8 +468,7 @@ class LeaderLoop:
             return
         self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
         ready_s = time.monotonic()
-        pause_s = self._pacer.due_s - ready_s
-        if pause_s > 0:
+        if (pause_s := self._pacer.due_s - ready_s) > 0:
             self._cycle.forget_last()
             await asyncio.sleep(pause_s)
         late_s = self._pacer.start_cycle(ready_s, time.monotonic())

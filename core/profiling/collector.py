@@ -22,8 +22,10 @@ from typing import Any, Final
 
 import psutil
 
+from core.client.hangs.words import hang_text
 from core.client.pushes import EVENTS_KEPT
 from core.client.source import program_snapshot
+from core.model.hangs import HangState
 from core.model.loop import span_name
 from core.model.program import ProgramState, ProgramStatus, RunPart, SampledLine
 from core.model.records import CycleRecord, EventRow, Severity, SwarmSnapshot
@@ -165,6 +167,7 @@ class Collector:
                 exit_code = self._poll()
                 while self._receive() and exit_code is not None and time.monotonic() < reviewed_s + STOP_S:
                     pass
+                self.observation.hangs.look_if_silent(self._is_in_family)
                 self._end_at_limit()
                 if exit_code is None and time.monotonic() >= reviewed_s + REVIEW_S:
                     reviewed_s = time.monotonic()
@@ -172,6 +175,7 @@ class Collector:
                     self._record(keeper)
             self._listener.close()
             self.observation.toggles = Toggles()
+            self.observation.hangs.end_all(HangState.UNFINISHED)
             self.exit_code = exit_code
             self._review(keeper.problem)
             if exit_code is None:
@@ -199,6 +203,7 @@ class Collector:
             self.observation.slowdowns.read_gauges(time.monotonic())
         except Exception as error:  # Whatever went wrong, the program still needs its signals and its exit code.
             self._failures = (one_sentence(f"measuring has stopped: {type(error).__name__}: {error}"),)
+            self.observation.hangs.end_all(HangState.UNFINISHED)
             self._listener.close()
             self.observation.toggles = Toggles()
             return False
@@ -252,6 +257,8 @@ class Collector:
         for text in list(seen.removed.values())[self._removals_told :]:
             self._tell(Severity.INFO, text)
         self._removals_told = len(seen.removed)
+        while seen.hangs.news:
+            self._tell(Severity.WARNING, hang_text(seen.hangs.news.popleft()))
         if seen.chosen != self._choice_told:
             self._choice_told = seen.chosen
             self._tell(Severity.INFO, " ".join(self.status().choice_notes))
@@ -293,9 +300,16 @@ class Collector:
             if self._is_detached:
                 os.killpg(self._process.pid, number)
                 return
-            # Trust the process id that the probe reported only if it is a descendant of the command.
-            family = [child.pid for child in psutil.Process(self._process.pid).children(recursive=True)]
-            os.kill(self.observation.pid if self.observation.pid in family else self._process.pid, number)
+            os.kill(self.observation.pid if self._is_in_family(self.observation.pid) else self._process.pid, number)
+
+    def _is_in_family(self, pid: int) -> bool:
+        """Return whether a process id that a probe has reported is that of the command or one of its descendants."""
+        if pid == self._file.pid:
+            return True
+        try:
+            return any(child.pid == pid for child in psutil.Process(self._file.pid).children(recursive=True))
+        except psutil.Error:
+            return False
 
     # Requests from monitors
 
@@ -323,6 +337,7 @@ class Collector:
             seen.is_guess,
             seen.former_cycles,
             slowdowns=seen.slowdowns.found,
+            hangs=seen.hangs.log.hangs,
         )
 
     def snapshot(self) -> SwarmSnapshot:

@@ -17,11 +17,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.probe.agent.candidates import CANDIDATES_SENT
+from core.probe.agent.hangs.lookout import CYCLES_MAX, PLACES_MAX
 from core.probe.agent.link import VERSION
 from core.probe.agent.outside import ROWS_SENT, Activity
 from core.probe.agent.recording import NODES_MAX, SPANS_MAX, SWITCHES_MAX
 from core.probe.agent.sampler import FRAMES_MAX
 from core.probe.agent.spans import Role, State
+from core.probe.agent.waits import Wait
 from core.tracing.causes.evidence import Interval, Reading
 
 MESSAGE_BYTES_MAX = 256 << 20
@@ -235,6 +237,32 @@ class Evidence(msgspec.Struct, frozen=True):
     """Whether the process can use these two files of /proc. Earlier releases do not report that."""
 
 
+class Sighting(msgspec.Struct, frozen=True):
+    """One look at a long cycle, or at a long call outside timed cycles."""
+
+    age_ns: Count
+    wait: Wait
+    stack: Annotated[tuple[str, ...], msgspec.Meta(max_length=PLACES_MAX)]
+    """The user's frames, or else those of libraries, as `MODULE:FUNCTION:LINE`, innermost first."""
+    cycle: Count = 0
+    is_other_task: bool = False
+    """Whether `stack` is that of another task, which blocks the cycle's event loop."""
+    call: Count = 0
+    """A number that identifies an untimed call."""
+    loop: str = ""
+    """The loop whose pass that call belongs to, if any, named like a `Candidate`."""
+    is_between: bool = False
+    """Whether the call keeps the next cycle from beginning."""
+
+
+class Sightings(msgspec.Struct, frozen=True):
+    """A message that the probe sends several times per second, even without rows."""
+
+    rows: Annotated[tuple[Sighting, ...], msgspec.Meta(max_length=2 * CYCLES_MAX)]
+    thread: Count
+    """The native id of the thread that began the last cycle; 0 if unknown."""
+
+
 class Try(msgspec.Struct, frozen=True):
     index: Annotated[int, msgspec.Meta(ge=0, lt=SWITCHES_MAX)]
     report: dict[str, Any]
@@ -251,7 +279,21 @@ class Closed(msgspec.Struct, frozen=True):
     """False if the process was killed or replaced; then its last cycles may be lost."""
 
 
-Message = Hello | Span | Switches | Cycles | Progress | Samples | Run | Candidates | Evidence | Try | Notice | Closed
+Message = (
+    Hello
+    | Span
+    | Switches
+    | Cycles
+    | Progress
+    | Samples
+    | Run
+    | Candidates
+    | Evidence
+    | Sightings
+    | Try
+    | Notice
+    | Closed
+)
 
 
 class _Totals(msgspec.Struct):
@@ -354,6 +396,8 @@ class Decoder:
                 return msgspec.convert(head, Candidates)
             case "evidence":
                 return msgspec.convert(head, Evidence)
+            case "sightings":
+                return msgspec.convert(head, Sightings)
             case "try":
                 return msgspec.convert(head, Try)
             case "notice":

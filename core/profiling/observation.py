@@ -29,6 +29,7 @@ from core.profiling.choice import Chooser
 from core.profiling.cycles import CycleBuilder, described, mask_of, timeline, toggles_of
 from core.profiling.explanations import candidate_lines, name_errors, one_sentence
 from core.profiling.finder import Finder
+from core.profiling.hangs import ProgramHangs
 from core.profiling.plan import Plan, recipes
 from core.profiling.samples import SampleTotals
 from core.profiling.slow_cycles import ProgramTracer
@@ -143,6 +144,7 @@ class Observation:
         """The latest totals of each measured process."""
         self.samples = SampleTotals()
         self.tracer = ProgramTracer()
+        self.hangs = ProgramHangs()
         self.slowdowns = SlowdownTracker()
         self.cycles: deque[CycleRecord] = deque(maxlen=CYCLES_KEPT)
         self.toggles = Toggles()
@@ -169,6 +171,8 @@ class Observation:
         process.finder.take(message)
         if not self.cycles and self._main is not None and self._likelihood(process) > self._likelihood(self._main):
             self._main = process
+        if process is self._main:
+            self.hangs.take(program, message, self._earlier_cycles)
         match message:
             case messages.Cycles():
                 return self._take_cycles(process, message)
@@ -217,6 +221,8 @@ class Observation:
     def _may_guess(self, now_s: float) -> bool:
         has_known_cycle = (self.cycles or self.open_spans) and self.chooser.current is None
         if has_known_cycle or self._ended >= self._last_cycle:
+            return False
+        if self.hangs.is_cycle_overdue:  # Another loop would replace the hung one, and so hide it.
             return False
         # `--cycles` would interrupt the program before its real cycle has begun.
         return self._known_since_s is None or (not self._plan.cycles and now_s > self._known_since_s + KNOWN_WAIT_S)

@@ -20,6 +20,7 @@ from core.profiling.cycles import MEANING_OF_ROLE
 from core.profiling.messages import Evidence, WatchedCycle
 from core.runtime.masking import mask_text
 from core.tracing.causes.evidence import Interval, Reading, around
+from core.tracing.causes.last_task import with_last_tasks
 from core.tracing.causes.selection import Choice, CycleSelection
 from core.tracing.causes.timeline import Label, Piece, ProcessTimelines
 from core.tracing.causes.verdict import STAGES_MAX, Explainer, longest_stages, segments_of
@@ -92,7 +93,7 @@ class ProgramTracer:
         start_ns, end_ns, thread = cycle.start_ns, cycle.end_ns, cycle.thread
         readings = around(self._readings, start_ns, end_ns, _TIME, lambda each: each.thread == thread and not each.wait)
         intervals = [each for each in self._intervals if each.end_ns > start_ns and each.start_ns < end_ns]
-        timelines = ProcessTimelines(readings, intervals, cycle.number)
+        timelines = ProcessTimelines(with_last_tasks(readings, cycle.number), intervals, cycle.number)
         pieces = timelines.of_thread(thread, start_ns, end_ns)
         pieces = [_with_process_pools(each, pool_jobs, start_ns) for each in _through_workers(pieces, timelines)]
         path = segments_of(pieces, PROGRAM, start_ns)
@@ -101,6 +102,9 @@ class ProgramTracer:
 
 def _printable(reading: Reading) -> Reading:
     """Make a sample's texts, which the program chose, safe to show and to store."""
+    if reading.branches:
+        branches = (replace(each, where=each.where and mask_text(span_name(each.where))) for each in reading.branches)
+        reading = replace(reading, branches=tuple(branches))
     names = ("where", "rival", "rival_where", "task") if reading.wait else ()
     texts = {name: mask_text(span_name(text)) for name in names if (text := getattr(reading, name))}
     return replace(reading, **texts) if texts else reading

@@ -7,6 +7,7 @@ replay. Slow cycles are also stored with their traces (`core.recorder.traced_tab
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import os
@@ -342,9 +343,18 @@ class SessionRecording:
         first, last, cycle = self._db.execute(
             f"SELECT min(taken_ns), max(taken_ns), (SELECT min({_ENDED_NS}) FROM cycles) FROM states"
         ).fetchall()[0]
+        if first is not None and cycle is None and self._has_hung_program():
+            return int(first), int(last)
         if first is None or cycle is None:
             raise RecordingError(f"the recording {self.path} holds no completed trading cycle")
         return min(int(first), int(cycle)), int(last)
+
+    def _has_hung_program(self) -> bool:
+        (packed,) = self._db.execute("SELECT state FROM states ORDER BY taken_ns DESC LIMIT 1").fetchall()[0]
+        with contextlib.suppress(ValueError):
+            program = snapshot_from_dict(msgpack.unpackb(packed)).program
+            return program is not None and bool(program.hangs)
+        return False
 
     def captions(self, since_ns: int) -> list[tuple[int, tuple[str, ...]]]:
         """Return (Unix ns, captions) for each recorded state, starting with the state in effect at `since_ns`."""

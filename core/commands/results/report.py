@@ -88,14 +88,24 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _report_on_program(session: Session, arguments: argparse.Namespace, console: Console) -> int:
+    from core.model.hangs import hangs_json
     from core.report.plots import draw_program
-    from core.report.program.document import document_of, short_names
-    from core.report.program.findings import make_program_report, to_dict
+    from core.report.program.document import document_of, document_without_cycles, short_names
+    from core.report.program.findings import make_program_report, read_run, to_dict
     from core.report.slow_causes import read_slow_causes, with_slow_causes
+    from core.runtime.session import SessionError
 
     if arguments.days:
         raise ConfigError("--days ranks a swarm's optimisations, and this session is a profiled program; omit it")
-    report = make_program_report(session, toggles_of(arguments.toggles))
+    try:
+        report = make_program_report(session, toggles_of(arguments.toggles))
+    except SessionError:
+        run = read_run(session)
+        if run.end.cycles or not run.program.hangs:
+            raise
+        name = session.directory.name
+        values = {"session": name, "command": run.program.command, "hangs": hangs_json(run.program.hangs)}
+        return _write(document_without_cycles(name, run.program), values.copy, dict, name, arguments, console)
     about = f"{len(report.cycles):,} cycles of {report.session}"
     plots = partial(draw_program, report, short_names(report))
     slow = read_slow_causes(session, report.run.program.former_cycles)

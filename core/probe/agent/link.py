@@ -18,6 +18,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     run       run_ns, start_up_ns, cycles_ns, rows, sampled_ns: see `core.profiling.messages.Run`
     candidates  rows, sampled_ns, has_marks: see `core.profiling.messages.Candidates`
     evidence  cycles, readings, intervals, clock_ns: see `core.profiling.messages.Evidence`
+    sightings  rows, thread: see `core.profiling.messages.Sightings`
     try       index, report
     notice    text
     exit

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from .hangs.branches import branches_of
 from .hooks import is_probe_code
 from .installer import Installer
 from .lookup import module_name
@@ -12,6 +13,10 @@ from .spans import Cycle, now_ns
 from .stacks import Frame, stack_of
 from .waits import Places, awaited_tasks, callers, task_wait
 from .watch import OVERDUE_NS, ThreadLog
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 CYCLES_MAX = 16
 WORKERS_MAX = 32
@@ -73,17 +78,26 @@ class OverdueSampler:
         """Sample a cycle that is a coroutine. A task belongs to the cycle only if the cycle awaits it."""
         tasks, frames = awaited_tasks(cycle.task), callers(stack, cycle.frame_id)
         running = sys.modules["asyncio"].current_task(cycle.task.get_loop())
+        branches = self._changed_branches(cycle, tasks)
         if running in tasks:
-            self._watch.sample(log, frames, None, "", cycle.number)
+            self._watch.sample(log, frames, None, "", cycle.number, 0, branches)
             return
         task, awaiting = tasks.popitem()
         waiter = getattr(task, "_fut_waiter", None)
         if waiter is not cycle.waiter:
             cycle.waiter, cycle.waits = waiter, cycle.waits + 1
         if not frames:
-            self._watch.sample(log, awaiting, task_wait(awaiting), "", cycle.number, cycle.waits)
+            self._watch.sample(log, awaiting, task_wait(awaiting, task), "", cycle.number, cycle.waits, branches)
         elif running is not None or any(self._describe(frame)[0] == _RANKS["own"] for frame in frames):
             name = "callback" if running is None else running.get_name()
-            self._watch.sample(log, frames, None, name, cycle.number, cycle.waits)
+            self._watch.sample(log, frames, None, name, cycle.number, cycle.waits, branches)
         else:  # A library's callback, such as a protocol that reads a response, most likely works for the cycle.
-            self._watch.sample(log, frames, None, "", cycle.number)
+            self._watch.sample(log, frames, None, "", cycle.number, 0, branches)
+
+    def _changed_branches(self, cycle: Cycle, tasks: dict[Any, list[Frame]]) -> list[Any]:
+        """Return `Reading.branches`. Repeating them in each sample would make a long wait expensive to keep."""
+        if len(tasks) == 1 and cycle.branches is None:
+            return []
+        before = cycle.branches
+        branches = cycle.branches = branches_of(tasks, self._watch.places)
+        return [] if branches == before else branches

@@ -15,6 +15,7 @@ from . import marks
 from .candidates import Candidates
 from .carriers import with_probe
 from .chosen import ChosenCycle
+from .hangs.lookout import Lookout
 from .hooks import FOLDER, Hook, begin_hooks, end_hooks
 from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
@@ -54,6 +55,7 @@ class Probe:
         self.installer = Installer(recorder, config)
         self.sampler = Sampler(recorder, self.installer)
         self.overdue = OverdueSampler(recorder, self.installer)
+        self.lookout = Lookout(recorder, self.installer)
         self.scouts = Scouts(recorder, self.installer)
         self.chosen = ChosenCycle(recorder, self.installer)
         self.wakes = Wakes(recorder, self.overdue)
@@ -323,6 +325,7 @@ class Probe:
         recorder, reporter = self.recorder, self.reporter
         if reporter is None:
             return
+        self.lookout.report(reporter.link, is_guess=self.chosen.span is not None)
         reporter.report()
         try:
             commands = reporter.link.exchange()

@@ -144,6 +144,8 @@ class Cycle:
     waiter: Any = None
     """The future that the cycle was last seen to await; `waits` counts how many different ones were seen."""
     waits = 0
+    branches: Any = None
+    """The awaited tasks as the last sample described them."""
 
     def __init__(self, span: Span) -> None:
         self.span = span

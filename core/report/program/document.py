@@ -10,8 +10,9 @@ from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.analysis.what_if import try_lines
+from core.client.hangs.words import hang_sentence
 from core.model.loop import UNTIMED, function_of
-from core.model.program import ProgramState
+from core.model.program import ProgramState, ProgramStatus
 from core.model.tries import NOT_A_SANDBOX
 from core.report.evidence import CYCLES_MIN
 from core.report.experiment_words import processor_words, ratio_words
@@ -29,6 +30,16 @@ def document_of(report: ProgramReport) -> Document:
         title=f"Where the time of {report.run.program.loop.name} goes",
         subtitle=f"session {report.session}, report made {report.made}",
         sections=tuple(section for make in sections if (section := make(report)).blocks),
+    )
+
+
+def document_without_cycles(session: str, program: ProgramStatus) -> Document:
+    """Return the report on a program that hung before it completed a cycle."""
+    items = (*map(hang_sentence, program.hangs), f"Command: {program.command}")
+    return Document(
+        title=f"Where the time of {program.loop.name} goes",
+        subtitle=f"session {session}",
+        sections=(Section("In short", (Headline("The program completed no timed cycle."), Items(items))),),
     )
 
 
@@ -71,6 +82,7 @@ def _in_short(report: ProgramReport) -> Section:
         f"Tried {each.new}: {each.error or f'{each.speed_words()}; {each.equality_words()}'}."
         for each in report.run.program.tries
     ]
+    items += map(hang_sentence, report.run.program.hangs)
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
 
 

@@ -14,6 +14,7 @@ from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slow
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.analysis.verdict.slowdowns import slowdowns_json
 from core.analysis.what_if import amdahl, is_sequential
+from core.model.hangs import hangs_json
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, SwarmSnapshot
 from core.model.toggles import BASELINE, Toggles
@@ -156,6 +157,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
         "slowdowns": slowdowns_json(program.slowdowns),
         "tries": [asdict(each) for each in program.tries],
         "experiments": [experiment_log.to_dict(each) for each in report.experiments],
+        "hangs": hangs_json(program.hangs),
     }
 
 

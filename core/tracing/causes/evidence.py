@@ -11,7 +11,7 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 
 from core.model.traced_cycles import StageCall
-from core.probe.agent.waits import Wait
+from core.probe.agent.waits import TASKS_MAX, Wait
 from core.probe.agent.watch import Pause
 from core.tracing.causes.selection import Choice
 
@@ -20,6 +20,16 @@ SAMPLES_AFTER: Final = 3
 
 Bounded = Annotated[int, msgspec.Meta(ge=-1, le=1 << 62)]
 Row = TypeVar("Row")
+
+
+class Branch(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A cycle's task, or a task that it awaits, at one instant."""
+
+    task: int
+    parent: int
+    """The task that awaits this one; 0 for the cycle's own."""
+    wait: Wait
+    where: str
 
 
 class Reading(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -47,6 +57,8 @@ class Reading(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """For a coroutine, the cycle that the sample describes, because several may be open in one thread; otherwise 0."""
     awaiting: int = 0
     """If the cycle was suspended, a number that stays the same for as long as it awaits the same future."""
+    branches: Annotated[tuple[Branch, ...], msgspec.Meta(max_length=TASKS_MAX)] = ()
+    """The cycle's tasks, each before those that it awaits; empty if they are as in the cycle's previous sample."""
 
 
 class Interval(msgspec.Struct, frozen=True, array_like=True, gc=False):

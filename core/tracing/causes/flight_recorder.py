@@ -63,6 +63,17 @@ def _describe(frame: Frame) -> tuple[int, str]:
     return _USERS, module.removeprefix(STRATEGY_PREFIX)
 
 
+def telling_places(frames: Sequence[Frame]) -> tuple[str, ...]:
+    """Return the user's frames of a stack, or else ours, as `MODULE:FUNCTION:LINE`."""
+    described = [(frame, *_describe(frame)) for frame in frames]
+    best = max([_LIBRARY, *(rank for _, rank, _ in described)])
+    return tuple(
+        f"{module}:{frame.f_code.co_qualname}:{frame.f_lineno or frame.f_code.co_firstlineno}"
+        for frame, rank, module in described
+        if rank == best
+    )
+
+
 def _other_task(frames: Sequence[Frame]) -> str:
     """Return the name of the task or callback whose stack is `frames`; empty if it works for the cycle."""
     root = next((frame for frame in reversed(frames) if _describe(frame)[0] >= _OURS), None)
@@ -201,6 +212,10 @@ class FlightRecorder:
                 self._add(_SUSPENDED, start_ns, 0, 0)
 
     # Reading
+
+    def running_job(self) -> ThreadLog | None:
+        """Return the thread that entered `job` last, of those that are still in it."""
+        return max(tuple(self._jobs), key=lambda log: log.read_ns, default=None)
 
     def excerpts(self, windows: Iterable[Sequence[int]]) -> list[bytes]:
         """Return a packed `Excerpt` for each (cycle, start, end), or no bytes if its evidence is gone or too large.

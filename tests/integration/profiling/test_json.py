@@ -46,6 +46,7 @@ def test_a_short_program_gets_exact_counts_and_keeps_its_output_and_exit_code(pr
         "run",
         "sampled_lines",
         "slowdowns",
+        "hangs",
     ]
     assert (result["cycles"], result["tries"]) == (5, [])
     counts = {name: span["count"] for name, span in result["spans"].items()}
@@ -85,7 +86,7 @@ def test_a_program_without_python_is_explained(profile, tmp_path):
     assert (code, output) == (2, "hello\n")
     assert "the probe has not entered the program" in errors
     empty = {"cycles": 0, "untimed_ms": 0.0, "spans": {}, "tries": [], "slow_cycles": [], "notes": []}
-    assert result_in(tmp_path) == empty | {"run": [], "sampled_lines": [], "slowdowns": []}
+    assert result_in(tmp_path) == empty | {"run": [], "sampled_lines": [], "slowdowns": [], "hangs": []}
 
 
 def test_the_cycles_of_a_script_that_restarts_its_bot_are_added_up(profile, tmp_path):

@@ -1,0 +1,49 @@
+"""Describes a hang in one sentence. Age, cause and line come first, so that a narrow screen cuts off only the rest."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name
+from core.model.hangs import Hang, HangState
+from core.model.traced_cycles import PROGRAM, CycleCause
+from core.runtime.plain_text import age, duration, plain
+
+_OUTCOMES: Final = {
+    HangState.ENDED: "hung for {age}, then continued",
+    HangState.FAILED: "hung for {age}, until an exception ended it",
+    HangState.UNFINISHED: "was still unfinished after {age}",
+}
+
+
+def hang_text(hang: Hang) -> str:
+    """Return a text such as `cycle 61 overdue, 5 s so far: network in fetch (bot, line 10); usually 1.20 ms`."""
+    subject = process_name(hang.process) if hang.cycle is None else f"cycle {hang.cycle:,}"
+    cause = "unknown cause" if hang.cause is CycleCause.UNKNOWN else CAUSE_NAMES[hang.cause]
+    text = f"{subject} {_predicate(hang).format(age=age(hang.ms / 1e3))}: {cause}"
+    if hang.stack:
+        text += " in " + ", called by ".join(map(place_name, hang.stack[:2]))
+    else:
+        text += ", line unknown"
+    if hang.cycle is not None and hang.process != PROGRAM:
+        text += f", on {process_name(hang.process)}"
+    if hang.cycle is not None and hang.usual_ms is None:
+        text += "; no earlier cycle to compare with"
+    elif hang.cycle is not None and hang.usual_ms is not None:
+        text += f"; usually {duration(hang.usual_ms)}"
+    return plain(text)
+
+
+def hang_sentence(hang: Hang) -> str:
+    text = hang_text(hang)
+    return f"{text[0].upper()}{text[1:]}."
+
+
+def _predicate(hang: Hang) -> str:
+    if hang.state is HangState.UNFINISHED and hang.cycle is None:
+        return "spent its last {age} in one call"
+    if hang.state is not HangState.OPEN:
+        return _OUTCOMES[hang.state]
+    if hang.cycle is None:
+        return "has been in one call for {age}" if hang.usual_ms is None else "stuck for {age}"
+    return "has run for {age}" if hang.usual_ms is None else "overdue, {age} so far"

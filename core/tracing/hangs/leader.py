@@ -1,0 +1,78 @@
+"""Looks at the leader's cycle in progress whenever the node reports its status, so it needs no timer of its own."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Coroutine
+from typing import Any, Final
+
+from core.model.hangs import Hang, HangState
+from core.model.records import CycleRecord
+from core.probe.agent.hangs.threads import LOOK_NS, ThreadWaits
+from core.probe.agent.stacks import awaiting_frames, stack_of
+from core.probe.agent.waits import Wait, module_of
+from core.tracing.causes.flight_recorder import FLIGHT_RECORDER, telling_places
+from core.tracing.hangs.log import HangLog, UsualTimes, cause_of
+
+HANGS_SENT: Final = 3
+"""Every status repeats the latest hangs; monitors and the recorder remember earlier ones."""
+
+_Cycle = Coroutine[Any, Any, CycleRecord]
+
+
+class LeaderHangs:
+    def __init__(self) -> None:
+        self._log = HangLog()
+        self._usual = UsualTimes()
+        self._waits = ThreadWaits()
+        self._cycle: _Cycle | None = None
+        self._number = 0
+        self._started_ns = 0
+        self._start_s = 0.0
+        self._looked_s = 0.0
+
+    def watch(self, cycle: _Cycle, number: int) -> _Cycle:
+        """Note that `cycle` begins, and return it for the caller to await."""
+        self._end(HangState.FAILED)
+        self._cycle = cycle
+        self._number = number
+        self._started_ns = time.time_ns()
+        self._start_s = self._looked_s = time.monotonic()
+        return cycle
+
+    def note_success(self) -> None:
+        ms = 1e3 * (time.monotonic() - self._start_s)
+        self._end(HangState.ENDED, ms)
+        self._usual.add(ms)
+
+    def latest(self, node: int) -> tuple[Hang, ...]:
+        """Look at the cycle in progress, and return the latest hangs of this `node`."""
+        if self._cycle is not None and time.monotonic() >= self._looked_s + LOOK_NS / 1e9:
+            self._looked_s = time.monotonic()
+            self._look(node)
+        return self._log.hangs[-HANGS_SENT:]
+
+    def _look(self, node: int) -> None:
+        frames = awaiting_frames(self._cycle)[::-1]
+        if not frames:
+            self._end(HangState.FAILED)
+            return
+        wait = Wait.UNKNOWN  # The place tells whom the leader awaits, but not why that member is late.
+        job = FLIGHT_RECORDER.running_job()
+        if job is not None and any(module_of(each) == "core.strategy.guarded" for each in frames):
+            frames = stack_of(job.id)
+            wait = self._waits.of(job.native_id, frames)
+        sighting = Hang(
+            process=f"node-{node}",
+            cycle=self._number,
+            started_ns=self._started_ns,
+            ms=1e3 * (self._looked_s - self._start_s),
+            cause=cause_of(wait),
+            stack=telling_places(frames),
+        )
+        self._log.see(self._number, sighting, self._usual)
+
+    def _end(self, state: HangState, ms: float | None = None) -> None:
+        if self._cycle is not None:
+            self._cycle = None
+            self._log.end(self._number, state, ms)
