@@ -263,7 +263,7 @@ def _children(task: Any, frames: list[Frame]) -> Iterator[Any]:
     return (each for each in candidates if isinstance(each, sys.modules["asyncio"].Task) and not each.done())
 
 
-def task_wait(frames: list[Frame], task: Any = None) -> Wait:
+def task_wait(frames: list[Frame], task: Any) -> Wait:
     """Return what a suspended task is waiting for. `frames` is its stack, innermost frame first."""
     # A library further out, such as a web server that called the user's handler, says nothing about the wait.
     modules = list(takewhile(lambda module: module.partition(".")[0] in _ASYNC_PACKAGES, map(module_of, frames)))
@@ -278,7 +278,7 @@ def task_wait(frames: list[Frame], task: Any = None) -> Wait:
     if function in _CONNECTING or any(module.startswith(_NETWORK_PACKAGES) for module in modules):
         return Wait.NETWORK
     if modules[0] == "asyncio.streams":
-        return Wait.NETWORK if task is None else _stream_wait(task)
+        return _stream_wait(task)
     return _WAIT_OF_MODULE.get(modules[0], Wait.UNKNOWN)
 
 

@@ -27,6 +27,8 @@ class Gauges:
     """The mean number of threads that were on a processor, in the process and its children."""
     queueing: float
     """The mean number of those threads that waited for a processor."""
+    own_running: float
+    """The part of `running` that is not due to children."""
     is_stopped: bool = False
     """Whether a signal had suspended the process, which is how tools such as cpulimit throttle it."""
 
@@ -38,7 +40,8 @@ class GaugeReader:
         self._pid = pid
         self._readings = 0
         self._read_s = 0.0
-        self._cpu_s = 0.0
+        self._own_s = 0.0
+        self._ended_children_s = 0.0
         self._threads: dict[str, tuple[int, int]] = {}
 
     def read_if_due(self, now_s: float) -> Gauges | None:
@@ -50,19 +53,27 @@ class GaugeReader:
             process = psutil.Process(self._pid)
             with process.oneshot():
                 memory_bytes = process.memory_info().rss
-                cpu_s = sum(process.cpu_times()[:4])  # This includes threads and children that have ended.
+                times = process.cpu_times()
                 is_stopped = process.status() == psutil.STATUS_STOPPED
         except (psutil.Error, OverflowError):
             return None
         ran_s, queued_per_s = self._scheduled()
-        ran_s = max(ran_s, cpu_s - self._cpu_s)
-        self._cpu_s = cpu_s
+        own_s = times.user + times.system - self._own_s
+        ended_children_s = times.children_user + times.children_system - self._ended_children_s
+        self._own_s += own_s
+        self._ended_children_s += ended_children_s
         self._read_s = now_s
         self._readings += 1
         if self._readings == 1 or not memory_bytes:
             return None
-        running = ran_s / elapsed_s
-        return Gauges(memory_bytes, running=running, queueing=running * queued_per_s, is_stopped=is_stopped)
+        running = max(ran_s, own_s + ended_children_s) / elapsed_s  # The scheduler forgets threads that have ended.
+        return Gauges(
+            memory_bytes,
+            running=running,
+            queueing=running * queued_per_s,
+            own_running=own_s / elapsed_s,
+            is_stopped=is_stopped,
+        )
 
     def _scheduled(self) -> tuple[float, float]:
         """Return the seconds that the threads ran since the last call, and their wait for a processor per second."""

@@ -12,16 +12,20 @@ from typing import Final
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 
-from core.profiling.slowdowns.history import Floats, Sum, weights_of
+from core.profiling.slowdowns.history import Sum, weights_of
+from core.profiling.slowdowns.own_times import Floats
 
 SCALES: Final = ((32, 5), (16, 3), (8, 2))
 """The number of windows, and how many consecutive windows make a level."""
 RATIO_MIN: Final = 1.5
 WARM_RATIO_MIN: Final = 1.35
 """The part of the ratio that must arise after the warm-up."""
+SAME_LEVEL_RATIO: Final = 1.2
 CYCLE_SHARE_MIN: Final = 0.05
 GROWTH_MS_MIN: Final = 0.05
 NOISE_MULTIPLE: Final = 4.0
+FALL_MULTIPLE: Final = 3.0
+"""A time that wanders, as the latency of a network does, must rise this much further than it has ever fallen."""
 PROCESSOR_RATIO_MAX: Final = 2.2
 """The same work can take this much more CPU time on a core that shares its hardware or has lowered its clock."""
 STOPPED_SHARE_MAX: Final = 0.05
@@ -40,22 +44,22 @@ class Growth:
         return float(self.after[figure] - self.before[figure])
 
 
-def find_growth(series: Floats, warm_up_blocks: int) -> Growth | None:
-    """Return the rise of `Sum.OWN_MS` that lasts to the end of `series`; None if there is none."""
+def find_growth(series: Floats, warm_up_blocks: int, figure: Sum = Sum.OWN_MS) -> Growth | None:
+    """Return the rise of `figure` that lasts to the end of `series`, if the stage's own time grew notably with it."""
     for count, level_size in SCALES:
         windows = _windows(series[warm_up_blocks:], count)
         if len(windows) < 3 * level_size:
             continue
-        times_ms = _times_ms(windows)
+        times_ms = windows[:, figure] / windows[:, Sum.CYCLES]
         if (lowest := _start_of_rise(times_ms, level_size)) is None:
             continue
         before = _level(windows[lowest : lowest + level_size])
         # A steady rise has begun during the warm-up. Before a step, the lowest level is merely a lucky one.
         first = _level(_windows(series, count)[: min(level_size, 3)])
-        if first[Sum.OWN_MS] < 1.2 * before[Sum.OWN_MS]:
+        if (first[Sum.OWN_MS :] < SAME_LEVEL_RATIO * before[Sum.OWN_MS :]).all():
             before = first
         after = _level(windows[-min(level_size, 3) :])
-        slow = windows[times_ms > (before[Sum.OWN_MS] + after[Sum.OWN_MS]) / 2].sum(axis=0)
+        slow = windows[times_ms > (before[figure] + after[figure]) / 2].sum(axis=0)
         growth = Growth(before, after, float(slow[Sum.STOPPED] / max(slow[Sum.GAUGED], 1)))
         if growth.of(Sum.OWN_MS) >= _notable_ms(growth):
             return growth
@@ -75,11 +79,6 @@ def _windows(series: Floats, count: int) -> Floats:
     positions = np.floor((weights.cumsum() - weights / 2) * count)
     windows: Floats = np.add.reduceat(series, np.flatnonzero(np.diff(positions, prepend=-1)))
     return windows
-
-
-def _times_ms(windows: Floats) -> Floats:
-    times_ms: Floats = windows[:, Sum.OWN_MS] / windows[:, Sum.CYCLES]
-    return times_ms
 
 
 def _level(windows: Floats) -> Floats:
@@ -107,12 +106,20 @@ def _start_of_rise(times_ms: Floats, level_size: int) -> int | None:
     offset_ms = rise_ms / 10
     changes = np.diff(np.log(times_ms + offset_ms))
     noise = np.sort(np.abs(changes - np.median(changes)))[:-1].mean()
-    return lowest if np.log1p(rise_ms / (low_ms + offset_ms)) > NOISE_MULTIPLE * noise else None
+    levels = np.log(levels_ms + offset_ms)
+    fall = (np.maximum.accumulate(levels) - levels).max()
+    return lowest if levels[-1] - levels[lowest] > max(NOISE_MULTIPLE * noise, FALL_MULTIPLE * fall) else None
 
 
 def slows_cycle(growth: Growth) -> bool:
     """Return whether the cycle took or computed longer too. If not, time may only have moved between its stages."""
     return max(growth.of(Sum.CYCLE_MS), growth.of(Sum.CPU_MS)) >= growth.of(Sum.OWN_MS) / 2
+
+
+def computes_more(growth: Growth) -> bool:
+    """Return whether the cycle's CPU time grew more than a slower processor explains, and the stage grew with it."""
+    has_more_work = growth.after[Sum.CPU_MS] > PROCESSOR_RATIO_MAX * growth.before[Sum.CPU_MS]
+    return bool(has_more_work and min(growth.of(Sum.OWN_MS), growth.of(Sum.OWN_WALL_MS)) >= growth.of(Sum.CPU_MS) / 2)
 
 
 def is_beyond_doubt(growth: Growth) -> bool:
@@ -124,9 +131,8 @@ def may_be_machine(growth: Growth) -> bool:
     """Return whether a slower processor, competition for processors, or throttling could explain the growth."""
     grown_ms = growth.of(Sum.OWN_MS)
     computed_ms = min(max(growth.of(Sum.CPU_MS), 0.0), grown_ms)
-    computed_before_ms = float(min(growth.before[Sum.OWN_WALL_MS], growth.before[Sum.CPU_MS]))
-    processor_ms = (_processor_ratio(growth) - 1) * computed_before_ms
-    if computed_ms > max(processor_ms, grown_ms / 2):
+    processor_ms = _processor_ms(growth)
+    if computed_ms > max(processor_ms, grown_ms / 2) and growth.of(Sum.OWN_WALL_MS) > grown_ms / 2:
         return False
     if growth.stopped_share > STOPPED_SHARE_MAX:
         return True
@@ -134,13 +140,18 @@ def may_be_machine(growth: Growth) -> bool:
     return waited_ms < _notable_ms(growth)
 
 
-def _processor_ratio(growth: Growth) -> float:
-    """Return how much slower the processor may have become. Other computing in the cycle would have slowed too."""
-    others_ms = growth.before[Sum.CPU_MS] - growth.before[Sum.OWN_WALL_MS]
-    if others_ms <= growth.before[Sum.OWN_WALL_MS] / 4:
-        return PROCESSOR_RATIO_MAX
-    own_ms = max(growth.after[Sum.OWN_WALL_MS] - growth.after[Sum.QUEUE_MS], 0.0)
-    return float(np.clip(RATIO_MIN * (growth.after[Sum.CPU_MS] - own_ms) / others_ms, RATIO_MIN, PROCESSOR_RATIO_MAX))
+def _processor_ms(growth: Growth) -> float:
+    """Return how much of the stage's growth a slower processor could explain."""
+    cpu_ms = growth.before.item(Sum.CPU_MS)
+    own_ms = min(growth.before.item(Sum.OWN_WALL_MS), cpu_ms)
+    if growth.after[Sum.QUEUE_MS] > growth.of(Sum.OWN_MS):
+        own_ms = cpu_ms  # With that much queueing, the stage may have been charged the computing of others.
+    others_ms = cpu_ms - own_ms
+    if others_ms <= own_ms / 4:
+        return (PROCESSOR_RATIO_MAX - 1) * own_ms
+    # The cycle's other computing would have slowed too, although perhaps less.
+    others_ratio = (growth.after.item(Sum.CPU_MS) - growth.after.item(Sum.OWN_MS)) / others_ms
+    return (min(RATIO_MIN * max(others_ratio, 1.0), PROCESSOR_RATIO_MAX) - 1) * own_ms
 
 
 def _competition_ms(growth: Growth) -> float:

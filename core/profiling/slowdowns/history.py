@@ -10,14 +10,12 @@ from enum import IntEnum
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
 from core.model.records import CycleRecord
 from core.profiling.slowdowns.gauges import Gauges
+from core.profiling.slowdowns.own_times import Floats, OwnTimes
 
 BLOCKS_MAX: Final = 128
-
-Floats = NDArray[np.float64]
 
 
 class Sum(IntEnum):
@@ -39,7 +37,7 @@ class Sum(IntEnum):
     PROCESS_QUEUE_MS = 9
     STOPPED = 10
     OWN_MS = 11
-    """The span's own time, less its proportional part of `QUEUE_MS`. The root's own time is the untimed time."""
+    """The span's own time, less its estimated part of `QUEUE_MS`. The root's own time is the untimed time."""
     OWN_WALL_MS = 12
 
 
@@ -47,6 +45,7 @@ class History:
     def __init__(self) -> None:
         self._sums: Floats = np.zeros((BLOCKS_MAX + 1, len(Sum), 1))
         self._last: CycleRecord | None = None
+        self._own_times = OwnTimes()
         self._is_open = False
         self._cycles = 0
         self.elapsed_ms = 0.0
@@ -89,13 +88,14 @@ class History:
             common[Sum.PROCESS_CPU_MS] = gauges.running * period_ms
             common[Sum.PROCESS_QUEUE_MS] = gauges.queueing * period_ms
             common[Sum.STOPPED] = gauges.is_stopped
-            common[Sum.CPU_MS] = min(cycle_ms, gauges.running * period_ms)
+            common[Sum.CPU_MS] = min(cycle_ms, gauges.own_running * period_ms)
         if record.cpu_ms is not None:  # A coroutine has only the upper bounds above.
             common[Sum.CPU_MS] = record.cpu_ms
-        figures: Floats = common[:, None] * (record.count > 0)
-        figures[Sum.OWN_WALL_MS] = record.exclusive_ms
-        figures[Sum.OWN_WALL_MS, 0] = record.untimed_ms
-        figures[Sum.OWN_MS] = figures[Sum.OWN_WALL_MS] * (cycle_ms / max(record.wall_ms, 1e-6))
+        own_wall_ms, own_ms = self._own_times.take(record)
+        figures: Floats = common[:, None] * (own_wall_ms > 0)
+        figures[:, 0] = common
+        figures[Sum.OWN_WALL_MS] = own_wall_ms
+        figures[Sum.OWN_MS] = own_ms
         return figures
 
     def _begin_block(self, cycle: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -14,16 +14,25 @@ from core.model.program import Slowdown
 from core.model.records import CycleRecord
 from core.model.toggles import BASELINE
 from core.profiling.slowdowns.gauges import Gauges
-from core.profiling.slowdowns.growth import Growth, find_growth, is_beyond_doubt, may_be_machine, slows_cycle
-from core.profiling.slowdowns.history import Floats, History, Sum
+from core.profiling.slowdowns.growth import (
+    Growth,
+    computes_more,
+    find_growth,
+    is_beyond_doubt,
+    may_be_machine,
+    slows_cycle,
+)
+from core.profiling.slowdowns.history import History, Sum
+from core.profiling.slowdowns.own_times import Floats
 
 RUN_MS_MIN: Final = 4_000.0
 CYCLES_MIN: Final = 12
 WARM_UP_SHARE: Final = 0.15
 WARM_UP_MS_MAX: Final = 600_000.0
+RECENT_BLOCKS: Final = 8
 SLOWDOWNS_MAX: Final = 5
 LARGEST_SHARE_MIN: Final = 0.15
-"""A stage that grew by less than this share of the largest growth is left out: colder caches can explain it."""
+"""A stage that grew by less than this share of the larger growths is left out: colder caches can explain it."""
 
 
 class SlowdownWatch:
@@ -35,8 +44,8 @@ class SlowdownWatch:
         self._history = History()
         self._timed_from: dict[str, int] = {}
         self._removed_at: dict[str, int] = {}
-        self._found: tuple[Slowdown, ...] | None = ()
-        """None if a block has been completed since the last search."""
+        self._found: tuple[Slowdown, ...] = ()
+        self._has_new_block = False
 
     def note_timed(self, stage: str, first_cycle: int) -> None:
         """Note that the time of `stage` counted as its caller's before `first_cycle`."""
@@ -50,15 +59,30 @@ class SlowdownWatch:
     def add(self, record: CycleRecord) -> None:
         # A switch changes the code on purpose.
         if record.toggles == BASELINE and self._history.add(record, self.gauges):
-            self._found = None
+            self._has_new_block = True
 
     def slowdowns(self, tree: SpanTree) -> tuple[Slowdown, ...]:
         """Return the stages that are lastingly slower than they were, the largest growth first."""
         if self._history.elapsed_ms < RUN_MS_MIN or len(self._history.blocks) < CYCLES_MIN:
             return ()
-        if self._found is None:
-            self._found = _Search(self._history, tree, timed_from=self._timed_from, removed_at=self._removed_at).run()
+        if self._has_new_block:
+            self._has_new_block = False
+            search = _Search(self._history, tree, timed_from=self._timed_from, removed_at=self._removed_at)
+            found = {each.stage: each for each in search.run()}
+            # After weeks, the hours before an early step are too small a part of the history to be found again.
+            is_warm_up_final = WARM_UP_SHARE * self._history.elapsed_ms > WARM_UP_MS_MAX
+            for each in self._found if is_warm_up_final else ():
+                if search.has_lasted(each):
+                    found.setdefault(each.stage, each)
+            self._found = tuple(found.values())[:SLOWDOWNS_MAX]
         return self._found
+
+
+class _Finding(NamedTuple):
+    slowdown: Slowdown
+    growth: Growth
+    frequency: float = 1.0
+    """The share of the cycles that the figures apply to."""
 
 
 class _Search:
@@ -80,12 +104,28 @@ class _Search:
 
     def run(self) -> tuple[Slowdown, ...]:
         spans = range(len(self._tree))
-        found = {each.stage: each for each in map(self._of_stage, spans) if each is not None}
+        found = {each.slowdown.stage: each for each in map(self._of_stage, spans) if each is not None}
         for each in filter(None, map(self._of_late_stages, spans)):
-            if each.stage not in found or found[each.stage].growth_ms < each.growth_ms / 2:
-                found[each.stage] = each
-        ranked = sorted(found.values(), key=lambda each: -each.growth_ms)[:SLOWDOWNS_MAX]
-        return tuple(each for each in ranked if each.growth_ms >= LARGEST_SHARE_MIN * ranked[0].growth_ms)
+            measured = found.get(each.slowdown.mostly_in or each.slowdown.stage)
+            if measured is None or measured.slowdown.growth_ms < each.slowdown.growth_ms / 2:
+                found[each.slowdown.stage] = each
+        ranked = sorted(found.values(), key=lambda each: -each.frequency * each.slowdown.growth_ms)
+        return tuple(_without_side_effects(ranked))[:SLOWDOWNS_MAX] or self._of_cpu_time()
+
+    def has_lasted(self, slowdown: Slowdown) -> bool:
+        """Return whether a stage has been slow for most of the run, and still is."""
+        own_ms = self._blocks[:, Sum.OWN_MS, self._tree.index[slowdown.stage]] / self._blocks[:, Sum.CYCLES, 0]
+        lasting_ms = min(np.quantile(own_ms, 0.25).item(), np.median(own_ms[-RECENT_BLOCKS:]).item())
+        return bool(lasting_ms > slowdown.before_ms + slowdown.growth_ms / 2)
+
+    def _of_cpu_time(self) -> tuple[Slowdown, ...]:
+        """Look for growth in the cycle's CPU time, which stays smooth when a busy machine scatters all other times."""
+        found = []
+        for span, name in enumerate(self._tree.names):
+            growth = find_growth(*self._series([span]), figure=Sum.CPU_MS)
+            if growth is not None and computes_more(growth):
+                found.append(_slowdown(name, growth))
+        return tuple(sorted(found, key=lambda each: each.before_ms / each.after_ms)[:1])
 
     def _series(self, spans: list[int], cycles_of: int = 0) -> tuple[Floats, int]:
         """Return the own time of `spans` in the cycles in which `cycles_of` ran, and the number of warm-up blocks."""
@@ -95,7 +135,7 @@ class _Search:
         is_kept[: self._first_blocks[spans[0]]] = False
         return series[is_kept], int(is_kept[: self._warm_up_blocks].sum())
 
-    def _of_stage(self, span: int) -> Slowdown | None:
+    def _of_stage(self, span: int) -> _Finding | None:
         """Look for growth in the cycles in which a stage ran, and then in all cycles, because it may run more often."""
         cycles = self._blocks[self._first_blocks[span] :, Sum.CYCLES].sum(axis=0)
         for cycles_of in (span, 0) if cycles[span] < cycles[0] else (0,):
@@ -104,7 +144,7 @@ class _Search:
                 continue
             has_same_callees = self._last_removal < growth.before[Sum.NUMBER]
             if slows_cycle(growth) or (has_same_callees and is_beyond_doubt(growth)):
-                return _slowdown(self._tree.names[span], growth)
+                return _Finding(_slowdown(self._tree.names[span], growth), growth, cycles[cycles_of] / cycles[0])
         return None
 
     def _late_below(self, span: int, after_block: int) -> Iterator[int]:
@@ -115,12 +155,17 @@ class _Search:
                 yield child
                 yield from self._late_below(child, after_block)
 
-    def _of_late_stages(self, span: int) -> Slowdown | None:
+    def _of_late_stages(self, span: int) -> _Finding | None:
         """Look for growth of a stage together with the callees that were found later, perhaps because they grew."""
         family = [span, *self._late_below(span, max(self._first_blocks[span], self._warm_up_blocks))]
         growth = find_growth(*self._series(family)) if len(family) > 1 else None
         if growth is None or may_be_machine(growth) or not slows_cycle(growth):
             return None
+        return _Finding(self._blamed(family, growth), growth)
+
+    def _blamed(self, family: list[int], growth: Growth) -> Slowdown:
+        """Attribute the joint growth of a stage, the first of `family`, and of its late callees to one of them."""
+        span = family[0]
         all_timed = self._blocks[min(max(self._first_blocks[each] for each in family), len(self._blocks) - 1) :]
         part = max(len(all_timed) // 4, 1)
         first_ms = _own_ms(all_timed[:part])
@@ -140,6 +185,20 @@ class _Search:
         return replace(whole, before_ms=before_ms, after_ms=after_ms, is_before_a_bound=True)
 
 
+def _without_side_effects(ranked: list[_Finding]) -> Iterator[Slowdown]:
+    """Yield the largest slowdown, and each further one for which the growth of the cycle leaves room.
+
+    A stage that blocks the event loop lengthens all that wait meanwhile, but the cycle grows only once.
+    """
+    explained_ms = 0.0
+    for slowdown, growth, frequency in ranked:
+        is_large = frequency * slowdown.growth_ms >= LARGEST_SHARE_MIN * explained_ms
+        has_room = growth.of(Sum.CYCLE_MS) - explained_ms >= slowdown.growth_ms / 2
+        if not explained_ms or (is_large and has_room):
+            explained_ms += frequency * slowdown.growth_ms
+            yield slowdown
+
+
 def _own_ms(blocks: Floats) -> Floats:
     """Return each span's own time per cycle."""
     own_ms: Floats = blocks[:, Sum.OWN_MS].sum(axis=0) / blocks[:, Sum.CYCLES, 0].sum()
@@ -150,8 +209,8 @@ def _warm_up_blocks(series: Floats) -> int:
     """Return the number of initial blocks in which caches and rolling windows may still have been filling."""
     cycles = series[:, Sum.CYCLES].cumsum()
     elapsed_ms = series[:, Sum.ELAPSED_MS].cumsum()
-    is_early = (cycles <= WARM_UP_SHARE * cycles[-1]) & (elapsed_ms <= WARM_UP_SHARE * elapsed_ms[-1])
-    return int((is_early & (elapsed_ms <= WARM_UP_MS_MAX)).sum())
+    is_early = (cycles <= WARM_UP_SHARE * cycles[-1]) & (elapsed_ms <= WARM_UP_MS_MAX)
+    return int(is_early.sum())
 
 
 def _slowdown(stage: str, growth: Growth) -> Slowdown:
