@@ -43,6 +43,10 @@ async def rehearse(logs: Path) -> list[judge.Order]:
         (journal,) = laptop.home.glob("tradetui-exchange-*/venue.journal")
         return judge.read_orders(journal.read_bytes())
 
+    async def active_gateways() -> list[str]:
+        members = json.loads(await run("tradetui status --json"))["members"]
+        return [each["name"] for each in members if each["state"] == "active"]
+
     # Background commands must not keep the shell's output open.
     await run(f"exec > exchange.log 2>&1; {documented('tradetui exchange')}")
     await until(lambda: "API key" in (laptop.home / "exchange.log").read_text(), 120, "the exchange")
@@ -56,8 +60,10 @@ async def rehearse(logs: Path) -> list[judge.Order]:
     await run(documented("$host tradetui start"))
     await until(lambda: len(orders()) >= 4, 180, "orders")
 
-    members = json.loads(await run("tradetui status --json"))["members"]
-    (active,) = (each["name"] for each in members if each["state"] == "active")
+    async with asyncio.timeout(120):
+        while not (gateways := await active_gateways()):  # On a busy machine, a gateway may respond too late.
+            await asyncio.sleep(1)
+    (active,) = gateways
     pull_the_plug(hosts["g0" if active == "gateway" else "g1"])
     await asyncio.sleep(1)
     before = len(orders())

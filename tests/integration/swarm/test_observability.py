@@ -51,7 +51,7 @@ def seen(tmp_path_factory: pytest.TempPathFactory) -> Seen:
             await swarm.client.set_toggles(replace(OPTIMISED, consensus=Consensus.BFT))
             await swarm.cycles(10)
             sent = await export_across_a_switch(swarm, received)
-            pages = [await asyncio.to_thread(metrics, swarm, port + node) for node in range(4)]
+            pages = await pages_under_one_leader(swarm, port)
             return swarm.session.directory.name, sent, tuple(pages), swarm.snapshot().leader
 
     with otlp_receiver() as received:
@@ -78,6 +78,20 @@ async def export_across_a_switch(swarm: RunningSwarm, received: Received) -> int
         await until(lambda: received.requests["/v1/metrics"], what="the first metrics")
         clock.monotonic.return_value = 4.0
         return await exporting
+
+
+async def pages_under_one_leader(swarm: RunningSwarm, port: int) -> list[str]:
+    """Return every node's metrics. They are read again if an election, which a busy machine can cause, fell between."""
+    async with asyncio.timeout(60):
+        while True:
+            first_cycle = swarm.last_cycle
+            pages = [await asyncio.to_thread(metrics, swarm, port + node) for node in range(4)]
+            read_ns = time.time_ns()
+            while swarm.client.cycles[-1].started_ns < read_ns:
+                await swarm.cycles(1)
+            leaders = {record.leader for record in swarm.client.cycles if record.cycle >= first_cycle}
+            if len(leaders) == 1:
+                return pages
 
 
 def metrics(swarm: RunningSwarm, port: int) -> str:
