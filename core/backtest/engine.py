@@ -362,6 +362,7 @@ class _Run:
             warnings=tuple(warnings),
             levels=self._levels,
             plans=self._plans,
+            unlisted_fraction=self._signals.unlisted_fraction(),
             cuts=frozenset(+self._cuts),
         )
 

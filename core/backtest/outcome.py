@@ -93,6 +93,8 @@ class BacktestOutcome:
     plans: PlanSamples = field(default_factory=PlanSamples)
     cuts: frozenset[int] = frozenset()
     """The `Cut` rules that reduced any target or order."""
+    unlisted_fraction: float = 0.0
+    """The fraction of the signals that counted as 0, because their instruments were not listed yet."""
     whole_account: bool = False
     """Whether `--whole-account` lifted the limits. `request.carry_out` sets this and `low_investment`."""
     low_investment: LowInvestment | None = None

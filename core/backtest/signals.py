@@ -69,6 +69,11 @@ class Signals:
             member.check_history(self.market(row, max(length, member.history), cash=self._cash) for row in rows)
         return [*self.ensemble.warnings, *self.remarks]
 
+    def unlisted_fraction(self) -> float:
+        """Return the fraction of a finished run's signals that was for instruments that were not listed yet."""
+        members = self.ensemble.members
+        return sum(each.listings.ignored_fraction() for each in members if each.listings) / len(members)
+
     def _failure(self, when: str) -> StrategyError:
         fault = next(status.fault for status in self.ensemble.status if status.fault)
         return StrategyError(f"the backtest stopped {when}: {fault}")

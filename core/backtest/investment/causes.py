@@ -56,7 +56,7 @@ def main_cause(outcome: BacktestOutcome, *, can_sell_short: bool) -> tuple[IdleC
     """Return the cause that kept the smallest fraction of the investment, and that fraction."""
     samples = outcome.plans.samples
     if not samples:
-        return IdleCause.NO_SIGNAL, 0.0
+        return IdleCause.NO_PRICE if outcome.unlisted_fraction else IdleCause.NO_SIGNAL, 0.0
     signal_fraction = outcome.plans.signal_bars / (len(outcome.period) - 1)
     kept: defaultdict[IdleCause, float] = defaultdict(lambda: 1.0)
     kept[IdleCause.NO_SIGNAL] = signal_fraction
@@ -70,6 +70,10 @@ def main_cause(outcome: BacktestOutcome, *, can_sell_short: bool) -> tuple[IdleC
     if before and outcome.average_invested:
         kept[IdleCause.DRIFT] *= outcome.average_invested / (before * signal_fraction)
     cause = min(kept, key=kept.__getitem__)
+    # Signals for unlisted instruments never reach a plan, so their loss is part of these stages.
+    listed = 1.0 - outcome.unlisted_fraction
+    if cause in (IdleCause.NO_SIGNAL, IdleCause.SIZES) and listed * listed < kept[cause]:
+        return IdleCause.NO_PRICE, listed
     return cause, kept[cause]
 
 

@@ -42,6 +42,9 @@ class LateListings:
         """The number of listed instruments at the latest call, and the view for them."""
         self._revealed: set[int] = set()
         """The instruments whose first price the strategy was shown too early."""
+        self._calls = 0
+        self._ignored = 0.0
+        """The sum, over `_calls`, of the fraction of the signals that were for unlisted instruments."""
 
     def start(self, started: Callable[[Market], Strategy], before: Market) -> Strategy:
         """Return the strategy that `started` makes from a view of `before`, and choose how it sees later steps."""
@@ -98,13 +101,34 @@ class LateListings:
         view = self._view[1]
         if self._treatment is not Treatment.FIRST_PRICE:
             with suppress(Exception):
-                return _for_listed(signals(view.of(market)), view, agents)
+                return self._for_listed(signals(view.of(market)), view, agents)
             view = View(market.symbols, view.listed)
         result = signals(market)
         with suppress(AnswerError, TypeError, ValueError):  # the caller's own check explains an invalid result
-            result = _for_listed(result, view, agents)
+            result = self._for_listed(result, view, agents)
             self._revealed.update(view.unlisted.tolist())
         return result
+
+    def _for_listed(self, result: Any, view: View, agents: Sequence[str]) -> Any:
+        """Return `result` for all instruments, with 0 for the unlisted. Raises ValueError if another one gets NaN."""
+        restored = view.restored(result, agents)
+        signals = restored[0]
+        latest = signals[:, -1] if signals.ndim > 1 and not agents else signals
+        wanted = sum(map(abs, latest.ravel().tolist()))
+        signals[view.unlisted] = 0.0
+        kept = sum(map(abs, latest.ravel().tolist()))
+        if math.isnan(kept):
+            raise ValueError("the signal of a listed instrument is NaN")
+        self._calls += 1
+        if wanted > kept:
+            self._ignored += 1.0 - kept / wanted
+        return restored
+
+    def ignored_fraction(self) -> float:
+        """Estimate from the calls so far which fraction of the period's signals was for unlisted instruments."""
+        layout = self._data.layout
+        steps = min(layout.steps_per_lap, self._sorted_rows[-1] - layout.first_trading_row)
+        return self._ignored / max(self._calls, 1) * steps / layout.steps_per_lap
 
     def warnings(self, name: str) -> Iterator[str]:
         if self._revealed:
@@ -119,14 +143,3 @@ class LateListings:
 def _has_start(strategy: Strategy) -> bool:
     # An editable installation has the base class twice, so the methods are compared by name.
     return getattr(strategy.start, "__qualname__", "") != Strategy.start.__qualname__
-
-
-def _for_listed(result: Any, view: View, agents: Sequence[str]) -> Any:
-    """Return `result` for all instruments, with 0 for the unlisted. Raises ValueError if another one gets NaN."""
-    restored = view.restored(result, agents)
-    signals = restored[0]
-    signals[view.unlisted] = 0.0
-    latest = signals[:, -1] if signals.ndim > 1 and not agents else signals
-    if math.isnan(sum(latest.ravel().tolist())):
-        raise ValueError("the signal of a listed instrument is NaN")
-    return restored
