@@ -121,6 +121,8 @@ class Slowdown:
     """Whether the stage was not timed at first, so that `before_ms` is only an upper bound."""
     mostly_in: str = ""
     """The function that most of the growth is in, if the stage's figures include the time of that function."""
+    inside: str = ""
+    """The enclosing stage; empty directly below the cycle."""
 
     @property
     def growth_ms(self) -> float:
