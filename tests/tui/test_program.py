@@ -16,7 +16,7 @@ from textual.content import Content
 
 from core.client.alerts import alerts
 from core.model.loop import Span, SpanTree
-from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine
+from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine, Slowdown
 from core.model.toggles import BASELINE, OwnSwitch, pressed
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
@@ -237,6 +237,20 @@ def test_a_record_may_be_shorter_than_its_tree():
     assert "weighted_average" in text_of(cycle_rows(view, 80, view.slowest[0]))
     assert all("calls" in text_of(cycle_rows(view, width, view.slowest[0])) for width in range(1, 50))
     assert "It has not run" in text_of(stage_rows(view, 80, "found later"))
+
+
+@pytest.mark.slow
+def test_a_slowdown_is_shown_whole_on_a_small_screen():
+    program = FakeProgram().advance(12)
+    program.change(slowdowns=(Slowdown("bot:[b]score", 2.0, 62.0, 15, 4_900, 26_000_000, 90_000_000),))
+
+    async def body(app, press):
+        assert (
+            "bot:[b]score slowed from 2.00 ms to 62.0 ms between cycles 15 and 4,900; "
+            "memory grew with it (26 MB → 90 MB)"
+        ) in " ".join((await press()).split())
+
+    drive(program, body)
 
 
 def test_the_page_of_the_untimed_time_says_where_the_samples_put_it():

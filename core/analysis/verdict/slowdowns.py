@@ -16,7 +16,8 @@ def slowdown_sentence(slowdown: Slowdown) -> str:
     times = f"from {bound}{duration(slowdown.before_ms)} to {duration(slowdown.after_ms)}"
     cycles = f"between cycles {slowdown.before_cycle:,} and {slowdown.after_cycle:,}"
     place = f", mostly in {slowdown.mostly_in}" if slowdown.mostly_in else ""
-    return f"{slowdown.stage} slowed {times} {cycles}{place}; {_memory_clause(slowdown)}"
+    caller = f" (inside {slowdown.inside})" if slowdown.inside else ""
+    return f"{slowdown.stage}{caller} slowed {times} {cycles}{place}; {_memory_clause(slowdown)}"
 
 
 def _memory_clause(slowdown: Slowdown) -> str:

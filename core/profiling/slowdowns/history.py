@@ -49,6 +49,8 @@ class History:
         self._is_open = False
         self._cycles = 0
         self.elapsed_ms = 0.0
+        self.tree_changed_at = 0
+        """The last cycle in which a span was added or moved."""
         self.first_cycles: list[int] = []
         """The number of each block's first cycle."""
 
@@ -61,11 +63,17 @@ class History:
         """Add a cycle, and return whether it has completed a block."""
         if (missing := len(record.count) - self._sums.shape[2]) > 0:
             self._sums = np.pad(self._sums, ((0, 0), (0, 0), (0, missing)))
+        if gauges is not None and self._cycles and not self._sums[0, Sum.GAUGED, 0]:
+            # The first gauges cover the time in which the earlier cycles ran.
+            gauged = _gauged(gauges, self.elapsed_ms / self._cycles)
+            self.blocks[:, Sum.GAUGED : Sum.OWN_MS] = self.blocks[:, [Sum.CYCLES]] * gauged[:, None]
         if not self._is_open:
             self._begin_block(record.cycle)
         figures = self._figures(record, gauges)
         block = self.blocks[-1]
         block[:, : len(record.count)] += figures
+        if self._last is not None and record.tree is not self._last.tree:
+            self.tree_changed_at = record.cycle
         self._last = record
         self._cycles += 1
         self.elapsed_ms += figures.item(Sum.ELAPSED_MS, 0)
@@ -83,11 +91,7 @@ class History:
         common = np.zeros(len(Sum))
         common[: Sum.GAUGED] = 1, elapsed_ms, record.cycle, cycle_ms, queue_ms, cycle_ms
         if gauges is not None:
-            common[Sum.GAUGED] = 1
-            common[Sum.MEMORY_BYTES] = gauges.memory_bytes
-            common[Sum.PROCESS_CPU_MS] = gauges.running * period_ms
-            common[Sum.PROCESS_QUEUE_MS] = gauges.queueing * period_ms
-            common[Sum.STOPPED] = gauges.is_stopped
+            common[Sum.GAUGED : Sum.OWN_MS] = _gauged(gauges, period_ms)
             common[Sum.CPU_MS] = min(cycle_ms, gauges.own_running * period_ms)
         if record.cpu_ms is not None:  # A coroutine has only the upper bounds above.
             common[Sum.CPU_MS] = record.cpu_ms
@@ -106,6 +110,13 @@ class History:
             self._sums[at + 1 : -1] = self._sums[at + 2 :]  # The spare last row stays zero.
             del self.first_cycles[at + 1]
         self.first_cycles.append(cycle)
+
+
+def _gauged(gauges: Gauges, period_ms: float) -> Floats:
+    """Return one cycle's figures from `Sum.GAUGED` to `Sum.STOPPED`."""
+    return np.array(
+        [1, gauges.memory_bytes, gauges.running * period_ms, gauges.queueing * period_ms, gauges.is_stopped]
+    )
 
 
 def weights_of(series: Floats) -> Floats:

@@ -51,12 +51,13 @@ class OwnTimes:
 
 
 def _wall_ms(record: CycleRecord) -> Floats:
+    """Return each span's time outside its children in the tree.
+
+    The exclusive time would hide a stage that runs beside another, or that passes its work to a shared helper.
+    """
     tree = record.tree
-    own_ms = np.array(record.exclusive_ms, np.float64)
+    parents = np.array([tree.index[span.parent] for span in tree.spans[1:]], np.int64)
+    nested_ms = np.bincount(parents, record.inclusive_ms[1:], len(tree))
+    own_ms: Floats = np.maximum(record.exclusive_ms, record.inclusive_ms - nested_ms)
     own_ms[0] = record.untimed_ms
-    for at, span in enumerate(tree.spans):
-        # Exclusive times give each instant to only one of several concurrent stages, which would hide the others.
-        if span.overlaps:
-            nested_ms = sum(record.inclusive_ms.item(tree.index[name]) for name in tree.children[span.name])
-            own_ms[at] = max(own_ms[at], record.inclusive_ms[at] - nested_ms)
     return own_ms

@@ -30,6 +30,7 @@ CYCLES_MIN: Final = 12
 WARM_UP_SHARE: Final = 0.15
 WARM_UP_MS_MAX: Final = 600_000.0
 RECENT_BLOCKS: Final = 8
+SIMILAR_SHARE: Final = 0.75
 SLOWDOWNS_MAX: Final = 5
 LARGEST_SHARE_MIN: Final = 0.15
 """A stage that grew by less than this share of the larger growths is left out: colder caches can explain it."""
@@ -84,6 +85,11 @@ class _Finding(NamedTuple):
     frequency: float = 1.0
     """The share of the cycles that the figures apply to."""
 
+    @property
+    def cost_ms(self) -> float:
+        """The growth, averaged over all cycles."""
+        return self.frequency * self.slowdown.growth_ms
+
 
 class _Search:
     """One search through a history. Spans are indices into the tree."""
@@ -95,7 +101,7 @@ class _Search:
         self._blocks = np.pad(history.blocks, ((0, 0), (0, 0), (0, len(tree) - history.blocks.shape[2])))
         self._first_blocks = [bisect_left(history.first_cycles, timed_from.get(name, 0)) for name in tree.names]
         self._warm_up_blocks = _warm_up_blocks(self._blocks[:, :, 0])
-        self._last_removal = max(removed_at.values(), default=0)
+        self._last_change = max([history.tree_changed_at, *removed_at.values()])
         for span in reversed(tree.order[1:]):
             if tree.names[span] in removed_at:
                 parent = tree.index[tree.spans[span].parent]
@@ -109,8 +115,7 @@ class _Search:
             measured = found.get(each.slowdown.mostly_in or each.slowdown.stage)
             if measured is None or measured.slowdown.growth_ms < each.slowdown.growth_ms / 2:
                 found[each.slowdown.stage] = each
-        ranked = sorted(found.values(), key=lambda each: -each.frequency * each.slowdown.growth_ms)
-        return tuple(_without_side_effects(ranked))[:SLOWDOWNS_MAX] or self._of_cpu_time()
+        return tuple(_without_side_effects(_ranked(list(found.values())))) or self._of_cpu_time()
 
     def has_lasted(self, slowdown: Slowdown) -> bool:
         """Return whether a stage has been slow for most of the run, and still is."""
@@ -142,7 +147,7 @@ class _Search:
             growth = find_growth(*self._series([span], cycles_of))
             if growth is None or may_be_machine(growth):
                 continue
-            has_same_callees = self._last_removal < growth.before[Sum.NUMBER]
+            has_same_callees = self._last_change < growth.before[Sum.NUMBER]
             if slows_cycle(growth) or (has_same_callees and is_beyond_doubt(growth)):
                 return _Finding(_slowdown(self._tree.names[span], growth), growth, cycles[cycles_of] / cycles[0])
         return None
@@ -159,7 +164,9 @@ class _Search:
         """Look for growth of a stage together with the callees that were found later, perhaps because they grew."""
         family = [span, *self._late_below(span, max(self._first_blocks[span], self._warm_up_blocks))]
         growth = find_growth(*self._series(family)) if len(family) > 1 else None
-        if growth is None or may_be_machine(growth) or not slows_cycle(growth):
+        if growth is None:
+            return None
+        if not computes_more(growth) and (may_be_machine(growth) or not slows_cycle(growth)):
             return None
         return _Finding(self._blamed(family, growth), growth)
 
@@ -185,18 +192,29 @@ class _Search:
         return replace(whole, before_ms=before_ms, after_ms=after_ms, is_before_a_bound=True)
 
 
+def _ranked(findings: list[_Finding]) -> list[_Finding]:
+    """Order findings by their cost. Of those that cost about the most, the one with the highest ratio comes first.
+
+    If one caller gives a shared helper more work, both grow by the same time, but the caller by the higher ratio.
+    """
+    ranked = sorted(findings, key=lambda each: -each.cost_ms)
+    largest = [each for each in ranked if each.cost_ms >= SIMILAR_SHARE * ranked[0].cost_ms]
+    largest.sort(key=lambda each: (each.slowdown.is_before_a_bound, each.slowdown.before_ms / each.slowdown.after_ms))
+    return largest + ranked[len(largest) :]
+
+
 def _without_side_effects(ranked: list[_Finding]) -> Iterator[Slowdown]:
     """Yield the largest slowdown, and each further one for which the growth of the cycle leaves room.
 
     A stage that blocks the event loop lengthens all that wait meanwhile, but the cycle grows only once.
     """
     explained_ms = 0.0
-    for slowdown, growth, frequency in ranked:
-        is_large = frequency * slowdown.growth_ms >= LARGEST_SHARE_MIN * explained_ms
-        has_room = growth.of(Sum.CYCLE_MS) - explained_ms >= slowdown.growth_ms / 2
+    for each in ranked:
+        is_large = each.cost_ms >= LARGEST_SHARE_MIN * explained_ms
+        has_room = each.growth.of(Sum.CYCLE_MS) - explained_ms >= each.slowdown.growth_ms / 2
         if not explained_ms or (is_large and has_room):
-            explained_ms += frequency * slowdown.growth_ms
-            yield slowdown
+            explained_ms += each.cost_ms
+            yield each.slowdown
 
 
 def _own_ms(blocks: Floats) -> Floats:

@@ -32,9 +32,14 @@ class SlowdownTracker:
 
     def review(self, tree: SpanTree, lines: Sequence[SampledLine]) -> None:
         """Bring `found` up to date."""
-        current = {each.stage: _with_callee(each, lines) for each in self.watch.slowdowns(tree)}
+        current = {each.stage: _with_caller(_with_callee(each, lines), tree) for each in self.watch.slowdowns(tree)}
         earlier = [each for each in self._earlier if each.stage not in current]
         self.found = (*current.values(), *earlier)[:SLOWDOWNS_MAX]
+
+
+def _with_caller(slowdown: Slowdown, tree: SpanTree) -> Slowdown:
+    parent = tree[slowdown.stage].parent
+    return slowdown if parent == tree.root else replace(slowdown, inside=parent)
 
 
 def _with_callee(slowdown: Slowdown, lines: Sequence[SampledLine]) -> Slowdown:

@@ -25,6 +25,37 @@ def profile(capfd, monkeypatch, tmp_path):
     return lambda *words: said(capfd, monkeypatch, "profile", "--json", "result.json", *words)
 
 
+def test_a_stage_that_slows_down_while_memory_grows_is_named(profile, tmp_path):
+    ending = """
+kept = []
+def fetch():
+    kept.append(b"x" * 500_000)
+    time.sleep(0.03 if len(kept) < 40 else 0.4)
+run(50)
+"""
+    _, _, errors = profile(*CYCLE, "--", *write_bot(tmp_path, ending))
+    found = result_in(tmp_path)["slowdowns"][0]
+    assert (found["stage"], found["memory_grew"]) == ("bot:fetch", True)
+    assert "bot:fetch slowed from" in errors
+
+
+def test_a_wait_for_a_process_pool_is_a_wait_for_a_child_process(profile, tmp_path):
+    ending = """
+from concurrent.futures import ProcessPoolExecutor
+def rest(seconds):
+    time.sleep(seconds)
+def fetch():
+    pool.submit(rest, pauses.pop()).result()
+if __name__ == "__main__":
+    pauses = [0, 1.0] + [0] * 30
+    with ProcessPoolExecutor(1) as pool:
+        run(32)
+"""
+    profile(*CYCLE, "--", *write_bot(tmp_path, ending))
+    (slow,) = (each for each in result_in(tmp_path)["slow_cycles"] if each["cycle"] == 31)
+    assert (slow["cause"], slow["where"].rpartition(":")[0]) == ("child_process", "bot:fetch")
+
+
 def test_a_call_long_before_the_first_cycle_counts_as_background(profile, tmp_path):
     bot = write_bot(tmp_path, "fetch(); __import__('time').sleep(0.5); run(2)")
     assert profile(*CYCLE, "--span", "bot:fetch", "--", *bot)[0] == 0

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 
 from core.model.loop import Span, SpanTree
+from core.model.program import Slowdown
 from core.model.toggles import BASELINE, pressed
 from core.report.comparison import ProfileSeries, common_stages, load_series, save_series
 from tests.support.command_line import said
@@ -43,6 +44,17 @@ def test_the_report_ranks_a_rare_stage_first_and_keeps_names_as_text(tmp_path, c
     assert first["low"] < first["exclusive_share"] < first["high"]
     assert by_name[FETCH]["gain_if_halved"] is None
     assert [(each["cycle"] % 12, next(iter(each["own_ms"]))) for each in found["slowest_cycles"]] == [(0, WMA)] * 5
+
+
+def test_the_report_names_a_recorded_slowdown(tmp_path, capsys, monkeypatch):
+    program = FakeProgram()
+    program.change(slowdowns=(Slowdown(WMA, 2.0, 62.0, 3, 22, is_before_a_bound=True),))
+    session = str(program.record(tmp_path / "bot", 24).directory)
+    said(capsys, monkeypatch, "report", session, f"--md={tmp_path / 'r.md'}", f"--json={tmp_path / 'r.json'}")
+    text = (tmp_path / "r.md").read_text(encoding="utf-8")
+    assert "slowed from at most 2.00 ms to 62.0 ms between cycles 3 and 22; memory is unknown." in text
+    (found,) = json.loads((tmp_path / "r.json").read_text(encoding="utf-8"))["slowdowns"]
+    assert (found["stage"], found["after_ms"], found["memory_grew"]) == (WMA, 62.0, None)
 
 
 def test_one_cycle_is_enough_for_a_report_without_intervals(tmp_path, capsys, monkeypatch):

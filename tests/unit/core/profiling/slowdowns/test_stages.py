@@ -3,8 +3,11 @@
 import math
 from dataclasses import replace
 
+import numpy as np
 import pytest
 
+from core.model.loop import Span, SpanTree
+from core.model.records import program_cycle
 from core.profiling.cycles import toggles_of
 from core.profiling.slowdowns.history import BLOCKS_MAX, Sum
 from core.profiling.slowdowns.stages import SlowdownWatch
@@ -93,6 +96,18 @@ def test_the_figures_are_those_of_the_named_cycles(last_mb, memory_grew):
 def test_two_stages_that_grow_are_both_named():
     found = SimulatedRun(fetch_ms=ramp(5, 20), score_ms=step(3, 30)).slowdowns()
     assert [each.stage for each in found] == ["score", "fetch"]
+
+
+@pytest.mark.parametrize(("other_ms", "expected"), [(ramp(2, 2), "first"), (ramp(2, 20), "helper")])
+def test_a_shared_helper_is_blamed_only_if_it_slows_all_its_callers(other_ms, expected):
+    tree = SpanTree((Span("step"), *(Span(name, "step") for name in ("helper", "first", "second"))))
+    watch = SlowdownWatch()
+    for cycle in range(1, 101):
+        calls_ms = [ramp(2, 20)(cycle / 100), other_ms(cycle / 100)]
+        ms = sum(calls_ms)
+        arrays = map(np.array, ([1, 2, 1, 1], [ms, ms, *calls_ms], [0, ms, 0, 0], [0.0] * 4))
+        watch.add(program_cycle(tree, cycle, cycle * 10**9, ms, 0.0, toggles_of(0), *arrays))
+    assert [each.stage for each in watch.slowdowns(tree)] == [expected]
 
 
 def test_a_function_that_was_too_small_to_be_timed_gets_an_upper_bound():
