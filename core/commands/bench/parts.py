@@ -17,7 +17,7 @@ from core.runtime.consoles import print_error
 from core.runtime.output_file import add_json_flag
 
 QUIC_CASES = ("rounds", "qh3", "multiplexing", "batching", "strangers", "reconnects")
-PROBE_CASES: Final = ("span", "cycle", "fast", "overhead")
+PROBE_CASES: Final = ("span", "cycle", "fast")
 GROUPS: Final = ("batch", "nearest", "topk", "sliding", "pair", "path", "subsequence", "risk")
 
 ONE_THREAD: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
@@ -196,7 +196,7 @@ def add_probe_bench(subjects: Commands) -> None:
     probe.add_argument(
         "--cases",
         nargs="+",
-        choices=PROBE_CASES,
+        choices=(*PROBE_CASES, "overhead"),
         default=list(PROBE_CASES),
         help="what to measure: one `span`, a `cycle` of 10 ms, a `fast` cycle of 10 µs, or the precise `overhead` "
         "on cycles of 10 ms and 1 ms",

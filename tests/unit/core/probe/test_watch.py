@@ -1,0 +1,69 @@
+"""A cycle's readings leave out the costly counters only where those can hardly have changed."""
+
+from collections import deque
+
+import pytest
+
+from core.probe.agent import watch
+
+MS = 1_000_000
+
+
+class Machine:
+    """Simulates the clocks and counters of a thread, and counts the costly readings."""
+
+    def __init__(self, monkeypatch):
+        self.now_ns = 1_000 * MS
+        self.cpu_ns = self.others_ns = self.queue_ns = 0
+        self.file_reads = self.process_reads = 0
+        monkeypatch.setattr(watch, "now_ns", lambda: self.now_ns)
+        monkeypatch.setattr(watch, "thread_time_ns", lambda: self.cpu_ns)
+        monkeypatch.setattr(watch, "process_time_ns", self._process_ns)
+        monkeypatch.setattr(watch, "read_task_file", self._schedstat)
+        self.log = watch.ThreadLog(deque(), keeps_file=False)
+        self.log.tolerance_ns = MS
+
+    def _process_ns(self):
+        self.process_reads += 1
+        return self.cpu_ns + self.others_ns
+
+    def _schedstat(self, native_id, name):
+        self.file_reads += 1
+        return f"{self.cpu_ns} {self.queue_ns} 1".encode()
+
+    def cycle(self, pause_ms=0, queued_in_pause_ms=0, queued_ms=0, rival_ms=0):
+        """Pause, compute for 10 ms, and return the cycle's measured wait for a processor in ms."""
+        self.now_ns += (pause_ms + queued_in_pause_ms) * MS
+        self.queue_ns += queued_in_pause_ms * MS
+        before_ns = self.log.read_for_cycle(is_start=True)
+        self.now_ns += (10 + queued_ms + rival_ms) * MS
+        self.cpu_ns += 10 * MS
+        self.queue_ns += queued_ms * MS
+        self.others_ns += rival_ms * MS
+        return (self.log.read_for_cycle() - before_ns) / MS
+
+
+@pytest.fixture
+def quiet(monkeypatch):
+    machine = Machine(monkeypatch)
+    for _ in range(watch.WARY_READINGS):
+        machine.cycle(pause_ms=20)
+    machine.file_reads = machine.process_reads = 0
+    return machine
+
+
+@pytest.mark.parametrize(("pause_ms", "file_reads", "process_reads"), [(0, 0, 20), (20, 10, 100)])
+def test_undisturbed_cycles_seldom_read_the_costly_counters(quiet, pause_ms, file_reads, process_reads):
+    for _ in range(100):
+        quiet.cycle(pause_ms=pause_ms)
+    assert (quiet.file_reads, quiet.process_reads) == (file_reads, process_reads)
+
+
+def test_a_sudden_wait_for_a_processor_is_measured_and_later_pauses_are_kept_apart(quiet):
+    assert quiet.cycle(pause_ms=20, queued_ms=5) == 5
+    assert quiet.cycle(pause_ms=20, queued_in_pause_ms=7, queued_ms=3) == 3
+
+
+def test_a_sudden_rival_thread_is_measured(quiet):
+    quiet.cycle(rival_ms=5)
+    assert quiet.log.last[5] == quiet.cpu_ns + 5 * MS
