@@ -105,7 +105,7 @@ class _Part:
         self._kind: type[Targets | Weights] = type(result)
         self._fields: dict[str, Any] = result._asdict()
         names = [name for name, each in self._fields.items() if is_table(each)]
-        self._tables = {name: self._fields.pop(name).T[-len(rows) :].copy() for name in names}
+        self._tables = {name: _last_rows(self._fields.pop(name).T, len(rows)) for name in names}
         """The fields that vary, float64[rows, instruments]."""
         self._largest: dict[str, NDArray[np.float64]] = {}
         self._first = signals.ensemble.alone(self.answer(rows.start))
@@ -174,3 +174,9 @@ class _Part:
         first = self._first
         votes = self._votes[row - self.rows.start]
         return Said(votes, first.weights, first.sizes, first.limit_prices, False, first.options)
+
+
+def _last_rows(table: NDArray[np.float64], count: int) -> NDArray[np.float64]:
+    """Return the end of `table` in C order. A short end is copied, so that the rest can be freed."""
+    end = table[-count:]
+    return end.copy() if 2 * count < len(table) else np.ascontiguousarray(end)

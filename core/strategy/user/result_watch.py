@@ -23,7 +23,9 @@ HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7)
 """The numbers of steps after which a node checks the history of a strategy whose signals have never changed."""
 _LENGTHS_TRIED: Final = 4
 _LENGTH_MAX: Final = 10_000
+_ITEMS_MAX: Final = 16
 _GAIN_MAX: Final = 10.0
+"""A `take_profit` of this or more, +1,000 %, is hardly meant as a gain."""
 _NEVER_MIN: Final = 999.0
 """From here on, a `take_profit` far above the price is taken to mean "never"."""
 
@@ -95,7 +97,7 @@ class ResultWatch:
     def _lengths(self) -> list[int]:
         """The integers in the strategy's attributes, methods and helpers, any of which may be a window's length."""
         classes = [kind for kind in type(self._strategy).__mro__ if kind not in (Strategy, object)]
-        owners = [vars(self._strategy), *map(vars, classes)]
+        owners = [vars(self._strategy), *(dict(vars(kind)) for kind in classes)]
         pending: list[object] = [value for each in owners for name, value in each.items() if not name.startswith("__")]
         modules = {kind.__module__ for kind in classes}
         visited: set[int] = set()
@@ -128,7 +130,7 @@ def _parts_of(value: object, modules: set[str]) -> Iterable[object]:
     if isinstance(value, CodeType):
         return value.co_consts
     if isinstance(value, (tuple, list)):
-        return value[:_LENGTHS_TRIED]
+        return value[:_ITEMS_MAX]
     if isinstance(value, (staticmethod, classmethod)):
         return (value.__func__,)
     if inspect.isfunction(value) and value.__module__ in modules:

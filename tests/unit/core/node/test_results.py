@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from core.analysis.equity import largest_drawdown
-from core.market.events import MarketData, PanelEvents
+from core.market.events import INACTIVE, MarketData, PanelEvents
 from core.market.layout import Layout
 from core.model.cuts import Cut, TradeCut, cut_masks
 from core.model.proposals import Side, Veto
@@ -209,3 +209,11 @@ def test_on_a_live_market_buy_and_hold_needs_the_first_prices(tmp_path):
     assert peer.results.row().history.buy_and_hold == pytest.approx((peer.state.marks / first).mean() - 1.0)
     assert peer.results.row().history.buy_and_hold != 0.0
     assert late.results.row().history.buy_and_hold is None
+
+
+def test_buy_and_hold_leaves_out_an_instrument_that_is_listed_late(tmp_path):
+    causes = np.zeros(CLOSES.shape, np.int8)
+    causes[:2, 1] = INACTIVE
+    node = Follower(tmp_path, data=replace(DATA, causes=causes))
+    node.trade(range(3))
+    assert node.results.row().history.buy_and_hold == pytest.approx(5_200 / 5_000 - 1)
