@@ -5,7 +5,8 @@
 first line runs. While nobody listens, all code is restored and the probe retries the socket.
 
 `spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
-`lookup` and `installer` find the functions to time, and `rewriting` compiles them. `sampler`, `scouts`, `outside`,
+`lookup` and `installer` find the functions to time. `hooks` intercepts them with `hooking.monitoring` or, before
+Python 3.12, with code from `rewriting`. `sampler`, `scouts`, `outside`,
 `overdue` and `link` run in the probe's own thread, which `probe` starts. For `--pid`, `core/probe/entry.py` loads
 `attached` instead. Without a named cycle, `candidates` and `loops` find what could be one, and `chosen` times it.
 `carriers` follows work to other threads and processes. `lifetime` ends the probe's threads and fork handlers.

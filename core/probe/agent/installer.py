@@ -174,10 +174,17 @@ class Installer:
             code = self.loading.get(id(namespace))
             if code is None:
                 settled &= not getattr(namespace.get("__spec__"), "_initializing", False) and "__file__" in namespace
+                settled &= not self._is_launched(namespace)
             elif namespace.get(head) is None:
                 settled &= head not in code.co_names and ("*",) not in code.co_consts
         if settled and span.state is State.WAITING:
             self._miss(span, places, f"the module {module} has no such function")
+
+    def _is_launched(self, namespace: Namespace) -> bool:
+        """Return whether a launcher, such as `coverage run`, may still be starting the script with these globals."""
+        if namespace.get("__name__") != "__main__" or now_ns() > self._patient_until:
+            return False
+        return any(each.get("__name__") == "__main__" and id(each) in self.loading for each in list(self.modules))
 
     def give_up_waiting(self, at_exit: bool = False) -> None:
         for span in self._requested:

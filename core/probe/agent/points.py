@@ -101,7 +101,9 @@ class Points:
     def claim_ns(self, now: int) -> int:
         """Return the time that a sample taken at `now` stands for, 0 if none is due, and schedule the next."""
         period_ns, next_ns = self.period_ns, self.next_ns
-        claimed_ns = ((now - next_ns) // period_ns + 1) * period_ns if now >= next_ns else 0
+        late_ns = now - next_ns
+        # No multiplication: with a large factor, it runs signal handlers.
+        claimed_ns = late_ns - late_ns % period_ns + period_ns if late_ns >= 0 else 0
         self.next_ns = next_ns + claimed_ns
         if self.due_ns != NEVER_NS:
             self.due_ns = self.next_ns

@@ -18,6 +18,8 @@ from operator import methodcaller, ne
 from time import sleep
 from types import CodeType
 
+from .hooking.monitoring import DEBUGGER_CALLS
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
@@ -206,9 +208,10 @@ def with_block(code: CodeType, has_checkpoints: bool = False) -> CodeType | None
             return None
         definition = _definition_in(tree, code)
         body = _with_checkpoints(definition.body) if has_checkpoints and _CAN_CHECK else definition.body
-        # After a final `breakpoint()`, the debugger needs one more line to stop at, or it would stop in the block.
-        has_breakpoint = bool({"breakpoint", "set_trace"}.intersection(code.co_names))
-        at = _at(definition.lineno) if has_breakpoint else _added_at(definition.lineno)
+        if DEBUGGER_CALLS.intersection(code.co_names):
+            # After a final `breakpoint()`, the debugger needs one more line to stop at, or it would stop in the block.
+            body.append(_ast.Expr(_member("enter", _at(definition.lineno)), **_at(definition.lineno)))
+        at = _added_at(definition.lineno)
         enter = _ast.Call(_member("enter", at), [], [], **at)
         definition.body = [_ast.With([_ast.withitem(enter, None)], body, **at)]
         result = _counterpart(tree, code)

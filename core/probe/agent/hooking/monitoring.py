@@ -17,11 +17,25 @@ if TYPE_CHECKING:
     from types import CodeType
     from typing import Any
 
+DEBUGGER_CALLS = frozenset(("breakpoint", "set_trace"))
 _API: Any = getattr(sys, "monitoring", None)
 _TOOL_IDS = (4, 3)
 """The ids that Python does not reserve for debuggers, coverage, `cProfile` and optimisers."""
 _LINE = 2
 """The index of the current line in an open call."""
+
+
+def _prepare_for_breakpoint(tool: int, code: CodeType) -> None:
+    """Work around a fault of Python 3.13: beside any other tool, the first `breakpoint()` stops one line late.
+
+    It does not once two tools have requested the events of the code's instructions.
+    """
+    for spare in [each for each in _TOOL_IDS if _API.get_tool(each) is None]:
+        _API.use_tool_id(spare, "tradetui")
+        for events in (_API.events.PY_START | _API.events.INSTRUCTION, 0):
+            _API.set_local_events(tool, code, events)
+            _API.set_local_events(spare, code, events)
+        _API.free_tool_id(spare)
 
 
 class _Site:
@@ -33,6 +47,8 @@ class _Site:
         self.is_muted = False
         """Whether line events were disabled that a later call may need."""
         self.open_calls = 0
+        if sys.version_info[:2] == (3, 13) and DEBUGGER_CALLS.intersection(code.co_names):
+            _prepare_for_breakpoint(tool, code)
         events = _API.events
         request = partial(_API.set_local_events, tool, code)
         self.request_nothing = partial(request, 0)
@@ -99,6 +115,8 @@ class Monitor:
 
         With `has_lines`, the block's `passed(line, depth)` is called after each line, while it `wants_lines()`.
         """
+        if not self.is_on:
+            return
         site = self._sites.get(id(code)) or self._sites.setdefault(id(code), _Site(self._tool, code))
         if site.block is not block:
             site.block = block
