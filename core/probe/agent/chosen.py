@@ -114,8 +114,8 @@ class _LoopBlock(StageBlock):
 class _PauseExit(Exit):
     __slots__ = ()
 
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        if kind is None:
+    def finish(self, has_failed: bool) -> None:
+        if not has_failed:
             self[0].begin(self[1])
 
 

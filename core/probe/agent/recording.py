@@ -196,6 +196,8 @@ class Recorder:
         call.previous = None
         cycle = call.cycle
         cycle.running -= {call}
+        if end - call.start > call.node.span.longest_ns:
+            call.node.span.longest_ns = end - call.start
         if LEN[cycle.intervals] < cycle.room:
             cycle.intervals += (call.node.index, call.start, end)
         else:

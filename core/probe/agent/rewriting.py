@@ -165,10 +165,10 @@ def _member(name: str, at: dict[str, Any]) -> Any:
 
 
 def _checkpoint(line: int) -> Any:
-    """Return the expression `BLOCK.tracer or BLOCK.passed(line)`."""
+    """Return the expression `BLOCK.skips_lines or BLOCK.tracer or BLOCK.passed(line)`."""
     at = _added_at(line)
     passed = _ast.Call(_member("passed", at), [_ast.Constant(line, **at)], [], **at)
-    return _ast.BoolOp(_ast.Or(), [_member("tracer", at), passed], **at)
+    return _ast.BoolOp(_ast.Or(), [_member("skips_lines", at), _member("tracer", at), passed], **at)
 
 
 def _before_checkpoint(value: Any, line: int) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from time import thread_time_ns
 from types import FunctionType
 
-from .hooking.atomic import CALL, atomic
+from .hooking.atomic import CALL, Entered, atomic
 from .hooks import GENERATORS, Tap
 from .installer import Installer
 from .lookup import layers_of, members_of, timed_layer
@@ -30,10 +30,8 @@ _PLAIN_KINDS = (FunctionType, staticmethod, classmethod, property)
 """Other objects are not searched, because looking into a lazy proxy could run the program's code."""
 
 
-class _Scout:
+class _Scout(Entered):
     """The block in a function that is not timed."""
-
-    __enter__ = int
 
     def __init__(self, function: FunctionType, points: Points) -> None:
         self._points = points
@@ -57,9 +55,9 @@ class _Scout:
         return self
 
     @atomic
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+    def finish(self, has_failed: bool) -> None:
         if CALL[now_ns] >= self._points.due_ns:
-            self._points.take(1)
+            self._points.take(2)
 
     def exchange(self, wanted: bool) -> None:
         if not wanted or (not self._is_retired and self.tap.is_free):

@@ -64,6 +64,8 @@ class Span:
         self.recursion = 0
         self.has_cycled = self.is_chosen = False
         self.calls = 0
+        self.longest_ns = 10_000_000
+        """The duration of the longest recent call, which predicts whether a sample will fall due during the next."""
         self.is_pinned = False
         """Whether the function separates the passes of a loop, and so must be intercepted even between bursts."""
 

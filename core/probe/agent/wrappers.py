@@ -11,8 +11,7 @@ from contextvars import ContextVar
 from time import thread_time_ns
 
 from .carriers import CARRIERS
-from .hooking.atomic import CALL, LEN, as_property, atomic
-from .hooking.files import hide_frames
+from .hooking.atomic import CALL, LEN, Entered, as_property, atomic
 from .hooks import COROUTINE, VARARGS, Hook
 from .points import NEVER_NS, SKIPPED
 from .recording import Recorder
@@ -26,6 +25,9 @@ if TYPE_CHECKING:
     from typing import Any
 
     Function = Callable[..., Any]
+
+LONGEST_DECAY = 16
+"""`Span.longest_ns` shrinks by one part in this many at each call that checks its lines."""
 
 
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
@@ -52,13 +54,19 @@ class StageBlock:
         self._recorder = recorder
         self._points = recorder.points
         self._is_plain = not hook.code.co_flags & COROUTINE
+        self.skips_lines = True
+        """Whether no sample is expected to fall due during the current call, so that `passed` is not needed."""
 
     def enter(self, depth: int = 2) -> Exit:
         """Begin a call. `depth` is the number of frames from this one to the function's caller."""
         recorder, inside = self._recorder, get_call()
         self._span.calls += 1
-        if now_ns() >= recorder.points.due_ns:
-            recorder.points.take(depth)
+        now = now_ns()
+        self.skips_lines = now + 2 * self._span.longest_ns < self._points.due_ns
+        if not self.skips_lines:
+            self._span.longest_ns -= self._span.longest_ns // LONGEST_DECAY
+            if now >= self._points.due_ns:
+                self._points.take(depth)
         node = inside.top.children.get(self._span)
         cycle = inside.cycle
         if cycle.is_detailed:
@@ -82,10 +90,6 @@ class StageBlock:
             self._recorder.untime(self._span, "its calls are too short and too many to time")
 
     @atomic
-    def wants_lines(self) -> bool:
-        return self._points.due_ns != NEVER_NS
-
-    @atomic
     def passed(self, line: int, depth: int = 1) -> None:
         """Take a sample that fell due during `line`. `depth` is the number of frames from this one to the function."""
         if CALL[now_ns] >= self._points.due_ns:
@@ -105,11 +109,13 @@ class CycleBlock(StageBlock):
         if recorder.rest > 0 and self._is_plain and not recorder.resting_thread and not recorder.open:
             SKIPPED.frame_id = frame_id
             span.calls += 1
+            self.skips_lines = True
             return _SkippedExit((recorder, _begin_skipped(recorder)))
         if recorder.in_cycle():
             return super().enter(depth + 1)
         if now_ns() >= self._points.due_ns:
             self._points.take(depth)
+        self.skips_lines = self._points.due_ns == NEVER_NS
         arguments = () if span.has_cycled else _arguments_of(frame)
         call = recorder.begin(span, not self._is_plain, self._hook, arguments)
         call.cycle.frame_id = frame_id
@@ -128,18 +134,17 @@ def _arguments_of(frame: FrameType) -> tuple[Any, ...]:
     return tuple(values)
 
 
-class Exit(tuple):  # type: ignore[type-arg]
+class Exit(Entered, tuple):  # type: ignore[type-arg]
     """Ends one call of a `StageBlock`: the recorder, an atomic function to call, and its argument."""
 
     __slots__ = ()
-    __enter__ = int
 
     @atomic
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+    def finish(self, has_failed: bool) -> None:
         recorder, leave, argument = self
         leave(argument)
         if CALL[now_ns] >= recorder.points.due_ns:
-            recorder.points.take(1)
+            recorder.points.take(2)
 
 
 class _PlainExit(Exit):
@@ -148,18 +153,20 @@ class _PlainExit(Exit):
     __slots__ = ()
 
     @atomic
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+    def finish(self, has_failed: bool) -> None:
         end = CALL[now_ns]
         recorder, inside, node = self
         inside.top, cycle = node.parent, inside.cycle
         start = inside.starts[-1]
         del inside.starts[-1]
+        if end - start > node.span.longest_ns:
+            node.span.longest_ns = end - start
         if LEN[cycle.intervals] < cycle.room:
             cycle.intervals += (node.index, start, end)
         else:
             recorder.add_up(cycle, node, start, end)
         if end >= recorder.points.due_ns:
-            recorder.points.take(1)
+            recorder.points.take(2)
 
 
 class _CycleExit(Exit):
@@ -167,15 +174,10 @@ class _CycleExit(Exit):
 
     __slots__ = ()
 
-    @atomic
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+    def finish(self, has_failed: bool) -> None:
         recorder, call = self
-        call.cycle.failed = 0 if kind is None else 1
-        try:
-            recorder.end(call)
-        except BaseException:
-            hide_frames()
-            raise
+        call.cycle.failed = int(has_failed)
+        recorder.end(call)
 
 
 class _SkippedExit(Exit):
@@ -183,7 +185,7 @@ class _SkippedExit(Exit):
 
     __slots__ = ()
 
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+    def finish(self, has_failed: bool) -> None:
         SKIPPED.frame_id = 0
         _end_skipped(self[0], self[1])
 
@@ -222,8 +224,11 @@ def _stage(function: Function, hook: Hook, recorder: Recorder) -> Function:
     block = StageBlock(hook, recorder)
 
     def stage(*args: Any, **kwargs: Any) -> Any:
-        with block.enter():
+        entered = block.enter()
+        try:
             return function(*args, **kwargs)
+        finally:
+            entered.finish(False)
 
     return stage
 
@@ -232,8 +237,11 @@ def _async_stage(function: Function, hook: Hook, recorder: Recorder) -> Function
     block = StageBlock(hook, recorder)
 
     async def stage(*args: Any, **kwargs: Any) -> Any:
-        with block.enter():
+        entered = block.enter()
+        try:
             return await function(*args, **kwargs)
+        finally:
+            entered.finish(False)
 
     return stage
 

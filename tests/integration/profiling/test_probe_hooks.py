@@ -35,12 +35,12 @@ BOOKING = """
         if error: raise error
         points.due_ns = points.next_ns = 0
     async def pay_later(): pay()
-    def forward(*args): return pay(args[0], args[1])
 
     def book(error=None, depth=0):
         global position
+        points.due_ns = 0  # So that `pay` checks its lines.
         try:
-            try: forward(error, depth)
+            try: pay(error, depth)
             finally: position += 1
         except ValueError: pass
     async def book_later():

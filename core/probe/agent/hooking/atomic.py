@@ -14,6 +14,9 @@ import operator
 import sys
 from functools import partial
 from itertools import repeat
+from types import FunctionType
+
+from .files import hide_frames
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,3 +54,27 @@ CALL = as_subscript(_call)
 FRAME = as_subscript(sys._getframe)
 ID = as_subscript(id)
 LEN = as_subscript(len)
+
+
+@atomic
+def _exit(kind: object, error: object, traceback: object, entered: Any) -> None:
+    try:
+        entered.finish(kind is not None)
+    except BaseException:  # The end of a cycle is not atomic, so a signal handler may have raised.
+        hide_frames()
+        raise
+
+
+_EXIT_CODE = _exit.__code__
+
+
+class Entered:
+    """The context manager of a call that has begun. At the end of the block, it calls `finish(has_failed)`."""
+
+    __slots__ = ()
+    __enter__ = int
+
+    @property
+    def __exit__(self) -> Callable[[object, object, object], None]:
+        # A `with` statement calls a bound method as if it were C code, and then lets threads switch.
+        return FunctionType(_EXIT_CODE, _exit.__globals__, None, (self,))

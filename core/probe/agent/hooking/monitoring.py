@@ -1,6 +1,6 @@
 """Runs a block around each call of a code object through `sys.monitoring` (Python 3.12), without changing the code.
 
-A *block* has `enter(depth)`, whose result has `__exit__`, just as for `rewriting`. Debuggers and coverage tools do not
+A *block* has `enter(depth)`, which returns an `Entered`, just as for `rewriting`. Debuggers and coverage tools do not
 see the callbacks, because Python suspends all tracing during them.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 from functools import partial
+from itertools import repeat
 
 from .atomic import CALL, FRAME, ID, atomic
 from .files import hide_frames
@@ -22,7 +23,7 @@ _API: Any = getattr(sys, "monitoring", None)
 _TOOL_IDS = (4, 3)
 """The ids that Python does not reserve for debuggers, coverage, `cProfile` and optimisers."""
 _LINE = 2
-"""The index of the current line in an open call."""
+_OFFSETS = 3
 
 
 def _prepare_for_breakpoint(tool: int, code: CodeType) -> None:
@@ -44,8 +45,8 @@ class _Site:
     def __init__(self, tool: int, code: CodeType) -> None:
         self.block: Any = None
         self.has_lines = False
-        self.is_muted = False
-        """Whether line events were disabled that a later call may need."""
+        self.is_muted = True
+        """Whether line events are off, at least in part."""
         self.open_calls = 0
         if sys.version_info[:2] == (3, 13) and DEBUGGER_CALLS.intersection(code.co_names):
             _prepare_for_breakpoint(tool, code)
@@ -58,6 +59,11 @@ class _Site:
 
 
 class Monitor:
+    """Owns one tool id of `sys.monitoring`, and pairs the start of each call with its end."""
+
+    _caller_id: Any = property(partial(next, map(id, map(sys._getframe, repeat(1)))))
+    """The id of the frame above the callback that reads this."""
+
     def __init__(self) -> None:
         self.is_on = False
         self._tool = 0
@@ -113,7 +119,7 @@ class Monitor:
     def set_block(self, code: CodeType, block: object, has_lines: bool = False) -> None:
         """Enter `block` at each further call of `code`; None ends that.
 
-        With `has_lines`, the block's `passed(line, depth)` is called after each line, while it `wants_lines()`.
+        With `has_lines`, the block's `passed(line, depth)` is called after each line, unless it `skips_lines`.
         """
         if not self.is_on:
             return
@@ -133,13 +139,13 @@ class Monitor:
         """Request the events that `site` needs now. An open call needs its end even after the block is removed."""
         if not self.is_on:
             return
-        site.is_muted = False
+        site.is_muted = not site.has_lines or site.block.skips_lines
         if site.block is not None:
             if not self._active:
                 CALL[self._request_unwinds]
             self._active |= {site}
             CALL[site.request_calls]
-            if site.has_lines:  # Requested separately, which enables the disabled lines again.
+            if not site.is_muted:  # Requested separately, which enables the disabled lines again.
                 CALL[site.request_lines]
         elif site.open_calls:
             CALL[site.request_returns]
@@ -161,14 +167,14 @@ class Monitor:
             return
         site.open_calls += 1
         try:
-            if site.is_muted and site.has_lines and block.wants_lines():
-                self._update(site)
-            key = id(sys._getframe(1))
-            self._calls[key] = [block.enter(3), site, 0, {}]
+            key = self._caller_id
+            self._calls[key] = [block.enter(3), site, 0, None]
         except BaseException:  # A signal handler has raised, as for Ctrl+C.
             site.open_calls -= 1
             hide_frames()
             raise
+        if site.has_lines and site.is_muted is not site.block.skips_lines:
+            self._update(site)
 
     @atomic
     def _on_line(self, code: CodeType, line: int) -> object:
@@ -180,32 +186,33 @@ class Monitor:
             return _API.DISABLE
         call = self._calls[key]
         _, site, previous_line, offsets = call
-        if not site.has_lines or not site.block.wants_lines():
-            site.is_muted = True
+        if site.is_muted:
             return _API.DISABLE
+        if offsets is None:
+            offsets = call[_OFFSETS] = {}
         offset = frame.f_lasti
         if offset in offsets:  # The line is in a loop, which events would slow down.
             return _API.DISABLE
         offsets[offset] = True
         call[_LINE] = line
-        if previous_line and not site.is_muted:
+        if previous_line:
             site.block.passed(previous_line, 2)
         return None
 
     @atomic
-    def _on_return(self, code: CodeType, offset: int, value: object, kind: object = None, depth: int = 1) -> None:
-        key = ID[FRAME[depth]]
+    def _on_return(self, code: CodeType, offset: int, value: object, unwound_id: int = 0) -> None:
+        key = unwound_id or self._caller_id
         if key not in self._calls:
             return
-        exit, site, line, _ = self._calls[key]
+        entered, site, line, _ = self._calls[key]
         del self._calls[key]
         site.open_calls -= 1
         if site.block is None:
             self._update(site)
-        elif line and site.has_lines and not site.is_muted:
-            site.block.passed(line, depth + 1)
+        elif line and not site.is_muted:
+            site.block.passed(line, 3 if unwound_id else 2)
         try:
-            exit.__exit__(kind, None, None)
+            entered.finish(unwound_id != 0)
         except BaseException:  # The end of a cycle is not atomic, so a signal handler may have raised.
             hide_frames()
             raise
@@ -213,7 +220,7 @@ class Monitor:
     @atomic
     def _on_unwind(self, code: CodeType, offset: int, error: BaseException) -> None:
         if ID[code] in self._sites:
-            self._on_return(code, offset, None, kind=BaseException, depth=2)
+            self._on_return(code, offset, None, unwound_id=self._caller_id)
 
 
 MONITOR = Monitor()

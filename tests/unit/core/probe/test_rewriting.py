@@ -62,6 +62,7 @@ async def waiting(a):
 
 class Counter:
     calls = 0
+    skips_lines = False
     tracer = None
 
     def enter(self):
