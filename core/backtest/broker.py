@@ -54,7 +54,7 @@ class Broker:
 
     def fit_cash(self, purchases: Sequence[Order], prices: Sequence[int]) -> dict[int, int]:
         """Return the lots of each purchase by instrument, cut in proportion; empty if the cash pays for all of them."""
-        lots = {}
+        lots: dict[int, int] = {}
         cost = 0
         for order in purchases:
             lots[order.instrument], quanta = self._quote(order, prices[order.instrument])

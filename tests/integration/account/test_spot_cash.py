@@ -22,6 +22,7 @@ from core.venue.events import OrderAccepted, Traded
 from core.venue.journal import read_events
 from core.venue.process import TRADER, journal_path
 from tests.support.market.spot import WHOLE_SPOT_ACCOUNT, write_market
+from tests.support.processes.books import check_books
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
@@ -81,7 +82,7 @@ def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path
             return swarm
 
     session = asyncio.run(trade()).session
-    assert verify(session).findings == []
+    check_books(session)
     cash = round(1_000_000 / backtester.data.spec.quantum)
     orders: dict[int, OrderAccepted] = {}
     filled: dict[tuple[int, int], int] = {}
