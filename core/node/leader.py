@@ -498,8 +498,7 @@ class LeaderLoop:
     async def _reconcile(self) -> None:
         """Commit all outstanding reports, then resend every accepted decision whose order is still open.
 
-        This runs after a takeover and after an outage of the gateway or the venue. The gateway never sends an order
-        twice.
+        This runs after a takeover, or an outage of the gateway or the venue. The gateway never sends an order twice.
         """
         self._cycle.forget_last()
         while self.venue is not VenueState.CONNECTED and (rest := self._reason_to_rest()):
