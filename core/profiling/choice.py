@@ -91,7 +91,8 @@ class Chooser(Generic[Process]):
             best = next((each for each in alive if each.row.name == name and each.row.calls), None)
         if best is None and not self.wanted:
             best = self._best([each for each in alive if not each.has_stopped(now_s)], now_s)
-            best = best if best and (current is None or _replaces(best, current, now_s)) else None
+            if best and current and not (_replaces(best, current, now_s) or self._hands_work_to(best, current)):
+                best = None
         self.current = best or current
         return best
 
@@ -103,12 +104,25 @@ class Chooser(Generic[Process]):
         pool = [each for each in pool if not any(other.encloses(each) for other in pool)] or pool
         pool = [each for each in pool if each.row.weight >= SIMILAR * max(other.row.weight for other in pool)]
         # A pass that hands its work to tasks or threads is not on their stacks, but it is called less often.
-        best = min(pool, key=lambda each: (each.row.calls, -each.row.weight), default=None)
+        best = min(pool, key=lambda each: (self._working_calls(each), -each.row.weight), default=None)
         if best is None:
             return None
         loops = (each for each in self._options.values() if "@" in each.row.name and each.encloses(best))
         may_be_inner = any(each.row.calls < 2 for each in loops)
         return best if now_s - best.first_s >= (OUTER_WAIT_S if may_be_inner else SETTLE_S) else None
+
+    def _working_calls(self, option: Option[Process]) -> int:
+        """Return how often `option` did its work. Most passes of a loop that polls a scheduler do nothing."""
+        inner = (each.row for each in self._options.values() if option.encloses(each) and each.row.is_own)
+        calls = [row.calls for row in inner if row.calls and row.weight >= SIMILAR * option.row.weight]
+        return min([option.row.calls, *calls])
+
+    def _hands_work_to(self, best: Option[Process], current: Option[Process]) -> bool:
+        """Return whether `current` looks like a pool's job of `best`, which was chosen because it repeated first."""
+        is_job = not current.row.above and "@" not in current.row.name
+        is_alike = best.process == current.process and best.row.is_own == current.row.is_own
+        is_rarer = best is not current and 2 * self._working_calls(best) <= current.row.calls
+        return is_job and is_alike and is_rarer and best.is_short
 
     def listed(self) -> tuple[CycleCandidate, ...]:
         """Return the candidates to offer the user: the current one, then those that repeat, the user's own first."""

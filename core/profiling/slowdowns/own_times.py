@@ -44,9 +44,13 @@ class OwnTimes:
         if not queue_ms:
             return wall_ms
         excess_ms = wall_ms - self._recent_ms[:, : len(wall_ms)].min(axis=0)
-        net_ms: Floats = wall_ms - excess_ms * (queue_ms / max(excess_ms.sum(), queue_ms))
-        if (left_ms := queue_ms - excess_ms.sum()) > 0:
-            net_ms *= 1 - left_ms / max(net_ms.sum(), left_ms)
+        # Stages that share an instant also share its wait, so the totals count only the exclusive part of each.
+        exclusive = record.exclusive_ms / np.maximum(wall_ms, 1e-9)
+        exclusive[0] = 1.0
+        total_excess_ms = float(excess_ms @ exclusive)
+        net_ms: Floats = wall_ms - excess_ms * (queue_ms / max(total_excess_ms, queue_ms))
+        if (left_ms := queue_ms - total_excess_ms) > 0:
+            net_ms *= 1 - left_ms / max(float(net_ms @ exclusive), left_ms)
         return net_ms
 
 

@@ -112,8 +112,7 @@ class _Search:
         spans = range(len(self._tree))
         found = {each.slowdown.stage: each for each in map(self._of_stage, spans) if each is not None}
         for each in filter(None, map(self._of_late_stages, spans)):
-            measured = found.get(each.slowdown.mostly_in or each.slowdown.stage)
-            if measured is None or measured.slowdown.growth_ms < each.slowdown.growth_ms / 2:
+            if all(other.cost_ms < each.cost_ms / 2 for other in found.values()):
                 found[each.slowdown.stage] = each
         return tuple(_without_side_effects(_ranked(list(found.values())))) or self._of_cpu_time()
 
@@ -185,8 +184,10 @@ class _Search:
         whole = _slowdown(self._tree.names[culprit], growth)
         if culprit == span:
             return whole
-        before_ms = min(whole.before_ms, float(first_ms[culprit]))
         after_ms = float(last_ms[culprit])
+        # A shared helper's earlier time lay in other stages, but it cannot have grown by more than the cycle.
+        bound_ms = max(whole.before_ms, after_ms - max(growth.of(Sum.CYCLE_MS), growth.of(Sum.CPU_MS)))
+        before_ms = min(bound_ms, float(first_ms[culprit]))
         if after_ms - before_ms < half_ms:  # The bound says too little, so give the figures of the whole caller.
             return replace(whole, stage=self._tree.names[span], mostly_in=whole.stage)
         return replace(whole, before_ms=before_ms, after_ms=after_ms, is_before_a_bound=True)
@@ -199,7 +200,7 @@ def _ranked(findings: list[_Finding]) -> list[_Finding]:
     """
     ranked = sorted(findings, key=lambda each: -each.cost_ms)
     largest = [each for each in ranked if each.cost_ms >= SIMILAR_SHARE * ranked[0].cost_ms]
-    largest.sort(key=lambda each: (each.slowdown.is_before_a_bound, each.slowdown.before_ms / each.slowdown.after_ms))
+    largest.sort(key=lambda each: each.slowdown.before_ms / each.slowdown.after_ms)
     return largest + ranked[len(largest) :]
 
 

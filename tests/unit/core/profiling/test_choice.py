@@ -40,6 +40,14 @@ def test_an_enclosing_loop_is_awaited_briefly_and_takes_over_once_it_repeats():
     assert names == [None, "a", "main@3"]
 
 
+@pytest.mark.parametrize("is_job_seen_first", [False, True])
+def test_a_loop_that_polls_a_scheduler_is_preferred_to_the_pool_jobs_that_it_starts(is_job_seen_first):
+    chooser = Chooser()
+    if is_job_seen_first:
+        assert chosen(chooser, 1, row("job", 0.2, 8)) == "job"
+    assert chosen(chooser, 5, row("main@3", 1, 100), row("tick", 0.95, 5, "main@3"), row("job", 1, 40)) == "main@3"
+
+
 def test_lighter_work_takes_over_only_after_a_silence_as_long_as_the_earlier_work():
     chooser = Chooser()
     for second in range(1, 11):
