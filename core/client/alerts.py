@@ -10,7 +10,7 @@ from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
-from core.analysis.verdict.slowdowns import slowdown_sentence
+from core.analysis.verdict.slowdowns import slowdown_headline
 from core.client.hangs.words import hang_text
 from core.market.live.exchange_clock import skew_text
 from core.model.hangs import Hang, HangState
@@ -221,7 +221,7 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
     found += [
         Alert(Severity.ERROR if text in program.errors else Severity.WARNING, plain(text)) for text in program.warnings
     ]
-    return found + [Alert(Severity.WARNING, plain(slowdown_sentence(each))) for each in program.slowdowns]
+    return found + [Alert(Severity.WARNING, plain(slowdown_headline(each))) for each in program.slowdowns]
 
 
 def _hangs(hangs: Iterable[Hang], state: HangState = HangState.OPEN) -> list[Alert]:

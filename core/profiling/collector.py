@@ -247,7 +247,7 @@ class Collector:
         if self._run_parts and not self.plan.tries:  # The copies of `--try` would count as workers.
             self._run_parts += self._workers.parts(seen.pid)
         self._explain_stages()
-        seen.slowdowns.review(seen.tree, self._lines)
+        seen.slowdowns.review(seen.tree, self._lines, seen.shared_helpers())
         errors, warnings = list(map(mask_text, errors)), list(map(mask_text, warnings))
         for severity, texts in ((Severity.ERROR, errors), (Severity.WARNING, warnings)):
             for text in texts:

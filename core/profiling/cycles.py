@@ -87,6 +87,12 @@ class CycleBuilder:
         """Forget the known callers, so that spans can move in the tree after the set of timed functions changed."""
         self._callers.clear()
 
+    def shared_helpers(self) -> set[str]:
+        """Return the spans that several stages call, and that their parent in the tree does not call itself."""
+        tree = self.tree
+        shared = ((tree.spans[span], callers) for span, callers in self._callers.items() if len(callers) > 1)
+        return {span.name for span, callers in shared if tree.index[span.parent] not in callers}
+
     def add_background(self, span: messages.Span, time_ns: int) -> None:
         """Add time that `span` ran outside cycles to the next record."""
         if span.role != Role.FOUND or span_name(span.name) in self.tree:

@@ -455,6 +455,9 @@ class Observation:
     def open_spans(self) -> tuple[OpenSpan, ...]:
         return self._main.progress if self._main else ()
 
+    def shared_helpers(self) -> set[str]:
+        return self._builder.shared_helpers() if self._builder else set()
+
     def run_parts(self) -> tuple[RunPart, ...]:
         return run_parts(self._runs.values())
 

@@ -245,12 +245,11 @@ def test_a_slowdown_is_shown_whole_on_a_small_screen():
     program.change(slowdowns=(Slowdown("bot:[b]score", 2.0, 62.0, 15, 4_900, 26_000_000, 90_000_000),))
 
     async def body(app, press):
-        assert (
-            "bot:[b]score slowed from 2.00 ms to 62.0 ms between cycles 15 and 4,900; "
-            "memory grew with it (26 MB → 90 MB)"
-        ) in " ".join((await press()).split())
+        assert "! [b]score slowed from 2.00 ms to 62.0 ms; memory grew with it" in await press()
 
     drive(program, body)
+    page = text_of(stage_rows(view_of(program), 200, "bot:[b]score"))
+    assert "between cycles 15 and 4,900; memory grew with it (26 MB → 90 MB)." in page
 
 
 def test_the_page_of_the_untimed_time_says_where_the_samples_put_it():

@@ -8,6 +8,7 @@ from typing import Final
 
 from core.analysis.rhythm import counted_cycles
 from core.analysis.statistics import SpanTable, span_table
+from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.analysis.what_if import amdahl, is_sequential, shares, try_lines
 from core.model.loop import UNTIMED, Span, function_of
 from core.model.records import CycleRecord
@@ -54,6 +55,9 @@ def stage_rows(view: View, width: int, name: str) -> list[Row]:
             rows += wrapped(program.untimed_note, width, "accent")
     if since := running_for(view.snapshot).get(name):
         rows += wrapped(f"▶ It has been running for {since}.", width, "warning")
+    for slowdown in view.snapshot.program.slowdowns if view.snapshot.program else ():
+        if slowdown.stage == name:
+            rows += wrapped(f"{slowdown_sentence(slowdown)}.", width, "warning")
     rows += [(), *_cost(view.table, name, width)]
     if name in tree or name == UNTIMED:
         rows += _source(view, tree[tree.root if name == UNTIMED else name], width)

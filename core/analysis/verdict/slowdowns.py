@@ -6,18 +6,29 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Any
 
+from core.model.loop import function_of
 from core.model.program import Slowdown
 from core.runtime.plain_text import byte_count, duration
 
 
 def slowdown_sentence(slowdown: Slowdown) -> str:
     """Say which stage grew, from what to what, and what the memory did. The sentence has no final full stop."""
-    bound = "at most " if slowdown.is_before_a_bound else ""
-    times = f"from {bound}{duration(slowdown.before_ms)} to {duration(slowdown.after_ms)}"
     cycles = f"between cycles {slowdown.before_cycle:,} and {slowdown.after_cycle:,}"
     place = f", mostly in {slowdown.mostly_in}" if slowdown.mostly_in else ""
     caller = f" (inside {slowdown.inside})" if slowdown.inside else ""
-    return f"{slowdown.stage}{caller} slowed {times} {cycles}{place}; {_memory_clause(slowdown)}"
+    return f"{slowdown.stage}{caller} slowed {_times(slowdown)} {cycles}{place}; {_memory_clause(slowdown)}"
+
+
+def slowdown_headline(slowdown: Slowdown) -> str:
+    """Say the essentials of `slowdown_sentence` in one line of a small screen."""
+    place = f" in {function_of(slowdown.mostly_in)}" if slowdown.mostly_in else ""
+    memory = {True: "grew with it", False: "did not grow", None: "is unknown"}[slowdown.memory_grew]
+    return f"{function_of(slowdown.stage)} slowed {_times(slowdown)}{place}; memory {memory}"
+
+
+def _times(slowdown: Slowdown) -> str:
+    bound = "at most " if slowdown.is_before_a_bound else ""
+    return f"from {bound}{duration(slowdown.before_ms)} to {duration(slowdown.after_ms)}"
 
 
 def _memory_clause(slowdown: Slowdown) -> str:

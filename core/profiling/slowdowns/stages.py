@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -62,13 +62,18 @@ class SlowdownWatch:
         if record.toggles == BASELINE and self._history.add(record, self.gauges):
             self._has_new_block = True
 
-    def slowdowns(self, tree: SpanTree) -> tuple[Slowdown, ...]:
-        """Return the stages that are lastingly slower than they were, the largest growth first."""
+    def slowdowns(self, tree: SpanTree, helpers: Collection[str] = ()) -> tuple[Slowdown, ...]:
+        """Return the stages that are lastingly slower than they were, the largest growth first.
+
+        `helpers` are the stages that several others call. Their time also counts as the own time of those callers.
+        """
         if self._history.elapsed_ms < RUN_MS_MIN or len(self._history.blocks) < CYCLES_MIN:
             return ()
         if self._has_new_block:
             self._has_new_block = False
-            search = _Search(self._history, tree, timed_from=self._timed_from, removed_at=self._removed_at)
+            search = _Search(
+                self._history, tree, helpers=helpers, timed_from=self._timed_from, removed_at=self._removed_at
+            )
             found = {each.stage: each for each in search.run()}
             # After weeks, the hours before an early step are too small a part of the history to be found again.
             is_warm_up_final = WARM_UP_SHARE * self._history.elapsed_ms > WARM_UP_MS_MAX
@@ -95,9 +100,15 @@ class _Search:
     """One search through a history. Spans are indices into the tree."""
 
     def __init__(
-        self, history: History, tree: SpanTree, timed_from: dict[str, int], removed_at: dict[str, int]
+        self,
+        history: History,
+        tree: SpanTree,
+        helpers: Collection[str],
+        timed_from: dict[str, int],
+        removed_at: dict[str, int],
     ) -> None:
         self._tree = tree
+        self._helpers = helpers
         self._blocks = np.pad(history.blocks, ((0, 0), (0, 0), (0, len(tree) - history.blocks.shape[2])))
         self._first_blocks = [bisect_left(history.first_cycles, timed_from.get(name, 0)) for name in tree.names]
         self._warm_up_blocks = _warm_up_blocks(self._blocks[:, :, 0])
@@ -114,7 +125,7 @@ class _Search:
         for each in filter(None, map(self._of_late_stages, spans)):
             if all(other.cost_ms < each.cost_ms / 2 for other in found.values()):
                 found[each.slowdown.stage] = each
-        return tuple(_without_side_effects(_ranked(list(found.values())))) or self._of_cpu_time()
+        return tuple(_without_side_effects(_ranked(list(found.values()), self._helpers))) or self._of_cpu_time()
 
     def has_lasted(self, slowdown: Slowdown) -> bool:
         """Return whether a stage has been slow for most of the run, and still is."""
@@ -129,7 +140,7 @@ class _Search:
             growth = find_growth(*self._series([span]), figure=Sum.CPU_MS)
             if growth is not None and computes_more(growth):
                 found.append(_slowdown(name, growth))
-        return tuple(sorted(found, key=lambda each: each.before_ms / each.after_ms)[:1])
+        return tuple(sorted(found, key=lambda each: (each.stage in self._helpers, each.before_ms / each.after_ms))[:1])
 
     def _series(self, spans: list[int], cycles_of: int = 0) -> tuple[Floats, int]:
         """Return the own time of `spans` in the cycles in which `cycles_of` ran, and the number of warm-up blocks."""
@@ -155,7 +166,7 @@ class _Search:
         """Yield the stages whose time still counted as that of `span` in `after_block`."""
         for name in self._tree.children[self._tree.names[span]]:
             child = self._tree.index[name]
-            if self._first_blocks[child] > after_block:
+            if self._first_blocks[child] > after_block and name not in self._helpers:
                 yield child
                 yield from self._late_below(child, after_block)
 
@@ -193,14 +204,14 @@ class _Search:
         return replace(whole, before_ms=before_ms, after_ms=after_ms, is_before_a_bound=True)
 
 
-def _ranked(findings: list[_Finding]) -> list[_Finding]:
+def _ranked(findings: list[_Finding], helpers: Collection[str]) -> list[_Finding]:
     """Order findings by their cost. Of those that cost about the most, the one with the highest ratio comes first.
 
-    If one caller gives a shared helper more work, both grow by the same time, but the caller by the higher ratio.
+    If one caller gives a shared helper more work, both grow by the same time, so helpers come after the others.
     """
     ranked = sorted(findings, key=lambda each: -each.cost_ms)
     largest = [each for each in ranked if each.cost_ms >= SIMILAR_SHARE * ranked[0].cost_ms]
-    largest.sort(key=lambda each: each.slowdown.before_ms / each.slowdown.after_ms)
+    largest.sort(key=lambda each: (each.slowdown.stage in helpers, each.slowdown.before_ms / each.slowdown.after_ms))
     return largest + ranked[len(largest) :]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from core.model.loop import SpanTree
@@ -30,9 +30,10 @@ class SlowdownTracker:
         if self._reader is not None and (gauges := self._reader.read_if_due(now_s)) is not None:
             self.watch.gauges = gauges
 
-    def review(self, tree: SpanTree, lines: Sequence[SampledLine]) -> None:
+    def review(self, tree: SpanTree, lines: Sequence[SampledLine], helpers: Collection[str] = ()) -> None:
         """Bring `found` up to date."""
-        current = {each.stage: _with_caller(_with_callee(each, lines), tree) for each in self.watch.slowdowns(tree)}
+        found = self.watch.slowdowns(tree, helpers)
+        current = {each.stage: _with_caller(_with_callee(each, lines), tree) for each in found}
         earlier = [each for each in self._earlier if each.stage not in current]
         self.found = (*current.values(), *earlier)[:SLOWDOWNS_MAX]
 

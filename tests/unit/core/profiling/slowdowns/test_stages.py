@@ -105,9 +105,9 @@ def test_a_shared_helper_is_blamed_only_if_it_slows_all_its_callers(other_ms, ex
     for cycle in range(1, 101):
         calls_ms = [ramp(2, 20)(cycle / 100), other_ms(cycle / 100)]
         ms = sum(calls_ms)
-        arrays = map(np.array, ([1, 2, 1, 1], [ms, ms, *calls_ms], [0, ms, 0, 0], [0.0] * 4))
-        watch.add(program_cycle(tree, cycle, cycle * 10**9, ms, 0.0, toggles_of(0), *arrays))
-    assert [each.stage for each in watch.slowdowns(tree)] == [expected]
+        arrays = map(np.array, ([1, 2, 1, 1], [ms + 5, ms, calls_ms[0] + 5, calls_ms[1]], [0, ms, 5, 0], [0.0] * 4))
+        watch.add(program_cycle(tree, cycle, cycle * 10**9, ms + 5, 0.0, toggles_of(0), *arrays))
+    assert [each.stage for each in watch.slowdowns(tree, {"helper"})] == [expected]
 
 
 def test_a_function_that_was_too_small_to_be_timed_gets_an_upper_bound():
