@@ -83,7 +83,7 @@ def _stages(outcome: BacktestOutcome, *, can_sell_short: bool) -> Iterator[tuple
     signals = np.array([sample.signals for sample in samples])
     sizes = np.array([sample.sizes for sample in samples])
     yield IdleCause.WEAK_SIGNALS, np.abs(np.sign(signals))  # The votes of several agents can cancel out.
-    has_default_sizes = any(sample.has_default_sizes for sample in samples)
+    has_default_sizes = any(sample.default_sizes is not None for sample in samples)
     yield IdleCause.DEFAULT_SIZES if has_default_sizes else IdleCause.SIZES, np.where(signals, sizes, 0.0)
     left = sizes * np.abs(signals)
     yield IdleCause.WEAK_SIGNALS, left
@@ -124,7 +124,7 @@ def _lots_if_filled(sample: Sample) -> list[int]:
 
 def _is_cut(samples: list[Sample], cut: Cut) -> NDArray[np.bool_]:
     """Return where the rule `cut` reduced an order, bool[samples, instruments]."""
-    is_cut = np.zeros((len(samples), len(samples[0].signals)), np.bool_)
+    is_cut = np.zeros((len(samples), samples[0].books.instruments), np.bool_)
     for row, sample in enumerate(samples):
         if instruments := sample.plan.cut_instruments.get(cut):
             is_cut[row, list(instruments)] = True

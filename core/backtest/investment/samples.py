@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -21,15 +22,31 @@ class Sample(NamedTuple):
 
     bars: int
     """Number of bars with a signal that this sample represents."""
-    signals: NDArray[np.float64]
-    """The strategy's signals before any stop; with several agents, their weighted mean."""
-    sizes: NDArray[np.float64]
-    """Fraction of equity of a full position."""
-    has_default_sizes: bool
+    said: Said
+    default_sizes: NDArray[np.float64] | None
+    """float64[instruments, 1]; None if the strategy set every size."""
     books: Books
     plan: Plan
     lots_after: list[int]
     """The positions after the plan's fills."""
+
+    @property
+    def signals(self) -> NDArray[np.float64]:
+        """The strategy's signals, before any stop."""
+        return self._mean_of_agents(self.said.votes)
+
+    @property
+    def sizes(self) -> NDArray[np.float64]:
+        """The fraction of equity of each full position."""
+        sizes = np.full(self.said.votes.shape, np.nan) if self.said.sizes is None else self.said.sizes
+        if self.default_sizes is not None:
+            sizes = np.where(np.isnan(sizes), self.default_sizes, sizes)
+        return self._mean_of_agents(sizes)
+
+    def _mean_of_agents(self, values: NDArray[np.float64]) -> NDArray[np.float64]:
+        weights = self.said.weights
+        mean: NDArray[np.float64] = values.dot(weights) / (sum(weights.tolist()) or 1.0)
+        return mean
 
 
 class PlanSamples:
@@ -52,18 +69,14 @@ class PlanSamples:
         self._latest = (books, said, plan, lots_after, window) if has_signal else None
 
     def _keep(self, books: Books, said: Said, plan: Plan, lots_after: list[int], window: tuple[Windows, int]) -> None:
-        sizes = np.full(said.votes.shape, np.nan) if said.sizes is None else said.sizes
-        is_default = np.isnan(sizes)
-        has_default_sizes = bool(np.count_nonzero(is_default))
-        if has_default_sizes:
+        default_sizes = None
+        if said.sizes is None or math.isnan(sum(said.sizes.ravel().tolist())):
             windows, index = window
-            sizes = np.where(is_default, windows.sizes[index, :, None], sizes)
-        agent_shares = said.weights / (sum(said.weights.tolist()) or 1.0)
+            default_sizes = windows.sizes[index, :, None].copy()  # A view would keep the whole block in memory.
         sample = Sample(
             bars=self.signal_bars - self._sampled_bars,
-            signals=said.votes.dot(agent_shares),
-            sizes=sizes.dot(agent_shares),
-            has_default_sizes=has_default_sizes,
+            said=said,
+            default_sizes=default_sizes,
             books=books,
             plan=plan,
             lots_after=lots_after,
