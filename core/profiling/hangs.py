@@ -78,6 +78,12 @@ class ProgramHangs:
             case messages.Closed():
                 self.end_all(HangState.UNFINISHED)
 
+    def forget_usual_times(self) -> None:
+        """Call this when another function or loop becomes the cycle."""
+        self._cycles = UsualTimes()
+        self._pauses = UsualTimes()
+        self._cycle_end_ns = 0
+
     def end_all(self, state: HangState) -> None:
         """Stop following the process."""
         for key, followed in list(self._followed.items()):

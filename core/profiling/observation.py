@@ -357,6 +357,7 @@ class Observation:
         self._slowest, self._late, self._changes, self._runs = None, {}, {self._ended + 1}, {}
         self._trials, self.has_bursts = [_Trial(each.tally) for each in self._trials], False
         self.slowdowns = SlowdownTracker()
+        self.hangs.forget_usual_times()
         self._traced.clear()
         self.cycles.clear()
         for process in self._processes.values():

@@ -15,11 +15,13 @@ from rich.console import Console
 from textual.content import Content
 
 from core.client.alerts import alerts
+from core.model.hangs import Hang
 from core.model.loop import Span, SpanTree
 from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine, Slowdown
 from core.model.toggles import BASELINE, OwnSwitch, pressed
+from core.model.traced_cycles import PROGRAM, CycleCause
 from core.recorder.process import recording_file
-from core.recorder.recording import SessionRecording
+from core.recorder.recording import Moment, SessionRecording
 from core.recorder.replay import Replay
 from core.runtime.plain_text import duration
 from tests.support.program import ANALYZE, DIFFERING_TRY, INDICATORS, ORDERS, PROCESS, WMA, FakeProgram, steady
@@ -339,3 +341,18 @@ def test_a_try_of_an_overlapping_function_gives_the_total_time_as_a_bound():
     assert "total time −52.8 %" in text_of(try_rows(view_of(program), 200, WMA))
     program.grow(replace(program.status.loop.spans[ANALYZE], overlaps=True))
     assert re.search("total time −52.8 %.*the change may be smaller", text_of(try_rows(view_of(program), 200, WMA)))
+
+
+@pytest.mark.slow
+def test_a_hang_in_the_first_cycle_is_replayed_above_every_screen(tmp_path):
+    program = FakeProgram()
+    program.change(hangs=(Hang(PROGRAM, 1, 0, 5_200.0, CycleCause.NETWORK, ("bot:[b]fetch:10",)),))
+    recording = SessionRecording(tmp_path / "recording.duckdb")
+    recording.append([Moment(program.snapshot(), (), (), ())])
+
+    async def body(app, press):
+        for key in "2561":
+            assert "cycle 1 has run for 5 s: network in [b]fetch (bot, line 10)" in await press(key)
+
+    drive(Replay(recording, 0.0), body)
+    recording.close()

@@ -45,5 +45,5 @@ def _predicate(hang: Hang) -> str:
     if hang.state is not HangState.OPEN:
         return _OUTCOMES[hang.state]
     if hang.cycle is None:
-        return "has been in one call for {age}" if hang.usual_ms is None else "stuck for {age}"
+        return "has been in one call for {age}" if hang.usual_ms is None else "has hung for {age}"
     return "has run for {age}" if hang.usual_ms is None else "overdue, {age} so far"

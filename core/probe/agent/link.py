@@ -76,6 +76,11 @@ class Link:
             self.close()
             raise
         self.put("hello", version=VERSION, pid=os.getpid(), argv=sys.argv, python=sys.version.split()[0])
+        try:  # noqa: SIM105
+            # The collector needs the process id even if the program freezes before the probe's thread first sends.
+            del self.unsent[: self.socket.send(self.unsent, self.flags)]
+        except OSError:  # `exchange` tries again, and reports the failure.
+            pass
 
     def put(self, kind: str, numbers: list[int] | None = None, **fields: Any) -> None:
         # Undecodable file names contain lone surrogates, which strict JSON readers refuse.

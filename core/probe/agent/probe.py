@@ -325,7 +325,9 @@ class Probe:
         recorder, reporter = self.recorder, self.reporter
         if reporter is None:
             return
-        self.lookout.report(reporter.link, is_guess=self.chosen.span is not None)
+        sightings = self.lookout.report(is_guess=self.chosen.span is not None)
+        if sightings and not reporter.link.unsent:  # Behind a backlog, they would arrive outdated.
+            reporter.link.put("sightings", None, **sightings)
         reporter.report()
         try:
             commands = reporter.link.exchange()

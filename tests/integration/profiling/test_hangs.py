@@ -33,12 +33,14 @@ HANGS = {
     "deadlock": ("with lock: pass", "with lock: stuck()", "lock_or_sleep"),
     "queue": ("queue.Queue().get()", "stuck()", "lock_or_sleep"),
     "future": (RECEIVE, IN_POOL, "network"),
-    "endless loop": ("while True: pass", "stuck()", "computing"),
+    "endless loop": ("while True: helper()", "stuck()", "computing"),
     "child": ("subprocess.run(['sleep', '100'])", "stuck()", "child_process"),
     "stopped": (STOP, "stuck()", "stopped"),
     "regex": (RUNAWAY, "stuck()", "computing"),
     "regex in a thread": (RUNAWAY, IN_POOL, "gil"),
     "gather": (NEVER, "await asyncio.gather(asyncio.sleep(0.3), stuck())", "lock_or_sleep"),
+    "shield": (NEVER, "await asyncio.shield(stuck())", "lock_or_sleep"),
+    "as_completed": (NEVER, "for each in asyncio.as_completed([stuck()]): await each", "lock_or_sleep"),
     "other task": (RECEIVE, "task = asyncio.create_task(stuck()); await asyncio.sleep(0.1)", "event_loop"),
 }
 

@@ -8,14 +8,13 @@ from collections import namedtuple
 
 from ..hooks import is_probe_code
 from ..installer import Installer
-from ..link import UNSENT_BYTES_MAX, Link
 from ..lookup import module_name
 from ..recording import Recorder
-from ..spans import Cycle, Role, now_ns
+from ..spans import CURRENT_CALL, OUTSIDE, Cycle, Role, State, now_ns
 from ..stacks import Frame, stack_of, thread_ids, variables_of
 from ..waits import TASKS_MAX, Wait, awaited_tasks, awaits_worker, callers, module_of, task_wait
 from .threads import LOOK_NS, ThreadWaits
-from .untimed import Work, is_asleep, work_of
+from .untimed import Work, is_asleep, is_in_while_loop, work_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,12 +45,14 @@ class Lookout:
         """When `_begun` was first seen."""
         self._suspects: dict[tuple[int, ...], int] = {}
         """Since when each untimed call has been seen."""
+        self._calls: dict[str, tuple[int, int]] = {}
+        """For the stages seen inside a loop, the cycle and their number of calls then."""
 
-    def report(self, link: Link, is_guess: bool) -> None:
-        """Queue a `core.profiling.messages.Sightings` if one is due. `is_guess` says that nobody named the cycle."""
+    def report(self, is_guess: bool) -> dict[str, Any] | None:
+        """Return the fields of `core.profiling.messages.Sightings` if due. If `is_guess`, nobody named the cycle."""
         now = now_ns()
-        if now < self._due_ns or len(link.unsent) > UNSENT_BYTES_MAX:
-            return
+        if now < self._due_ns:
+            return None
         self._due_ns = now + LOOK_NS
         if self._recorder.begun != self._begun:
             self._begun = self._recorder.begun
@@ -60,7 +61,7 @@ class Lookout:
             rows = [*self._cycle_rows(now), *self._untimed_rows(now, is_guess)]
         except Exception:  # The program changed the data being read; the collector tolerates one gap.
             rows = []
-        link.put("sightings", rows=rows, thread=self._native_id(self._recorder.watched.last_thread))
+        return {"rows": rows, "thread": self._native_id(self._recorder.watched.last_thread)}
 
     # Timed cycles
 
@@ -85,6 +86,9 @@ class Lookout:
                 if self._own(stack.frames):
                     return {**self._row(stack), "is_other_task": True}
                 task, frames = tasks.popitem()
+                if hidden := _hidden_task(cycle, task, frames):
+                    task, inner_frames = awaited_tasks(hidden).popitem()
+                    frames = inner_frames + frames
                 stack = _Stack(cycle.thread, frames, task)
         workers = [thread for thread, call in list(self._recorder.workers.items()) if call.cycle is cycle]
         if workers and _awaits_thread(stack):
@@ -145,8 +149,22 @@ class Lookout:
         else:
             wait = task_wait(stack.frames, stack.task)
         frames = self._own(stack.frames) or self._from(("library", "framework"), stack.frames)
+        if wait is Wait.RUNNING:
+            frames = self._without_helpers(frames[:PLACES_MAX])
         places = [f"{_function_name(each)}:{each.f_lineno or each.f_code.co_firstlineno}" for each in frames]
         return {"wait": wait, "stack": places[:PLACES_MAX]}
+
+    def _without_helpers(self, frames: list[Frame]) -> list[Frame]:
+        """Drop the frames below the innermost `while` loop if they keep returning, because then the loop is stuck."""
+        depth = next((index for index, each in enumerate(self._own(frames)[:-1]) if is_in_while_loop(each)), 0)
+        helper = self._recorder.spans.get(_function_name(frames[depth - 1])) if depth else None
+        if helper is None:
+            return frames
+        cycle, calls = self._calls.get(helper.name, (-1, 0))
+        self._calls[helper.name] = self._begun, helper.calls
+        is_too_brief_to_time = helper.state is State.REMOVED
+        has_returned = cycle == self._begun and helper.calls > calls
+        return frames[depth:] if has_returned or is_too_brief_to_time else frames
 
     def _own(self, frames: list[Frame]) -> list[Frame]:
         return self._from(("own",), frames)
@@ -178,6 +196,23 @@ def _awaits_thread(stack: _Stack) -> bool:
     if stack.task is None:
         return awaits_worker(stack.frames)
     return task_wait(stack.frames, stack.task) in (Wait.UNKNOWN, Wait.WORKER)
+
+
+def _hidden_task(cycle: Cycle, task: Any, frames: list[Frame]) -> Any:
+    """Return another task of `cycle` if `task` waits in `shield` or `as_completed`, which hide what they await."""
+    functions = [each.f_code.co_name for each in frames[:2]]
+    functions += [getattr(callback, "__name__", "") for callback, _ in _wake_up_callbacks(task)]
+    if "_wait_for_one" not in functions and "_outer_done_callback" not in functions:
+        return None
+    for other in sys.modules["asyncio"].all_tasks(task.get_loop()).difference(awaited_tasks(cycle.task)):
+        if any(context.get(CURRENT_CALL, OUTSIDE).cycle is cycle for _, context in _wake_up_callbacks(other)):
+            return other
+    return None
+
+
+def _wake_up_callbacks(task: Any) -> list[Any]:
+    """Return the callbacks of the future that `task` awaits, each with its context."""
+    return list(getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ())
 
 
 def _stacks_in(thread: int) -> Iterator[_Stack]:

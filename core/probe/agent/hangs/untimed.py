@@ -15,6 +15,7 @@ from ..rewriting import line_of
 from ..stacks import Frame
 
 _HOST_FUNCTION = r"(?i)<module>|_*(main|run|start|serve|listen|idle|pause|throttle)(_forever|_bot)?$"
+_PAUSE_FUNCTION = r"(?i)sleep|(until|for)_?next|next_?(bar|candle|tick)|market_?open"
 _ENDLESS_LOOP = r"(?i)\s*(async for|while (True|1)\b|while .*(running|stop|shutdown|alive))"
 _LOOP_EXIT = r"(^|:)\s*(return|break)\b"
 
@@ -44,13 +45,20 @@ def work_of(own: list[Frame], blocks_event_loop: bool) -> tuple[Work, Frame, int
         return Work.PASS, frame, loop.lines[0]
     if blocks_event_loop:
         return Work.CALLBACK, own[-1], 0
-    if is_asleep(own[0]) or re.match(_HOST_FUNCTION, own[0].f_code.co_name):
+    function = own[0].f_code.co_name
+    if is_asleep(own[0]) or re.match(_HOST_FUNCTION, function) or re.search(_PAUSE_FUNCTION, function):
         return Work.IDLE, frame, 0
     return Work.CALL, own[min(1, len(own) - 1)], 0
 
 
 def is_asleep(frame: Frame) -> bool:
     return "sleep(" in line_of(original_of(frame.f_code), frame.f_lineno or 0)
+
+
+def is_in_while_loop(frame: Frame) -> bool:
+    code = original_of(frame.f_code)
+    headers = (line_of(code, loop.lines[0]) for loop in loops_around(code, frame.f_lineno or 0))
+    return any(header.lstrip().startswith("while") for header in headers)
 
 
 def _main_loop(own: list[Frame]) -> tuple[Frame, LoopSource | None]:
