@@ -52,7 +52,8 @@ def working_ns(times_ns: Sequence[int], slices: int) -> float:
     for first in range(0, len(times_ns), slices + 1):
         lengths_ns = [end - start for start, end in pairwise(times_ns[first : first + slices + 1])]
         usual_ns = median(lengths_ns)
-        total_ns += sum([ns if ns < INTERRUPTED * usual_ns else usual_ns for ns in lengths_ns])
+        total_ns += sum([ns if ns < INTERRUPTED * usual_ns else usual_ns for ns in lengths_ns[1:-1]])
+        total_ns += 2 * usual_ns  # The first and last slices include the hooks of lines, however brief those are.
     return total_ns
 
 
