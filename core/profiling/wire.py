@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import core.probe
-from core.probe.agent.pacing.entering import ANY_MODULE, CYCLE_MODULES_FILE
+from core.probe.agent.entering.start import ANY_MODULE, CYCLE_MODULES_FILE
 from core.profiling.messages import Closed, Command, Decoder, Message, Notice, ProbeError
 
 AGENT_FOLDER = Path(core.probe.__file__).with_name("agent")
@@ -29,7 +29,7 @@ _ENTRY = """\
 import sys
 
 if sys.version_info >= (3, 9):  # The program may start a helper with any Python.
-    from _tradetui_probe.pacing.entering import enter_program
+    from _tradetui_probe.entering.start import enter_program
 
     enter_program()
 """

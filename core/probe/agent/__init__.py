@@ -1,7 +1,7 @@
 """Times the cycles of a Python program from inside, and sends the times to `tradetui profile`.
 
 `tradetui profile` copies this package as `_tradetui_probe` into a private folder on `PYTHONPATH`, next to its settings
-(`probe.json`) and a `sitecustomize.py` that calls `pacing.entering`. So the probe connects before the program's
+(`probe.json`) and a `sitecustomize.py` that calls `entering.start`. So the probe connects before the program's
 first line runs. While nobody listens, all code is restored and the probe retries the socket.
 
 `spans`, `hooks`, `recording`, `wrappers`, `marks` and `points` run in the program's threads, for every timed call.
@@ -16,7 +16,7 @@ Every module imported here would hide a module of the same name in the program's
 and names such as `signal`, `token` and `queue`. `_thread` keeps the probe out of `threading.enumerate()`.
 """
 
-from .pacing.entering import load_marks
+from .entering.start import load_marks
 
 
 def __getattr__(name: str) -> object:

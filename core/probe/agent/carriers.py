@@ -10,10 +10,10 @@ from functools import partial
 from time import thread_time_ns
 from types import MethodType
 
+from .children.deferred import CHILD_VARIABLE
 from .hooking.files import hide_frames
 from .hooks import FOLDER
 from .lookup import layers_of, name_of
-from .pacing.entering import CHILD_VARIABLE
 from .recording import Recorder
 from .spans import OUTSIDE, Call, Role, State, get_call, set_call
 
@@ -29,7 +29,7 @@ _CHILD_ENTRY = f"""
 import sys
 sys.path.append({FOLDER!r})
 try:
-    from _tradetui_probe.pacing.entering import enter_child
+    from _tradetui_probe.entering.start import enter_child
 except ImportError:  # The collector has ended, and removed the folder.
     pass
 else:

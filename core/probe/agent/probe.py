@@ -14,6 +14,7 @@ from time import thread_time_ns
 from . import marks
 from .candidates import Candidates
 from .carriers import with_probe
+from .children.deferred import CHILD_WAIT_S, HELPERS, block_signals, is_helper
 from .chosen import ChosenCycle
 from .hangs.lookout import Lookout
 from .hooks import FOLDER, Hook, begin_hooks, end_hooks
@@ -21,8 +22,6 @@ from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
 from .link import Link, Reporter
 from .overdue import OverdueSampler
-from .pacing.children import CHILD_WAIT_S, HELPERS, block_signals, is_helper
-from .pacing.entering import MarksImporter
 from .pacing.wakes import Wakes
 from .points import NEVER_NS
 from .recording import Recorder
@@ -238,7 +237,9 @@ class Probe:
                 empty_at_shutdown(list(self.installer.own_namespaces()))
             self.leave()
             self.release()
-            sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder) is not MarksImporter]
+            sys.meta_path[:] = [
+                each for each in sys.meta_path if not type(each).__module__.startswith(f"{__package__}.")
+            ]
             weaken_imports()
 
     def leave(self) -> None:

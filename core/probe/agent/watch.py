@@ -275,6 +275,9 @@ class Watch:
         `take_samples` calls `sample`. Files are read only afterwards, because that lets the other threads run on.
         If `wait` sleeps longer on purpose, it returns the time and processor time from which `seconds` count.
         """
+        if self._watchdog is None:
+            # A new thread has hardly waited yet. No file is opened now, when a daemon may be closing all descriptors.
+            self._watchdog_queue = now_ns(), 0
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
         if now_ns() - self._looked[0] > NOTABLE_NS // 4:
             self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.

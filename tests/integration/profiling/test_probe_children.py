@@ -33,12 +33,12 @@ def run_child(folder: Path, config: Config, *arguments: str) -> Probed:
 def test_a_helper_imports_next_to_nothing(tmp_path: Path, config: Config) -> None:
     with started(tmp_path, "input()\n" + parent_of("-c", "import sys; print(*sys.modules)"), config) as probed:
         probed.until(lambda: probed.programs)
-        with (probed.listener.folder / "_tradetui_probe/pacing/children.py").open("a", encoding="utf-8") as file:
+        with (probed.listener.folder / "_tradetui_probe/children/deferred.py").open("a", encoding="utf-8") as file:
             file.write("CHILD_WAIT_S = 600\n")  # On a busy machine, even this helper lives long.
         probed.release()
         probed.finish()
     added = set(probed.stdout.split()) - set(run_plain(tmp_path, stdin="\n")[0].split())
-    own = {f"_tradetui_probe{name}" for name in ("", ".pacing", ".pacing.children", ".pacing.entering")}
+    own = {f"_tradetui_probe{name}" for name in ("", ".children", ".entering", ".children.deferred", ".entering.start")}
     assert added - {"__future__", "atexit", "sitecustomize"} == own
 
 

@@ -1,1 +1,1 @@
-"""Keeps the probe cheap: when its thread wakes, which stacks it reads, and when a child process loads it at all."""
+"""Keeps the probe's thread cheap: when it wakes, and which stacks it reads."""

@@ -14,10 +14,11 @@ from _thread import RLock, allocate_lock, get_ident, start_new_thread
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
-    from ..probe import Probe
-
+CHILD_VARIABLE = "TRADETUI_PROBE_CHILD"
+"""Tells the probe in a child process to stay dormant. The probe removes it."""
 CHILD_WAIT_S = 0.3
 HELPERS = {"multiprocessing.pool", "concurrent.futures.process", "subprocess"}
 """A child is not the bot if its stack has one of these modules."""
@@ -62,10 +63,12 @@ def needs_probe_at_once(cycle_modules: list[str]) -> bool:
 class DeferredProbe:
     """Waits for a reason to load the probe. It sees imports as the descriptor of `SourceFileLoader.get_code`."""
 
-    def __init__(self, cycle_modules: list[str]) -> None:
+    def __init__(self, cycle_modules: list[str], start_probe: Callable[[bool, str], Any]) -> None:
+        """`start_probe(is_child, main_module)` imports and starts the probe, and returns it."""
+        self._start_probe = start_probe
         self._packages = {module.partition(".")[0] for module in cycle_modules} | _INTRUSIVE
         self._get_code = _LOADER.get_code
-        self._probe: Probe | None = None
+        self._probe: Any = None
         self._is_waiting = True
         self._loading = RLock()
         self._until_cancelled = allocate_lock()
@@ -98,10 +101,8 @@ class DeferredProbe:
             if not self._stop_waiting():
                 return
             try:
-                from ..probe import start_probe
-
                 # The first argument stays "-m" until the main module begins.
-                self._probe = start_probe(True, "__main__" if sys.argv[:1] == ["-m"] else "")
+                self._probe = self._start_probe(True, "__main__" if sys.argv[:1] == ["-m"] else "")
             except Exception:  # The child must run on, even if the collector has ended and removed the probe's folder.
                 pass
             finally:

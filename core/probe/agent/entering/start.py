@@ -5,15 +5,13 @@ from __future__ import annotations
 import os
 import sys
 
-from .children import DeferredProbe, needs_probe_at_once
+from ..children.deferred import CHILD_VARIABLE, DeferredProbe, needs_probe_at_once
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import ModuleType
     from typing import Any
 
-CHILD_VARIABLE = "TRADETUI_PROBE_CHILD"
-"""Tells the probe in a child process to stay dormant. The probe removes it."""
 CYCLE_MODULES_FILE = "cycle-modules"
 """Lists the modules that have a cycle, and `ANY_MODULE` if the collector may choose one. `json` is slow to import."""
 ANY_MODULE = "*"
@@ -78,10 +76,10 @@ def _prepare_imports() -> None:
     sys.meta_path.append(MarksImporter())
 
 
-def _start(is_child: bool, main_module: str) -> None:
+def _start(is_child: bool, main_module: str) -> Any:
     from ..probe import start_probe
 
-    start_probe(is_child, main_module)
+    return start_probe(is_child, main_module)
 
 
 def _start_in_child(main_module: str) -> None:
@@ -95,7 +93,7 @@ def _start_in_child(main_module: str) -> None:
             return
     except (ImportError, OSError):  # The collector has ended, and removed the folder.
         return
-    deferred = DeferredProbe(modules)
+    deferred = DeferredProbe(modules, _start)
     _deferred.append(deferred)
     deferred.install(has_timer=ANY_MODULE in modules)
 

@@ -1,0 +1,1 @@
+"""Decides whether a child process may be the bot."""

@@ -1,0 +1,1 @@
+"""The entry of the probe into a process that is starting."""
