@@ -254,7 +254,12 @@ class Installer:
             hook = self._new_hook(function, span)
             if hook is None:
                 return
-            recorder.hooks[function] = hook
+            # Meanwhile another thread may have hooked the function, or the probe may have left.
+            if recorder.hooks.setdefault(function, hook) is not hook or not recorder.pid:
+                hook.release()
+                if recorder.pid:
+                    self._install(span, target)
+                return
             self._hooked_modules.add(span.name.partition(":")[0])
             self.names_by_code[id(inner)] = span.name
             span.file, span.line = inner.co_filename, inner.co_firstlineno

@@ -41,6 +41,7 @@ def state():
         [id(CODE.__get__(each)) for each in functions], vars(types.FunctionType)["__code__"], fetch.__code__,
         os._exit, os.execve, importlib.machinery.SourceFileLoader.get_code, sys.gettrace(), _thread._count(),
         sys.path[:], sys.meta_path[:], gc.callbacks[:], warnings.filters[:], dict(os.environ), atexit._ncallbacks(),
+        hasattr(sys, "monitoring") and [sys.monitoring.get_tool(4), sys.monitoring.get_local_events(4, fetch.__code__)],
         os.listdir("/dev/fd"), [name for name in (*sys.modules, *sys.path_importer_cache) if "_tradetui_" in name],
     ]
 
