@@ -127,7 +127,7 @@ class Planner:
                 signals = [0.0 if stop else signal for signal, stop in zip(signals, stops, strict=True)]
         if said.options is not None and needs_sizes:
             if said.options.rebalancing is not None:
-                return self._weighted(said, said.options.rebalancing, signals, stops)
+                return self._weighted(books, said, said.options.rebalancing, signals=signals, stops=stops)
             rebalances = said.options.rebalance.tolist()
             needs_sizes, last = False, books.tracks.signals
             for at, signal in enumerate(signals):
@@ -147,18 +147,20 @@ class Planner:
             signals, sizes if needs_sizes else None, weights, gross, stops, rebalances, prices, said.is_silent
         )
 
-    def _weighted(self, said: Said, rebalancing: Rebalancing, signals: list[float], stops: list[int]) -> Wishes:
-        """Return the wishes of `Weights`. An instrument that cannot be traded uses up no limit with its weight."""
+    def _weighted(
+        self, books: Books, said: Said, rebalancing: Rebalancing, *, signals: list[float], stops: list[int]
+    ) -> Wishes:
+        """Return the wishes of `Weights`. An instrument that is neither held nor trading uses up no limit."""
         assert said.sizes is not None
         sizes = said.sizes.ravel().tolist()
         weights = list(map(mul, signals, sizes))
-        each = zip(weights, self.grids or self._plain_grids, strict=True)
-        traded = [0.0 if grid.is_stopped else weight for weight, grid in each]
+        each = zip(weights, self.grids or self._plain_grids, books.expected_lots, strict=True)
+        counted = [0.0 if grid.is_stopped and not lots else weight for weight, grid, lots in each]
         return Wishes(
             signals=signals,
             sizes=sizes,
-            weights=traded,
-            gross=math.fsum(map(abs, traded)),
+            weights=counted,
+            gross=math.fsum(map(abs, counted)),
             stops=stops,
             rebalances=[False] * len(signals),
             limit_prices=None,

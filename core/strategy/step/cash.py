@@ -26,13 +26,21 @@ class CashRules:
     """Whether to value orders at the close. A backtest that fills at the next open cuts them again at that price."""
 
 
-def cut_purchases(orders: Sequence[ProposalRow], books: Books, free_quanta: int, rules: CashRules) -> dict[int, int]:
-    """Return the lots of each purchase by instrument, all cut in proportion; empty if the cash pays for all orders."""
+def cut_purchases(
+    orders: Sequence[ProposalRow], books: Books, free_quanta: int, *, rules: CashRules, order_lots: Sequence[int] = ()
+) -> dict[int, int]:
+    """Return the lots of each purchase by instrument, all cut in proportion; empty if the cash pays for all orders.
+
+    Given each instrument's quantity step in `order_lots`, the cash that rounding down leaves buys one more step of as
+    many purchases as it can. Otherwise a slight lack of cash would cost a step of every purchase.
+    """
     purchases = {}
+    prices = {}
     cost = 0
     for _, lots, limit, _, _, at, side, _ in orders:
         close = books.closes[at]
-        value = lots * (close if rules.at_close else limit)
+        prices[at] = close if rules.at_close else limit
+        value = lots * prices[at]
         if side > 0:
             purchases[at] = lots
             cost += cost_quanta(value, rules.fee_ppm)
@@ -42,7 +50,18 @@ def cut_purchases(orders: Sequence[ProposalRow], books: Books, free_quanta: int,
         return {}
     if rules.fee_ppm:
         free_quanta -= len(purchases)  # each fee may be rounded up by a quantum
-    return in_proportion(purchases, cost, free_quanta)
+    cut = in_proportion(purchases, cost, free_quanta)
+    if not order_lots:
+        return cut
+    for at in cut:
+        cut[at] -= cut[at] % order_lots[at]
+        free_quanta -= cost_quanta(cut[at] * prices[at], rules.fee_ppm)
+    for at in cut:
+        step_quanta = cost_quanta(order_lots[at] * prices[at], rules.fee_ppm)
+        if step_quanta <= free_quanta:
+            cut[at] += order_lots[at]
+            free_quanta -= step_quanta
+    return cut
 
 
 def in_proportion(purchases: dict[int, int], cost: int, cash: int) -> dict[int, int]:

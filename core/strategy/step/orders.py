@@ -267,8 +267,13 @@ class Orders:
         is_possible = grid.reaches_minimums(min(sliced, position - sliced), max(lowest_price, 1))
         return lots if is_possible or lots >= position else position
 
-    def fit_proceeds(self, rules: CashRules, limit_prices: Sequence[float] | None = None) -> None:
-        """On a spot account, cut all purchases in proportion to the free cash plus what this step's sales bring in."""
+    def fit_proceeds(
+        self, rules: CashRules, limit_prices: Sequence[float] | None = None, *, spends_rest: bool = False
+    ) -> None:
+        """On a spot account, cut all purchases in proportion to the free cash plus what this step's sales bring in.
+
+        With `spends_rest`, purchases are rounded up instead of down as far as the cash allows.
+        """
         if self._limits.short_max_bps or max(self._changes.values(), default=0) <= 0:
             return
         if not rules.counts_sales:
@@ -280,7 +285,8 @@ class Orders:
         # Price the orders first, because a sale that the venue would not accept pays for nothing.
         zeros = [0] * books.instruments
         priced = self.plan(zeros, zeros, limit_prices).orders
-        for at, lots in cut_purchases(priced, books, free_quanta, rules).items():
+        order_lots = self._order_lots if spends_rest else ()
+        for at, lots in cut_purchases(priced, books, free_quanta, rules=rules, order_lots=order_lots).items():
             self._changes[at] = max(lots, min(self._changes[at], -books.expected_lots[at]))  # a short may be covered
             self._cuts[Cut.CASH].add(at)
 

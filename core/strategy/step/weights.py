@@ -84,7 +84,7 @@ class Rebalancer:
                 reasons[at] = self._allocation.stops[at] or reason_of(weights[at])
         else:
             unfinished = self._keep_targets()
-        orders.fit_proceeds(self._costs.cash)
+        orders.fit_proceeds(self._costs.cash, spends_rest=True)
         self._drop_unaffordable(unfinished)
         orders.fit_exposure()
         return orders.plan(confidences, reasons)
@@ -107,13 +107,14 @@ class Rebalancer:
         """
         weights = self._allocation.weights
         since = self._books.tracks.drifting_since
+        was_held = self._books.tracks.sides
         latest = max(since)
-        if not any(weights[at] and since[at] < latest for at in self._watched):
+        if not any(since[at] < latest and (weights[at] or was_held[at]) for at in self._watched):
             return False
         return not any(weights[at] and since[at] == latest for at in self._frozen)
 
     def _has_drifted(self) -> bool:
-        """Return whether a rebalance would move a target by more than its tolerance, and by at least a lot.
+        """Return whether a rebalance would move a target by more than its tolerance, and by enough for an order.
 
         Comparing positions with the weights instead would rebalance at every step while a limit holds one back.
         """
@@ -124,7 +125,7 @@ class Rebalancer:
         for at in self._watched:
             value = self._orders.allowed_value(self._allocation.weights[at] * self._free_share)
             gap = abs(value - books.tracks.targets[at] * books.closes[at])
-            if gap > tolerances[at] * books.equity and gap >= self._grids[at].order_lots * books.closes[at]:
+            if gap > tolerances[at] * books.equity and self._is_orderable(at, int(gap / books.closes[at])):
                 return True
         return False
 
@@ -181,6 +182,8 @@ class Rebalancer:
         books = self._books
         unfinished = []
         unsized = []
+        # A target that is sized now would leave out the proceeds of that sale for good.
+        may_resize = not self._awaits_sale(self._frozen)
         for at in self._traded:
             target = books.tracks.targets[at]
             weight = self._allocation.weights[at]
@@ -190,6 +193,8 @@ class Rebalancer:
                 unsized.append(at)
             elif self._is_reached(at, target):
                 orders.targets[at] = books.expected_lots[at] if self._is_settled(at) else target
+            elif may_resize and self._is_outdated(at, target):
+                unsized.append(at)
             else:
                 orders.reach(at, orders.still_allowed(at, target))
                 unfinished.append(at)
@@ -202,9 +207,28 @@ class Rebalancer:
         expected = self._books.expected_lots[at]
         return target == expected or (2 * abs(target - expected) < abs(target) and not self._can_order(at, target))
 
+    def _is_outdated(self, at: int, target: int) -> bool:
+        """Return whether nothing of `target` is held yet, or its missing part alone is worth more than the weight.
+
+        The target may date from before a long pause, or come from a faulty leader.
+        """
+        held = self._books.expected_lots[at]
+        is_dust = at in self._books.remainders and self._is_settled(at)
+        if is_dust or held * target <= 0:
+            return True
+        missing_quanta = (abs(target) - abs(held)) * self._books.closes[at]
+        return missing_quanta > abs(self._allocation.weights[at]) * self._books.equity
+
+    def _awaits_sale(self, instruments: list[int]) -> bool:
+        targets = self._orders.targets
+        expected = self._books.expected_lots
+        return any(targets[at] < expected[at] and self._can_order(at, targets[at]) for at in instruments)
+
     def _can_order(self, at: int, target: int) -> bool:
+        return self._is_orderable(at, abs(target - self._books.expected_lots[at]))
+
+    def _is_orderable(self, at: int, lots: int) -> bool:
         grid = self._grids[at]
-        lots = abs(target - self._books.expected_lots[at])
         return grid.reaches_minimums(lots - lots % grid.order_lots, self._books.closes[at])
 
     def _is_settled(self, at: int) -> bool:
@@ -218,9 +242,8 @@ class Rebalancer:
         orders = self._orders
         expected = self._books.expected_lots
         short_of_cash = [at for at in unfinished if orders.is_cut(at, Cut.CASH)]
-        if not short_of_cash or not all(map(self._is_settled, self._traded)):
-            return
-        if any(orders.targets[at] < expected[at] and self._can_order(at, orders.targets[at]) for at in self._traded):
+        instruments = self._traded + self._frozen
+        if not short_of_cash or not all(map(self._is_settled, instruments)) or self._awaits_sale(instruments):
             return
         for at in short_of_cash:
             orders.targets[at] = expected[at] + orders.whole_lots(at, orders.change(at))

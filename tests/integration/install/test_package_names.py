@@ -29,12 +29,17 @@ pytestmark = pytest.mark.slow
 LAST_WITH_TOP_LEVEL_PACKAGES = "3c4e57e"
 USES_MARKET = """
 import numpy as np
-from tradetui import Market
+from tradetui import Market, Strategy, Weights
+
+class Halves(Strategy):
+    def all_signals(self, market):
+        return Weights(np.full(market.closes.shape, 0.5))
 
 for _ in range(2):
     market = Market(np.arange(1.0, 61.0).reshape(2, 30))
     assert market.indicators.rsi.tolist() == [100.0, 100.0]
     assert market.inputs.moves.all()
+    assert isinstance(Halves().signals(market), Weights)
 """
 
 

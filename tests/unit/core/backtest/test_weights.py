@@ -93,6 +93,32 @@ def test_a_rotation_out_of_a_halted_share_does_not_borrow(tmp_path: Path) -> Non
     assert trades(outcome) == [(0, 0, 7_000), (10, 1, 3_000), (12, 0, -7_000), (12, 1, 7_000)]
 
 
+@pytest.mark.parametrize("last", [1.0, 0.9])
+def test_a_purchase_outlasts_the_halt_of_the_share_whose_sale_pays_for_it(tmp_path: Path, last: float) -> None:
+    closes = flat(2)
+    closes[11:15, 0] = np.nan
+    weights = [[0.7, 0.0]] * 10 + [[0.0, 1.0]] * 2 + [[0.0, last]] * STEPS
+    strategy = strategy_of(lambda market: Weights(weights[market.step]))
+    outcome = run(strategy, write(tmp_path, closes), account="spot", **UNLIMITED)
+    assert sum(shares for _, at, shares in trades(outcome) if at == 1) == last * 10_000
+
+
+def test_a_position_without_a_bar_still_counts_towards_the_leverage_limit(tmp_path: Path) -> None:
+    closes = flat(2)
+    closes[8:12, 0] = np.nan
+    strategy = strategy_of(lambda _: Weights([0.5, 0.5], tolerance=0.05))
+    outcome = run(strategy, write(tmp_path, closes), "close", target_gross_fraction_max=0.5, **UNLIMITED)
+    assert trades(outcome) == [(0, 0, 2_500), (0, 1, 2_500)]
+
+
+@pytest.mark.parametrize("shares", [1, 3])
+def test_a_slight_lack_of_cash_costs_one_lot_and_not_one_of_each_instrument(tmp_path: Path, shares: int) -> None:
+    strategy = strategy_of(lambda _: Weights([0.1] * 10))
+    flags = UNLIMITED | {"account": "spot", "starting_cash": 1_000 * shares}
+    outcome = run(strategy, write(tmp_path, flat(10)), "close", **flags)
+    assert sum(bought for _, _, bought in trades(outcome)) == 10 * shares - 1
+
+
 def test_a_missed_rebalance_is_repeated_once_both_shares_trade(tmp_path: Path) -> None:
     closes = flat(2)
     closes[5:, 0] = 125

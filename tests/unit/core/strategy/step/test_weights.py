@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 from numpy.typing import ArrayLike
 
-from core.model.proposals import Veto
+from core.model.proposals import Reason, Veto
 from core.runtime.session import OPERATOR_ID
 from core.state.entries import encode_trading_change
 from core.state.signed_changes import TradingChange, TradingState, sign_flatten, sign_trading
@@ -99,6 +100,34 @@ def test_flatten_leaves_the_other_positions_alone(tmp_path: Path) -> None:
     assert desk.trade(2) == [0, -500]
     operate(desk, sign_trading(TradingState.ACTIVE, 2, OPERATOR_ID, "", sign))
     assert trades(desk, 3) == {3: [-180, 1_230]}, "the change of weight counts only now"
+
+
+@pytest.mark.parametrize(("price", "lots"), [(200, 500), (50, 2_000)])
+def test_resume_reopens_a_position_at_the_price_of_that_day(tmp_path: Path, price: int, lots: int) -> None:
+    desk = desk_of(tmp_path, "Weights([0.1])", [100, 100, 100, price, price])
+    desk.trade(0)
+    operate(desk, sign_flatten((0,), "", 1, OPERATOR_ID, sign))
+    desk.trade(1)
+    desk.trade(2)
+    operate(desk, sign_trading(TradingState.ACTIVE, 2, OPERATOR_ID, "", sign))
+    assert trades(desk, 3) == {3: [lots]}
+
+
+@pytest.mark.parametrize("target", [2**63 - 1, -(2**63), 2_300])
+@pytest.mark.parametrize(
+    ("reason", "confidence"), [(Reason.KEPT_WEIGHT, 1.0), (Reason.LONG_WEIGHT, math.nan), (Reason.SHORT_WEIGHT, 1e38)]
+)
+def test_the_next_leader_does_not_pursue_the_absurd_target_of_a_faulty_one(
+    tmp_path: Path, target: int, reason: Reason, confidence: float
+) -> None:
+    desk = desk_of(tmp_path, "Weights([0.1])", [100] * 4)
+    desk.trade(0)
+    rows = desk.propose(1)
+    rows["target"] = target
+    rows["reason"] = reason
+    rows["confidence"] = confidence
+    desk.decide(rows)
+    assert trades(desk, 2) == {}
 
 
 def test_a_leader_that_takes_over_half_a_rebalance_proposes_the_same_rest(tmp_path: Path) -> None:
