@@ -17,7 +17,7 @@ from core.gateway.holdings import EarlierBooks, Holdings
 from core.gateway.journal import Cost, OrderJournal
 from core.gateway.trade_numbers import number_by_time
 from core.model.orders import FINAL, TRANSFER, ExecutionReport, Order, OrderRequest, fill, move
-from core.model.orders.ends import LACKS_CASH
+from core.model.orders.ends import cash_cut
 from core.model.records import OrderState as S
 from core.state.generations import CountedFills
 
@@ -25,6 +25,7 @@ RECENT_MAX: Final = 4_096
 """Number of finished orders kept in memory; older ones are read from the journal."""
 REPORTS_KEPT: Final = 4_096
 """Minimum number of recent reports kept in memory for the leader's requests."""
+_CASH_CUTS: Final = "cash_cuts"
 
 
 class OrderLedger:
@@ -69,8 +70,8 @@ class OrderLedger:
         self.on_unpriced_fee: Callable[[str], None] = lambda asset: None
         """Receives the asset of a commission whose value is estimated, unless the previous estimate had that asset."""
         self._unpriced_asset = ""
-        self.cut_to_cash: set[str] = set()
-        """The ids of the open purchases that were sent with fewer lots than decided."""
+        self._cash_cuts: dict[str, int] = journal.read_value(_CASH_CUTS, {})
+        """By client order id, the lots of recent purchases that were sent with fewer lots than decided."""
         for order in journal.open_orders():
             self._open[order.request.client_order_id] = order
 
@@ -154,9 +155,16 @@ class OrderLedger:
         if order.state in FINAL:
             self._open.pop(name, None)
             self._recent[name] = order
-            self.cut_to_cash.discard(name)
         else:
             self._open[name] = order
+
+    def write_cash_cut(self, client_order_id: str, lots: int) -> None:
+        """Journal at once that a purchase is about to be sent with only `lots`. Raises sqlite3.Error."""
+        # Once an order's end is written, its reason records the cut.
+        cuts = {name: each for name, each in self._cash_cuts.items() if name in self._open or name in self._dirty}
+        cuts[client_order_id] = lots
+        self._journal.write(values={_CASH_CUTS: cuts})
+        self._cash_cuts = cuts
 
     def unstage(self, client_order_id: str) -> None:
         """Forget a new order whose commit failed."""
@@ -213,8 +221,11 @@ class OrderLedger:
             state, reason = S.EXPIRED, "the venue takes no larger order"
             if skipped:
                 reason = f"{skipped} of its lots are trades of another order"
-            elif update.client_order_id in self.cut_to_cash:
-                reason = LACKS_CASH
+        if state in (S.EXPIRED, S.CANCELLED) and (sent_lots := self._cash_cuts.get(update.client_order_id)):
+            if order.cumulative_quantity == sent_lots:
+                reason = cash_cut(sent_lots)
+            else:
+                reason = f"{cash_cut(sent_lots)}; {reason or 'the venue filled less'}"
         if state is not None:
             after = move(order, state, reason, update.venue_order_id)
             self.stage(after)

@@ -6,6 +6,7 @@ If a request gets no response, the order's state is unknown: it is looked up at 
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
@@ -283,10 +284,14 @@ class Placement:
                 self._withhold(order, LACKS_CASH)
                 return
             if lots < request.quantity_lots:
+                try:
+                    self._ledger.write_cash_cut(request.client_order_id, lots)
+                except sqlite3.Error as error:
+                    self._withhold(order, f"its cut to the cash could not be journalled: {error}")
+                    return
                 # The journal keeps the decided terms, so the order will end as partly filled.
                 request = replace(request, quantity_lots=lots)
                 order = self._connector.encode(request)
-                self._ledger.cut_to_cash.add(request.client_order_id)
             self._funds.sent(request)
         if order.request.deadline_ms != request.deadline_ms:
             # The order was prepared before its commit, and only the committed deadline counts.

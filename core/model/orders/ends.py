@@ -33,7 +33,7 @@ WITHDRAWN_BY_REDUCE: Final = "trading is reducing"
 BREAKS_RULE: Final = "it breaks a rule of the exchange"
 """Prefix of the reason for denying a paper order that the real exchange would have rejected."""
 LACKS_CASH: Final = "too little cash"
-"""The reason for a purchase that the gateway cut. It follows `NEVER_REACHED` if nothing was sent."""
+"""Follows `NEVER_REACHED` in the reason for a purchase that was not sent for lack of cash. See also `cash_cut`."""
 
 _GATEWAY: Final = {
     BREAKS_RULE: "filter",
@@ -83,6 +83,11 @@ def cause_of(reason: str) -> Cause | None:
 def is_withdrawn(reason: str) -> bool:
     """Return whether the kill switch took the order out of the gateway's queue."""
     return reason.removeprefix(f"{NEVER_REACHED}: ").startswith((WITHDRAWN_BY_HALT, WITHDRAWN_BY_REDUCE))
+
+
+def cash_cut(lots: int) -> str:
+    """Return how the reason begins for the end of a purchase that was sent with only `lots`."""
+    return f"cut to {lots} lots: {LACKS_CASH}"
 
 
 def was_unaffordable(reason: str) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from core.model.orders import PREFIX, OrderRequest, TimeInForce
-from core.model.orders.ends import LACKS_CASH, NEVER_REACHED, Cause, cause_of
+from core.model.orders.ends import NEVER_REACHED, Cause, cash_cut, cause_of
 from core.model.records import OrderState as S
 from core.model.rules import RULES_OF_OWN_UNITS
 from core.report.node_book import NodeBook
@@ -78,7 +78,8 @@ class OrderChecks:
             is_vetoed = cause_of(ours.reason) is Cause.LATE_VETO
             self.counts["vetoed after the commit" if is_vetoed else "denied by the gateway"] += 1
         if self._has_venue:
-            self._venue_agrees(name, ours, at_venue[0] if at_venue else None, reported.filled if reported else None)
+            theirs = at_venue[0] if at_venue else None
+            self._venue_agrees(name, ours, theirs, reported=reported.filled if reported else None, decision=decision)
 
     def _count_end(self, parts: list[Reported]) -> None:
         for part in parts:
@@ -169,7 +170,13 @@ class OrderChecks:
             self._found("order has a decision", name, f"no node's log marks it as decided; {holders} hold its entry")
 
     def _venue_agrees(
-        self, name: str, ours: Reported | None, theirs: AtVenue | None, reported: tuple[int, int, int] | None
+        self,
+        name: str,
+        ours: Reported | None,
+        theirs: AtVenue | None,
+        *,
+        reported: tuple[int, int, int] | None,
+        decision: Decided | None,
     ) -> None:
         self.counts["orders at the venue"] += theirs is not None
         if ours is None:
@@ -182,7 +189,8 @@ class OrderChecks:
         elif theirs is None:
             self._is_not_at_venue(name, ours)
         elif not self._running or (ours.state in FINAL_STATES and STATE_OF[OrderStatus(theirs.status)] not in _WORKING):
-            self._compare(name, ours, theirs, reported or (0, 0, 0))
+            is_cut = self._accept_cash_cut(decision, ours, theirs)
+            self._compare(name, ours, theirs, reported=reported or (0, 0, 0), is_cut=is_cut)
 
     def _is_in_doubt(self, ours: Reported, theirs: AtVenue | None) -> bool:
         """Return whether the venue may have a newer state of the order than any gateway has reported."""
@@ -215,17 +223,32 @@ class OrderChecks:
         if ours.filled[0]:
             self._found("fills", name, f"{ours.filled[0]} lots filled, but the venue never accepted the order")
 
-    def _is_cut_to_cash(self, ours: Reported, theirs: AtVenue) -> bool:
-        """Return whether the venue has a smaller purchase than was decided, as a spot account's gateway may send."""
-        is_spot = not self._state.limits.short_max_bps or ours.reason == LACKS_CASH  # the limit may have changed since
-        if ours.terms is None or not is_spot:
+    def _accept_cash_cut(self, decision: Decided | None, ours: Reported, theirs: AtVenue) -> bool:
+        """Return whether the venue has a smaller purchase than was decided because the gateway cut it to the cash.
+
+        Only the sender's journal records a cut. An order that ended elsewhere is counted as unchecked.
+        """
+        if ours.terms is None:
             return False
         instrument, side, lots, price = ours.terms[:4]
         sent_lots = theirs.terms[2]
-        return side > 0 and sent_lots < lots and theirs.terms == (instrument, side, sent_lots, price)
+        if side < 0 or sent_lots >= lots or theirs.terms != (instrument, side, sent_lots, price):
+            return False
+        if ours.reason.startswith(cash_cut(sent_lots)):
+            return True
+        if self._state.limits.short_max_bps or self._is_senders_record(decision, ours):
+            return False
+        self.counts["purchases with an unconfirmed cut"] += 1
+        return True
 
-    def _compare(self, name: str, ours: Reported, theirs: AtVenue, reported: tuple[int, int, int]) -> None:
-        is_cut = self._is_cut_to_cash(ours, theirs)
+    def _is_senders_record(self, decision: Decided | None, ours: Reported) -> bool:
+        if len(ours.sources) != 1 or NODES in ours.sources:
+            return False
+        return decision is None or self._sources.journals[ours.sources[0]].first_generation <= decision.generation
+
+    def _compare(
+        self, name: str, ours: Reported, theirs: AtVenue, *, reported: tuple[int, int, int], is_cut: bool
+    ) -> None:
         if ours.terms is not None and ours.terms[:4] != theirs.terms and not is_cut:
             self._found("order is at the venue", name, "the venue has it with different terms")
         expected = STATE_OF[OrderStatus(theirs.status)]

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
@@ -13,11 +14,14 @@ import pytest
 from core.backtest.engine import Backtester
 from core.backtest.outcome import FillRule
 from core.backtest.period import Period
+from core.client.flatten import flatten
+from core.gateway.ledger import OrderLedger
 from core.model.records import OrderState
 from core.model.signals import Outcome
 from core.node.signals.keeper import STORE_DELAY_S
 from core.report.verify import verify
 from core.runtime.settings import load_settings
+from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted, Traded
 from core.venue.journal import read_events
 from core.venue.process import TRADER, journal_path
@@ -54,19 +58,24 @@ def _home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
 
 
+def failing_sales(folder: Path) -> dict[str, Any]:
+    """Return the settings of a rotation on a recording, whose purchases the gateway must cut."""
+    closes = 100 * np.exp(np.random.default_rng(1).normal(0, 0.01, (200, 4)).cumsum(axis=0))
+    (folder / "rotation.py").write_text(ROTATION, encoding="utf-8")
+    return WHOLE_SPOT_ACCOUNT | {
+        "data": str(write_market(folder / "prices.csv", closes)),
+        "strategy": str(folder / "rotation.py"),
+        "venue_depth_notional": 100_000,  # the larger sale fills only in part
+        "venue_halts": "B:6-6,C:12-12",
+    }
+
+
 @pytest.mark.parametrize(
     ("toggles", "protocol"),
     [("baseline", "binance"), ("optimised", "binance"), ("p,m=raft", "binance"), ("b,c,o,m=auto", "fix")],
 )
 def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path, toggles: str, protocol: str) -> None:
-    closes = 100 * np.exp(np.random.default_rng(1).normal(0, 0.01, (200, 4)).cumsum(axis=0))
-    (tmp_path / "rotation.py").write_text(ROTATION, encoding="utf-8")
-    flags = WHOLE_SPOT_ACCOUNT | {
-        "data": str(write_market(tmp_path / "prices.csv", closes)),
-        "strategy": str(tmp_path / "rotation.py"),
-        "venue_depth_notional": 100_000,  # the larger sale fills only in part
-        "venue_halts": "B:6-6,C:12-12",
-    }
+    flags = failing_sales(tmp_path)
     backtester = Backtester(load_settings(**flags), FillRule.CLOSE)
     layout = backtester.data.layout
     expected = backtester.run(Period(layout.first_trading_row, layout.steps_total)).orders
@@ -95,6 +104,34 @@ def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path
             assert cash >= 0
             filled[order.step, order.instrument] = filled.get((order.step, order.instrument), 0) + event.quantity_lots
     assert filled == {(step, at): lots for step, at, lots in expected[["step", "instrument", "filled_lots"]].tolist()}
+
+
+@pytest.mark.parametrize(("error_lots", "gateways"), [(0, 1), (0, 2), (1, 1)])
+def test_verify_compares_a_cut_with_the_journal_of_a_gateway_that_died_after_sending_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error_lots: int, gateways: int
+) -> None:
+    write_cash_cut = OrderLedger.write_cash_cut
+    cuts: list[str] = []
+
+    def write(ledger: OrderLedger, name: str, lots: int) -> None:
+        write_cash_cut(ledger, name, lots + error_lots)
+        cuts.append(name)
+
+    monkeypatch.setattr(OrderLedger, "write_cash_cut", write)
+
+    async def trade() -> VirtualSwarm:
+        running = {"toggles": "optimised", "cycles": 6, "gateways": gateways, "venue_latency_ms": 400}
+        async with virtual_swarm(tmp_path, **failing_sales(tmp_path), **running) as swarm:
+            await until(lambda: cuts, what="a cut")
+            await asyncio.sleep(0.25)  # the venue has the order, and the gateway no response
+            swarm.kill(next((each.name for each in swarm.snapshot().gateways if each.state == "active"), "gateway"))
+            await until(lambda: swarm.last_cycle >= 6 and not swarm.snapshot().results.orders_open, 120, "the end")
+            await swarm.rest()
+            return swarm
+
+    verdict = verify(asyncio.run(trade()).session)
+    assert {each.subject for each in verdict.findings} == set(cuts if error_lots else ())
+    assert any("smaller at the venue" in text for text in verdict.unchecked) == (gateways == 2)
 
 
 @asynccontextmanager
@@ -195,5 +232,24 @@ def test_a_halt_withdraws_a_waiting_purchase(tmp_path: Path) -> None:
             await swarm.rest()
             assert await account.balance("AAA") == 0
             assert await account.balance("USDT") > 990
+
+    asyncio.run(trade())
+
+
+@pytest.mark.parametrize("flattens", [False, True])
+def test_reduce_and_flatten_withdraw_a_waiting_purchase_until_resume(tmp_path: Path, flattens: bool) -> None:
+    async def trade() -> None:
+        async with holding_bbb(tmp_path) as (account, swarm):
+            await start_rotation(account, swarm)
+            if flattens:
+                await flatten(swarm.client, (0, 1), "by the owner")
+            else:
+                await swarm.client.change_trading(TradingState.REDUCING, "by the owner")
+            await until(lambda: states(swarm, "AAAUSDT") == [OrderState.EXPIRED], what="the end of the purchase")
+            assert await account.balance("AAA") == 0
+            await swarm.client.change_trading(TradingState.ACTIVE, "by the owner")
+            await account.trade_bars(swarm)
+            await until(lambda: OrderState.FILLED in states(swarm, "AAAUSDT"), what="the second purchase")
+            assert await account.balance("USDT") < 10
 
     asyncio.run(trade())

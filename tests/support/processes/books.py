@@ -28,7 +28,7 @@ def check_books(session: Session, *, settled: bool = True) -> NodeBook:
     for order in orders:
         decision = longest.decisions[order.client_order_id]
         lots = decision.quantity
-        if decision.side > 0 and not longest.state.limits.short_max_bps:  # the gateway may have cut it to the cash
+        if decision.side > 0 and not longest.state.limits.short_max_bps:  # `verify` has checked any cut to the cash
             lots = min(lots, order.quantity_lots)
         terms = (decision.instrument, decision.side, lots, decision.limit_price, decision.step)
         assert (order.instrument, order.side, order.quantity_lots, order.price_ticks) == terms[:4]

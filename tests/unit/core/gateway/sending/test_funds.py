@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -120,6 +122,29 @@ def test_after_a_rejected_sale_the_first_purchase_gets_the_cash(tmp_path: Path) 
         await desk.update("purchase", OrderState.FILLED, 10)
         assert desk.placed() == [("sale", 100), ("purchase", 10)]
         assert why_not_filled(desk.gateway.order("second")) == ("unfilled", "cash")
+
+    run(tmp_path, work)
+
+
+def test_a_purchase_whose_sale_was_vetoed_is_cut_at_once_and_says_so_even_without_a_fill(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        desk.send(PURCHASE)
+        assert desk.placed() == [("purchase", 10)]
+        await desk.update("purchase", OrderState.EXPIRED)
+        order = desk.gateway.order("purchase")
+        assert order.reason.startswith("cut to 10 lots")
+        assert why_not_filled(order) == ("unfilled", "no fill")
+
+    run(tmp_path, work)
+
+
+def test_a_cut_that_cannot_be_journalled_is_not_sent_and_blocks_no_exit(tmp_path: Path) -> None:
+    async def work(desk: SpotDesk) -> None:
+        with mock.patch.object(desk.gateway.ledger, "write_cash_cut", side_effect=sqlite3.OperationalError("full")):
+            desk.send(PURCHASE, request("exit", instrument=1, side=-1))
+        await asyncio.sleep(0.01)
+        assert desk.placed() == [("exit", 10)]
+        assert desk.gateway.order("purchase").state is OrderState.EXPIRED
 
     run(tmp_path, work)
 
