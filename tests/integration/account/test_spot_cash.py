@@ -72,9 +72,17 @@ def failing_sales(folder: Path) -> dict[str, Any]:
 
 @pytest.mark.parametrize(
     ("toggles", "protocol"),
-    [("baseline", "binance"), ("optimised", "binance"), ("p,m=raft", "binance"), ("b,c,o,m=auto", "fix")],
+    [
+        ("baseline", "binance"),
+        ("optimised", "binance"),
+        ("p,m=raft", "binance"),
+        ("b,c,o,m=auto", "fix"),
+        ("optimised", "ccxt"),
+    ],
 )
 def test_a_swarm_cuts_purchases_like_the_backtest_when_sales_fail(tmp_path: Path, toggles: str, protocol: str) -> None:
+    if protocol == "ccxt":
+        pytest.importorskip("ccxt.pro", reason="ccxt is not installed here")
     flags = failing_sales(tmp_path)
     backtester = Backtester(load_settings(**flags), FillRule.CLOSE)
     layout = backtester.data.layout
