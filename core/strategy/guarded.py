@@ -325,7 +325,7 @@ class GuardedStrategy:
         self.history = history_of(kind)
         self._parameters = parameters_of(kind, self._prefix)
         self.listings = late_listings(history, self.history)
-        strategy = self.listings.start(started, history) if self.listings else started(history)
+        strategy = self.listings.start(kind, started, history) if self.listings else started(history)
         self._results = ResultWatch(strategy, self.listings)
         self._watch = StateWatch(strategy)
         return strategy

@@ -98,7 +98,9 @@ def test_backtests(tmp_path_factory: pytest.TempPathFactory, kind: str, listing:
     )
     assert expected
     assert found == expected
-    assert added.warnings == without.warnings
+    compares = kind in ("indicators", "rotation", "equal weights", "covariance")
+    new_warnings = set(added.warnings) ^ set(without.warnings)
+    assert [f"has no row for {listing.symbol}" in text for text in new_warnings] == ([True] if compares else [])
     assert added.buy_and_hold().tolist() == without.buy_and_hold().tolist()
 
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import copy
 import inspect
-import io
 from collections.abc import Iterable, Iterator
-from contextlib import redirect_stdout, suppress
+from contextlib import suppress
 from functools import cached_property
 from types import CodeType
 from typing import Final
@@ -18,6 +17,7 @@ from core.strategy.api import Market, Strategy
 from core.strategy.user.answers import Answer, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings.late_listings import LateListings
+from core.strategy.user.side_effects import signals_have_effects, silenced
 
 HISTORY_CHECK_STEPS: Final = frozenset(32 << doublings for doublings in range(7))
 """The numbers of steps after which a node checks the history of a strategy whose signals have never changed."""
@@ -70,6 +70,8 @@ class ResultWatch:
         """
         if self._has_changed or self._history_problem or not self._first_signals:
             return
+        if signals_have_effects(self._strategy):
+            return
         for market in markets:
             seen = market.closes.shape[1]
             for length in [each for each in self._lengths if each >= seen][:_LENGTHS_TRIED]:
@@ -83,7 +85,7 @@ class ResultWatch:
                     return
 
     def _differ(self, market: Market, longer: Market) -> bool:
-        with suppress(Exception), redirect_stdout(io.StringIO()):
+        with suppress(Exception), silenced():
             return not np.array_equal(self._signals(market), self._signals(longer))
         return False
 

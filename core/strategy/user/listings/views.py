@@ -38,8 +38,9 @@ class View:
         self._sources = np.zeros(len(listed), np.intp)
         self._sources[self.rows] = np.arange(len(self.rows))
 
-    def of(self, market: Market) -> Market:
-        return _ViewedMarket(market, self)
+    def of(self, market: Market, closes: NDArray[np.float64] | None = None) -> Market:
+        """Return `market` as the strategy sees it. `closes` are the visible closes, if they are selected already."""
+        return _ViewedMarket(market, self, self.select(market.closes, is_price=True) if closes is None else closes)
 
     def select(self, values: NDArray[Any], *, is_price: bool = False) -> NDArray[Any]:
         """Return a read-only copy of the visible rows of `values`, whose first axis is the instrument."""
@@ -87,13 +88,13 @@ def _derived(name: str, convert: Callable[[_ViewedMarket, Any], Any]) -> Any:
 class _ViewedMarket(Market):
     """A market as a `View` shows it."""
 
-    def __init__(self, whole: Market, view: View) -> None:
+    def __init__(self, whole: Market, view: View, closes: NDArray[np.float64]) -> None:
         self._whole = whole
         self._view = view
         self.symbols = view.symbols
         self.step = whole.step
         self.time = whole.time
-        self.closes = self._window(whole.closes)
+        self.closes = whole._wrap(closes)
 
     def _same(self, value: Any) -> Any:
         return value

@@ -31,6 +31,7 @@ def file(tmp_path: Path) -> Path:
 
 def test_prices_are_nan_until_the_listing(file: Path) -> None:
     seen: dict[int, list[float]] = {}
+    note = seen.__setitem__  # hides the side effect, which would change what the strategy sees
 
     class Looking(Strategy):
         history = HISTORY
@@ -40,10 +41,10 @@ def test_prices_are_nan_until_the_listing(file: Path) -> None:
 
         def signals(self, market: Market) -> Any:
             prices = [market.closes[0, 0], market.bars.open[0, -1], market.indicators.ema_fast[0]]
-            seen[HISTORY + market.step] = [*prices, market.inputs.close[0], market.equity]
+            note(HISTORY + market.step, [*prices, market.inputs.close[0], market.equity])
             return [0, 0, 0]
 
-    assert run(Looking, file).warnings == ()
+    assert ["sees NaN for AA" in text for text in run(Looking, file).warnings] == [True]
     np.testing.assert_allclose([seen[LISTING_ROW - 1], seen[LISTING_ROW]], [[np.nan] * 4 + [1e6], [77] * 4 + [1e6]])
 
 
@@ -60,8 +61,9 @@ def test_a_row_number_keeps_its_instrument(file: Path) -> None:
         strategy_of(lambda market: np.eye(3)[market.closes[:, -1].argmax()]),
         strategy_of(lambda _: [0, 1, 0], start=lambda self, market: setattr(self, "mean", market.closes.mean())),
         strategy_of(lambda _: [0, 1, 0], start=lambda _, market: int(market.closes[0, 0])),
+        strategy_of(lambda market: np.ones(3) * (market.closes > market.closes.mean(axis=0))[:, -1]),
     ],
-    ids=["pair", "ranking of fixed rows", "start fits NaN", "start raises"],
+    ids=["pair", "ranking of fixed rows", "start fits NaN", "start raises", "mean of fixed rows"],
 )
 def test_a_strategy_that_cannot_handle_nan_trades_with_a_warning(file: Path, strategy: type[Strategy]) -> None:
     outcome = run(strategy, file)
@@ -80,6 +82,47 @@ def test_nan_does_not_get_into_a_strategys_state(file: Path) -> None:
     outcome = run(Smoothing, file)
     assert ("AA",) in orders_of(outcome, "instrument")
     assert REVEALED in outcome.warnings[-1]
+
+
+@pytest.mark.parametrize("container", [np.array, np.float32, np.ndarray.tolist])
+def test_a_nan_that_start_fits_does_not_outlast_the_listing(file: Path, container: Any) -> None:
+    class Fitted(Strategy):
+        def start(self, market: Market) -> None:
+            self.model = {"means": container(market.closes.mean(axis=1))}
+
+        def signals(self, market: Market) -> Any:
+            return market.closes[:, -1] > self.model["means"]
+
+    outcome = run(Fitted, file)
+    assert ("AA",) in orders_of(outcome, "instrument")
+    assert REVEALED in outcome.warnings[-1]
+
+
+def test_a_strategy_with_side_effects_gets_no_extra_call(file: Path) -> None:
+    calls: list[object] = []
+
+    class Recording(Strategy):
+        history = HISTORY
+
+        def start(self, market: Market) -> None:
+            calls.append("start")
+            self.mean = market.closes.mean()
+
+        def signals(self, market: Market) -> Any:
+            calls.append(market.step)
+            return market.closes[:, -1] > 150
+
+    assert REVEALED in run(Recording, file).warnings[-1]
+    assert calls == ["start", *range(ROWS - HISTORY)]
+
+
+def test_what_a_strategy_sees_does_not_depend_on_the_period(file: Path) -> None:
+    def signals(market: Market) -> Any:
+        share = 1 / len(market) if market.time > np.datetime64(day(60)) else 0.5
+        return np.full(len(market), share)
+
+    for until in (day(50), day(90), ""):
+        assert "has no row for AA" in run(strategy_of(signals), file, until=until).warnings[-1]
 
 
 @pytest.mark.parametrize(("result", "message"), [([0, np.nan, 0], "nan for BB"), ([0] * 4, r"must be \(3,\)")])

@@ -1,0 +1,126 @@
+"""Reads a strategy's code to tell whether an extra call could leave a trace, so that such calls can be avoided."""
+
+from __future__ import annotations
+
+import dis
+import inspect
+import io
+import logging
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, redirect_stdout, suppress
+from itertools import pairwise
+from types import CodeType, FunctionType
+from typing import Final
+
+import numpy as np
+
+from core.strategy.api import Strategy
+
+_OUTSIDE: Final = frozenset(
+    {"write", "writelines", "writerow", "write_text", "write_bytes", "to_csv", "to_parquet", "save", "savetxt"}
+    | {"savefig", "dump", "execute", "send", "sendall", "post", "urlopen", "subprocess", "random"}
+)
+"""Names that suggest output, a request, or a draw from a shared random generator."""
+_MUTATORS: Final = frozenset(
+    {"append", "appendleft", "extend", "insert", "add", "update", "setdefault", "put", "fill"}
+    | {"pop", "popleft", "remove", "discard", "clear", "fit", "partial_fit"}
+)
+_WRITES: Final = frozenset({"STORE_SUBSCR", "STORE_SLICE", "STORE_ATTR", "DELETE_SUBSCR"})
+_ATTRIBUTE_READS: Final = ("LOAD_ATTR", "LOAD_METHOD")
+_SILENCING: Final = threading.Lock()
+
+
+def signals_have_effects(strategy: Strategy) -> bool:
+    """Return whether computing signals visibly changes the strategy, a shared variable or the outside world."""
+    return _has_effects(type(strategy), {"signals", "all_signals"}, vars(strategy))
+
+
+def start_has_effects(kind: type[Strategy]) -> bool:
+    """Return whether making and starting an instance visibly changes anything but that instance."""
+    return _has_effects(kind, {"__init__", "start"}, None)
+
+
+@contextmanager
+def silenced() -> Iterator[None]:
+    """Discard what a strategy prints or logs during an extra call."""
+    if not _SILENCING.acquire(blocking=False):  # Overlapping threads would restore each other's silence.
+        yield
+        return
+    level = logging.root.manager.disable
+    logging.disable(max(level, logging.WARNING))
+    try:
+        with redirect_stdout(io.StringIO()), np.errstate(all="ignore"):
+            yield
+    finally:
+        logging.disable(level)
+        _SILENCING.release()
+
+
+def _has_effects(kind: type[Strategy], methods: set[str], instance: Mapping[str, object] | None) -> bool:
+    """Examine `methods` and the user's functions that they name. Without an `instance`, `self` may be changed."""
+    # An editable installation has the base class twice, so it is recognised by its module's name.
+    classes = [each for each in kind.__mro__[:-1] if not each.__module__.endswith("core.strategy.api")]
+    members = [item for each in classes for item in vars(each).items()]
+    attributes = {name for name, value in members if _is_data(value)} | set(instance or ())
+    pending = [value for name, value in members if name in methods]
+    modules = {getattr(each, "__module__", None) for each in (*classes, *pending)}
+    visited: set[FunctionType] = set()
+    while pending:
+        found = pending.pop()
+        function = found.__func__ if isinstance(found, (staticmethod, classmethod)) else found
+        if not isinstance(function, FunctionType) or function in visited or function.__module__ not in modules:
+            continue
+        visited.add(function)
+        for code in _with_nested(function.__code__):
+            variables = _shared_variables(function, code)
+            if not _OUTSIDE.isdisjoint(code.co_names) or _writes(code, variables, attributes, instance is None):
+                return True
+            pending += variables.values()
+            pending += [value for name, value in members if name in code.co_names]
+    return False
+
+
+def _with_nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _with_nested(constant)
+
+
+def _shared_variables(function: FunctionType, code: CodeType) -> dict[str, object]:
+    """Return the globals that `code` names, and the variables that `function` has captured."""
+    variables = {name: function.__globals__[name] for name in code.co_names if name in function.__globals__}
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # not assigned yet
+            variables[name] = cell.cell_contents
+    return variables
+
+
+def _is_data(value: object) -> bool:
+    return not (inspect.ismodule(value) or inspect.isroutine(value))
+
+
+def _writes(code: CodeType, variables: Mapping[str, object], attributes: set[str], may_change_self: bool) -> bool:
+    """Return whether `code` assigns to one of the shared `variables` or `attributes`, or changes it in place."""
+    # `seen`, `seen[at] = x` and `seen.append` all begin at the same position in the source.
+    shared_starts: set[object] = set()
+    for previous, instruction in pairwise(dis.get_instructions(code)):
+        operation = instruction.opname
+        name = instruction.argval
+        start = tuple(instruction.positions or ())[::2]
+        if operation == "STORE_GLOBAL" or (operation == "STORE_DEREF" and name in variables):
+            return True
+        if operation == "STORE_ATTR" and not may_change_self and previous.argrepr.endswith("self"):
+            return True
+        if operation in _ATTRIBUTE_READS:
+            if name in _MUTATORS and start in shared_starts:
+                return True
+            if name in attributes:
+                shared_starts.add(start)
+        elif operation in ("LOAD_GLOBAL", "LOAD_DEREF"):
+            if name in variables and _is_data(variables[name]):
+                shared_starts.add(start)
+        elif operation in _WRITES and start in shared_starts:
+            return True
+    return False
