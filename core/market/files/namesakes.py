@@ -9,6 +9,8 @@ from typing import Final
 
 _CODE_DIGITS_MIN: Final = 3
 """Exchanges that number their shares use at least this many digits."""
+_CENT: Final = 0.01
+_ROUNDED_SHARE_MIN: Final = 0.9
 
 
 def _number(text: str) -> float | None:
@@ -38,6 +40,7 @@ def follows_close(rows: Sequence[tuple[str, str, str]]) -> bool:
     values: list[float] = []
     moves: list[float] = []
     mismatches: list[float] = []
+    fits_rounding: list[bool] = []
     for instrument, close_text, text in rows:
         close = _number(close_text)
         value = _number(text)
@@ -50,7 +53,13 @@ def follows_close(rows: Sequence[tuple[str, str, str]]) -> bool:
             last_close, last_value = latest[instrument]
             moves.append(abs(close / last_close - 1.0))
             mismatches.append(abs(close / last_close - value / last_value))
+            if value != last_value:
+                is_same_way = (value - last_value) * (close - last_close) > 0
+                fits_rounding.append(is_same_way and mismatches[-1] * last_value <= _CENT and value == round(value, 2))
         latest[instrument] = (close, value)
     if values and (median(values) <= 0 or set(values) <= {0.0, 1.0}):
         return False
+    # After many splits, an early adjusted close is a few cents, and rounding hides most of its moves.
+    if fits_rounding and sum(fits_rounding) >= _ROUNDED_SHARE_MIN * len(fits_rounding):
+        return True
     return not moves or median(mismatches) <= median(moves) / 2

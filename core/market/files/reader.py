@@ -252,6 +252,7 @@ class _Reader:
             if may_be_volume(found[volume]):
                 self._said.append(f"the column {names[volume]} is read as the volume; rename it if it is not")
             else:
+                self._said.append(f"the column {names[volume]} is not read as the volume; name it volume if it is")
                 places = places[:3]
         for at in dict.fromkeys((*places[3:], *wanted)):
             name, wrong = names[at].strip(), np.isinf(found[at])

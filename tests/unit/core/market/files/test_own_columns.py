@@ -58,7 +58,12 @@ def test_vol_is_a_volume_or_a_volatility(tmp_path: Path, value: float, volume: i
     data = read(tmp_path, "open,high,low,close,vol", lambda _: f"9,12,8,10,{value}")
     assert data.spec.quantity(data.events.bars(0).volume).tolist() == [volume]
     assert list(data.columns) == columns
-    assert bool(data.remarks) == bool(volume and columns)
+    assert bool(data.remarks) == bool(columns)
+
+
+def test_an_adjusted_close_of_a_few_cents_is_the_price(tmp_path: Path) -> None:
+    data = read(tmp_path, "close,adjusted", lambda row: f"{100 + row},{(100 + row) / 1000:.2f}")
+    assert data.closes(0, 1).tolist() == [[0.1]]
 
 
 def test_a_column_adjusted_that_moves_with_the_close_is_the_price(tmp_path: Path) -> None:
