@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -59,6 +60,7 @@ CLOSES_PER_BLOCK: Final = 65_536
 """Maximum closes (bars times instruments) in a block, which bounds its memory on a large market."""
 HISTORY_MIN: Final = BAND_PERIOD + 1
 """The default position size needs the volatility of this many closes."""
+_QUANTITY: Final = attrgetter("quantity")
 _DAY_NS: Final = 86_400 * 10**9
 
 
@@ -326,7 +328,7 @@ class _Run:
         if refusal:
             state = OrderState.REJECTED
             self._changes.add(DENIED, refusal)
-        elif sum(fill.quantity for fill in fills) < sent.quantity_lots:
+        elif sum(map(_QUANTITY, fills)) < sent.quantity_lots:
             self._changes.add_unfilled(partly=bool(fills))
         elif sent is not order:
             self._changes.add(UNFILLED, "cash")

@@ -7,6 +7,7 @@ while it is slight, because an exponential average never quite forgets where it 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import is_
 from typing import Any, Final, Protocol
 
 import numpy as np
@@ -103,7 +104,11 @@ class LookAheadCheck:
 
     def _difference(self, row: int, answer: Answer, *, is_lenient: bool = False) -> str:
         """Describe how the table differs from `answer` at `row`; empty if it does not."""
-        tabled = _values(self._results.answer(row))
+        in_table = self._results.answer(row)
+        # Constant fields are cached, so in most results only the signals are separate objects.
+        if all(map(is_, in_table[1:], answer[1:])) and in_table.signals.tobytes() == answer.signals.tobytes():
+            return ""
+        tabled = _values(in_table)
         recomputed = _values(answer)
         if tabled.keys() != recomputed.keys():
             return f"the result is {'Weights' if 'weights' in tabled else 'Targets'} on all bars, but of another type"

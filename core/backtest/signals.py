@@ -59,6 +59,9 @@ class Signals:
             self.simple = only
             only.set_switches(self._toggles)
         self._fingerprint = object()
+        self._times = data.ts_ns.view("datetime64[ns]")
+        self._lots: list[int] = []
+        """The positions that `_shared` holds."""
         self._shared = dict(vars(self.market(data.layout.first_trading_row, 1)), _wrap=strict_window)
 
     def warnings(self, length: int) -> list[str]:
@@ -113,10 +116,12 @@ class Signals:
         `due_row(stop)` gives the first row that must be planned even if the result stays the same."""
         assert self.simple is not None
         data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
-        origin, times = data.layout.first_trading_row, data.ts_ns.view("datetime64[ns]")
+        origin, times = data.layout.first_trading_row, self._times
         length = max(length, self.simple.history)
         row, due, shared = held.row, None, self._shared
-        shared["positions"] = _locked(data.spec.quantity(np.array(held.lots)))
+        if held.lots != self._lots:
+            self._lots = held.lots
+            shared["positions"] = _locked(data.spec.quantity(np.array(held.lots)))
         shared["cash"] = held.cash * data.spec.quantum
         while True:
             # Copying the attributes that stay the same is several times faster than the constructor.
@@ -126,7 +131,7 @@ class Signals:
             market.closes, market._make_held = strict_window(past.closes(length)), partial(courses, held, row)
             market.step, market.time = row - origin, times[row]
             if data.causes is not None:
-                market.states = self._states(row)
+                market.states = _states_of(data.causes[row].tobytes())
             try:
                 result = call(market)
                 if (found := fingerprint(result)) != self._fingerprint:

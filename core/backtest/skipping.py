@@ -55,7 +55,8 @@ class Holdings(NamedTuple):
                 lows = [old if old < new else new for old, new in zip(lows, low, strict=True)]
             course = sides, entry_steps, highs, lows
             weighted = tracks.weights_ppm, tracks.drifting_since
-            tracks = Tracks(steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted)
+            fields = (steps, last, tracks.signals, tracks.targets, tracks.stops, *course, *weighted)
+            tracks = tuple.__new__(Tracks, fields)  # twice as fast as `Tracks(...)`
         closes, none = ticks[-1].tolist(), [0] * len(lots)
         return Books(
             step, closes, lots, none, none, lots, cash, cash + sum(map(mul, lots, closes)), entry_prices, tracks
@@ -88,6 +89,10 @@ class Skipper:
         if has_exits or not is_fixed:
             stop = min(stop, row + _SCAN_BARS)
         closes = self._data.events.closes(row, stop)
+        if causes is not None and causes[row:stop].tobytes() == causes[row - 1 : stop - 1].tobytes():
+            if not is_fixed and any(causes[row - 1].tobytes()):
+                return row
+            causes = None  # no instrument changes its state
         if is_fixed and not has_exits and causes is None and len(closes) <= _SCAN_COST_BARS:  # faster without numpy
             return stop if min([sum(map(mul, held.lots, each)) for each in closes.tolist()]) > -held.cash else row
         worth = closes.dot(np.array(held.lots, np.float64))

@@ -122,7 +122,11 @@ def value_at_risk_or_floor(
 ) -> float:
     """Return the largest of `floor` and the historical and normal value at risk; `returns` is float64[t, n], t >= 2."""
     portfolio = returns @ weights
-    if is_far_below(floor, math.sqrt(portfolio.dot(portfolio) / len(portfolio)), level):
+    volatility = math.sqrt(portfolio.dot(portfolio) / len(portfolio))
+    if is_far_below(floor, volatility, level):
+        return floor
+    # At these levels the normal value is below three root mean squares. The historical one is at most the worst loss.
+    if 0.5 <= level <= 0.975 and 3.0 * volatility < floor and -portfolio.item(portfolio.argmin()) < floor:
         return floor
     historical, _, normal, _ = portfolio_var_es(portfolio[:, None], _ONE, level).tolist()
     return max(float(historical), float(normal), floor)

@@ -173,6 +173,9 @@ class Account:
     def _growth(self, instrument: int, side: int, lots: int) -> int:
         """Return how many lots a new order would add to the worst-case exposure in its instrument."""
         base, buy, sell = self.base[instrument], self._open_lots[BUY][instrument], self._open_lots[SELL][instrument]
+        if not buy and not sell:
+            growth = abs(base + lots if side == BUY else base - lots) - abs(base)
+            return max(growth, 0)
         worst_before = max(abs(base + buy), abs(base - sell))
         buy, sell = (buy + lots, sell) if side == BUY else (buy, sell + lots)
         return max(abs(base + buy), abs(base - sell)) - worst_before

@@ -148,9 +148,12 @@ class _Window(np.ndarray[Any, Any]):
 
     length = 0
     """Length of the last axis. It stays 0 in derived views such as the transpose, whose last axis may not be time."""
+    plain: NDArray[Any] | None = None
+    """The same values as an ordinary array, which saves making a view at each access. None in derived views."""
 
     def __getitem__(self, key: Any) -> Any:
-        plain, length = self.view(np.ndarray), self.length
+        plain = self.view(np.ndarray) if self.plain is None else self.plain
+        length = self.length
         if not length:
             return plain[key]
         if isinstance(key, tuple):
@@ -186,4 +189,6 @@ def strict_window(values: NDArray[Any]) -> NDArray[Any]:
     """Return a view of `values` that raises HistoryError when it is indexed before its first bar."""
     window = values.view(_Window)
     window.length = values.shape[-1]
+    if type(values) is np.ndarray:
+        window.plain = values
     return window

@@ -72,8 +72,10 @@ def compare(file: Path, seed: int) -> None:
         return Vectorised().signals(market)
 
     expected = told(run(strategy_of(signals, needs=("book",)), file, **flags))  # `needs` turns skipping off
+    calls = len(seen)
+    assert calls >= ROWS - 30, seed  # a late listing adds trial calls
     assert told(run(strategy_of(signals), file, **flags)) == expected, seed
-    assert seen[: ROWS - 30] == seen[ROWS - 30 :], seed
+    assert seen[:calls] == seen[calls:], seed
     assert told(run(Vectorised, file, **flags)) == expected, seed
 
 
