@@ -9,6 +9,7 @@ class Pairs(Strategy):
     def start(self, market: Market) -> None:
         """Pair each instrument with the one whose returns are most correlated with its own."""
         likeness = np.corrcoef(np.diff(np.log(market.closes), axis=1))
+        likeness = np.nan_to_num(likeness, nan=-1.0)  # an instrument that is not listed yet has no returns
         np.fill_diagonal(likeness, -1.0)
         self.partner = likeness.argmax(axis=1)
 
