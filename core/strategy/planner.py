@@ -348,6 +348,7 @@ def _order_without_band(
     """Plan the instruments to which the no-trade band does not apply, such as those stopped out or not rebalanced.
     Return the remaining instruments, for `Orders.rebalance`."""
     tracks, banded = books.tracks, []
+    resized: list[int] = []
     signs, targets, expected = tracks.signals, tracks.targets, books.expected_lots
     for at, signal in enumerate(wishes.signals):
         if last_of_lap or wishes.stops[at]:
@@ -357,12 +358,16 @@ def _order_without_band(
         elif wishes.rebalances[at]:
             banded.append(at)
         elif signal * signs[at] <= 0:
-            orders.aim((at,), weights)
-            orders.reach(at, orders.whole_lots(at, orders.targets[at]))
+            resized.append(at)
         elif targets[at] == expected[at]:
             orders.targets[at] = targets[at]
         else:
             orders.reach(at, orders.still_allowed(at, tracks.targets[at]))
+    if resized:
+        orders.aim(resized, weights)
+    for at in resized:
+        if orders.targets[at] or expected[at]:
+            orders.reach(at, orders.whole_lots(at, orders.targets[at]))
     return banded
 
 
