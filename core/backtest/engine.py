@@ -16,11 +16,11 @@ from numpy.typing import NDArray
 
 from core.backtest.broker import Broker, Order
 from core.backtest.extras import Extras
-from core.backtest.investment.samples import PlanSamples
 from core.backtest.ledger import Ledger
 from core.backtest.levels import Levels
 from core.backtest.outcome import BacktestOutcome, FillRule
 from core.backtest.period import BARS_MIN, Period, choose_period, time_text
+from core.backtest.plan_samples import PlanSamples
 from core.backtest.signals import Signals
 from core.backtest.skipping import Holdings, Skipper
 from core.backtest.vectorised import SignalTable

@@ -12,9 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.analysis.equity import buy_and_hold, largest_drawdown
-from core.backtest.investment.samples import PlanSamples
 from core.backtest.levels import Levels
 from core.backtest.period import Period, time_text
+from core.backtest.plan_samples import PlanSamples
 from core.market.events import MarketData, PanelEvents, TickEvents
 from core.market.spec import scaled
 from core.model.orders.weights import WEIGHT_REASONS

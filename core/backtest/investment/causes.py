@@ -15,8 +15,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from core.backtest.investment.samples import Sample
 from core.backtest.outcome import BacktestOutcome
+from core.backtest.plan_samples import Sample
 from core.model.cuts import Cut
 from core.model.proposals import STOP_REASONS
 

@@ -1,4 +1,4 @@
-"""Keeps a small sample of a backtest's plans, from which `causes.py` finds what kept the account uninvested."""
+"""Keeps a small sample of a backtest's plans, in which `investment.causes` finds what kept the account uninvested."""
 
 from __future__ import annotations
 
