@@ -54,11 +54,14 @@ def find_growth(series: Floats, warm_up_blocks: int, figure: Sum = Sum.OWN_MS) -
         if (lowest := _start_of_rise(times_ms, level_size)) is None:
             continue
         before = _level(windows[lowest : lowest + level_size])
+        end_size = 3 if len(windows) > 12 else 2  # Wide ends of a short series would understate a steady rise.
+        after = _level(windows[-end_size:])
         # A steady rise has begun during the warm-up. Before a step, the lowest level is merely a lucky one.
-        first = _level(_windows(series, count)[: min(level_size, 3)])
-        if (first[Sum.OWN_MS :] < SAME_LEVEL_RATIO * before[Sum.OWN_MS :]).all():
+        first = _level(_windows(series, count)[:end_size])
+        warm_ms = min(times_ms[0], before[figure])
+        is_same_rise = warm_ms - first[figure] < (after[figure] - warm_ms) / 2
+        if is_same_rise and (first[Sum.OWN_MS :] < SAME_LEVEL_RATIO * before[Sum.OWN_MS :]).all():
             before = first
-        after = _level(windows[-min(level_size, 3) :])
         slow = windows[times_ms > (before[figure] + after[figure]) / 2].sum(axis=0)
         growth = Growth(before, after, float(slow[Sum.STOPPED] / max(slow[Sum.GAUGED], 1)))
         if growth.of(Sum.OWN_MS) >= _notable_ms(growth):

@@ -23,7 +23,7 @@ from core.profiling.slowdowns.growth import (
     slows_cycle,
 )
 from core.profiling.slowdowns.history import History, Sum
-from core.profiling.slowdowns.own_times import Floats
+from core.profiling.slowdowns.own_times import IDLE_MS_MAX, Floats
 
 RUN_MS_MIN: Final = 4_000.0
 CYCLES_MIN: Final = 12
@@ -148,6 +148,12 @@ class _Search:
         series[:, Sum.OWN_MS :] = self._blocks[:, Sum.OWN_MS :, spans].sum(axis=2)
         is_kept = series[:, Sum.CYCLES] > 0
         is_kept[: self._first_blocks[spans[0]]] = False
+        if cycles_of:
+            # Before a stage's first real work, its idle calls could not be recognised, and were counted as runs.
+            first_work = int(np.argmax(series[:, Sum.OWN_MS] > IDLE_MS_MAX * series[:, Sum.CYCLES]))
+            if is_kept[:first_work].any():
+                is_kept[: first_work + 1] = False
+                is_kept &= series[:, Sum.OWN_MS] > IDLE_MS_MAX * series[:, Sum.CYCLES]
         return series[is_kept], int(is_kept[: self._warm_up_blocks].sum())
 
     def _of_stage(self, span: int) -> _Finding | None:
