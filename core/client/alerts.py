@@ -10,8 +10,8 @@ from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
-from core.analysis.verdict.slowdowns import slowdown_headline
 from core.client.hangs.words import hang_text
+from core.client.slowdowns import slowdown_headline
 from core.market.live.exchange_clock import skew_text
 from core.model.hangs import Hang, HangState
 from core.model.instrument_state import InstrumentState

@@ -275,7 +275,7 @@ async def _collect(
     finally:
         if relay:
             relay.close()
-    from core.analysis.verdict.slowdowns import slowdowns_json
+    from core.client.slowdowns import slowdowns_json
     from core.model.traced_cycles import slow_cycles_json
 
     seen, status = collector.observation, collector.status()
@@ -368,9 +368,9 @@ def result_notes(summary: Summary, tries: Sequence[TryResult]) -> list[str]:
 
 def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
-    from core.analysis.verdict.slowdowns import slowdown_sentence
     from core.analysis.what_if import try_lines
     from core.client.hangs.words import hang_text
+    from core.client.slowdowns import slowdown_sentence
     from core.model.tries import NOT_A_SANDBOX
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]

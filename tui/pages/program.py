@@ -8,8 +8,8 @@ from typing import Final
 
 from core.analysis.rhythm import counted_cycles
 from core.analysis.statistics import SpanTable, span_table
-from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.analysis.what_if import amdahl, is_sequential, shares, try_lines
+from core.client.slowdowns import slowdown_sentence
 from core.model.loop import UNTIMED, Span, function_of
 from core.model.records import CycleRecord
 from core.model.tries import NOT_A_SANDBOX, TryResult

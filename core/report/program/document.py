@@ -8,9 +8,9 @@ from typing import Final
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
-from core.analysis.verdict.slowdowns import slowdown_sentence
 from core.analysis.what_if import try_lines
 from core.client.hangs.words import hang_sentence
+from core.client.slowdowns import slowdown_sentence
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
 from core.model.tries import NOT_A_SANDBOX

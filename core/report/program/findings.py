@@ -12,8 +12,8 @@ from core.analysis.direction import from_off_to_on
 from core.analysis.experiment_log import ExperimentState
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
-from core.analysis.verdict.slowdowns import slowdowns_json
 from core.analysis.what_if import amdahl, is_sequential
+from core.client.slowdowns import slowdowns_json
 from core.model.hangs import hangs_json
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, SwarmSnapshot
