@@ -8,19 +8,30 @@ cash is that of the swarm's books, so whatever the user keeps aside is safe too.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
-from core.gateway.guard import OrderGuard
 from core.gateway.rules.watch import RulesWatch
 from core.gateway.settings import GatewaySettings
 from core.market.spec import MarketSpec
 from core.model.orders import FINAL, ExecutionReport, OrderRequest
 from core.model.orders.rules import OrderGrid, grid_of
 from core.state.cash import affordable_lots, cost_quanta
+from core.state.limits import Limits
+from core.state.portfolio import Portfolio
 
 SENDING_MS: Final = 1_000
 """A purchase stops waiting this long before its deadline, so that the affordable part still reaches the venue."""
 WARNING_INTERVAL_MS: Final = 60_000
+
+
+class GuardedAccount(Protocol):
+    """The current limits and books of `core.gateway.guard.OrderGuard`."""
+
+    @property
+    def limits(self) -> Limits: ...
+
+    @property
+    def portfolio(self) -> Portfolio: ...
 
 
 class Funds:
@@ -29,7 +40,7 @@ class Funds:
     def __init__(
         self,
         *,
-        guard: OrderGuard,
+        guard: GuardedAccount,
         spec: MarketSpec,
         settings: GatewaySettings,
         rules: RulesWatch | None,
