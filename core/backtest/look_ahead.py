@@ -115,7 +115,7 @@ class LookAheadCheck:
         for name, whole in tabled.items():
             cut = recomputed[name]
             if whole.tobytes() != cut.tobytes():
-                for at in np.flatnonzero(~self._is_close(name, whole, cut, is_lenient=is_lenient)):
+                for at in np.flatnonzero(~self._is_close(name, whole, cut, is_lenient=is_lenient)).tolist():
                     return f"`{name}` of {self._symbols[at]} is {whole[at]:.8g} on all bars, but {cut[at]:.8g}"
         return ""
 
