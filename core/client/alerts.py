@@ -182,10 +182,10 @@ def alerts(snapshot: SwarmSnapshot, now_ns: int, drift: Look | None = None, mend
     found += _hangs(each for each in snapshot.hangs if each.cycle is None)  # the reason why a node is unreachable
     found += _nodes(snapshot)
     found += _prices(snapshot)
-    found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
     found += [Alert(Severity.WARNING, plain(each.text), each.kind) for each in rule_notices_of(snapshot) or ()]
     faults = enumerate(strategy_differences(snapshot.nodes) if mended else strategy_faults(snapshot.nodes))
     found += [Alert(Severity.ERROR, plain(text), f"strategy {number}") for number, text in faults]
+    found += _hangs(each for each in snapshot.hangs if each.cycle is not None)
     found += _accusations(snapshot)  # these are permanent, so they come after the current problems
     if snapshot.venue is VenueState.RECONCILING:
         found.append(

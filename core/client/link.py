@@ -535,7 +535,8 @@ class SwarmLink:
                 was_starting = not told.ready
                 self._ready, self._news.faults = told.ready, told.faults
                 self._news.add_events(told.events)
-            self._news.inspect_silent_leaders(directory)
+            is_ending = self.run_state in (RunState.STOPPING, RunState.STOPPED)  # A node that exits is silent too.
+            self._news.inspect_silent_leaders("" if is_ending else directory)
             is_starting = not (self._ready or self.is_remote) and time.monotonic() < self._connecting_s + STARTING_S
             await QUIET.sleep(STARTING_INTERVAL_S if is_starting else FOLLOW_INTERVAL_S)
 

@@ -163,7 +163,7 @@ class SwarmNews:
         return None
 
     def inspect_silent_leaders(self, directory: str) -> None:
-        """Find out why a leader sends nothing. `directory` is the session's; empty if it is not on this machine."""
+        """Find out why a leader sends nothing. `directory` is the session's; if empty, no process is inspected."""
         self._hangs.look(self._clock(), self._stale_after_s, directory, faulty=self.faults)
 
     def _follow_rest(self, previous: NodeReport | None, report: NodeReport) -> None:

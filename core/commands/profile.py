@@ -11,7 +11,7 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -240,7 +240,7 @@ async def _collect(
     collector: Collector, environment: Mapping[str, str], file: Path, console: Console, is_watched: bool
 ) -> int:
     from core.client.hangs.words import hang_sentence, hang_text
-    from core.model.hangs import HangState, hangs_json
+    from core.model.hangs import Hang, HangState, hangs_json
     from core.profiling.signals import SignalRelay
 
     relay, reported = None if collector.plan.pid else SignalRelay(lambda: collector.child_pid), set[str]()
@@ -259,13 +259,18 @@ async def _collect(
             else:
                 console.print(mask_text(f"tradetui: {text}"), style="yellow", highlight=False, soft_wrap=True)
 
+    def worth_printing(hangs: Sequence[Hang]) -> tuple[Hang, ...]:
+        """Keep brief stalls out of a redirected stderr, which is the program's own log."""
+        return tuple(each for each in hangs if is_watched or each.is_serious)
+
     had_hang = False
     try:
         async with collector.running(environment, detached=False):
             following = asyncio.create_task(collector.follow(leaving))
             while not (await asyncio.wait([following], timeout=1.0))[0]:
                 report_errors()  # A bot may run for hours, so report errors such as a mistyped name at once.
-                overdue = [each for each in collector.observation.hangs.log.open if each.usual_ms is not None]
+                open_hangs = worth_printing(collector.observation.hangs.log.open)
+                overdue = [each for each in open_hangs if each.usual_ms is not None]
                 if overdue and not had_hang:
                     text = f"tradetui: {hang_text(overdue[0])}"
                     with contextlib.suppress(OSError, SystemExit):  # A closed pipe must not end the profile.
@@ -304,7 +309,7 @@ async def _collect(
                 console.print(status.untimed_note, highlight=False, markup=False)
             _print_run(status.run, console)
             console.print(f"{file}: written; session {collector.session.directory.name}", style="dim", highlight=False)
-        print_findings(status, console)
+        print_findings(replace(status, hangs=worth_printing(status.hangs)), console)
         report_errors()
     assert collector.exit_code is not None
     return final_code(collector.exit_code, was_interrupted=collector.has_reached_limit, errors=collector.errors)

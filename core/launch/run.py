@@ -19,7 +19,7 @@ from core.analysis.fills import FillSummary, summarise_fills, summarise_pace
 from core.analysis.overload import processor_totals
 from core.analysis.statistics import span_summary
 from core.client.alerts import Topic, clock_warning, instruments_out, market_of, next_bar_s, worst_skew
-from core.client.hangs.words import hang_sentence, hang_text
+from core.client.hangs.words import hang_summary, hang_text
 from core.launch.start import StartedSwarm, new_session, start_swarm, why_it_stopped
 from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
@@ -267,7 +267,7 @@ async def follow_run(started: StartedSwarm, settings: Settings, *, json_file: Pa
     for name in dict.fromkeys(strategy.name for strategy in told if strategy.printed_lines):
         text = f"{name} printed {max(each.printed_lines for each in told if each.name == name):,} lines"
         console.print(f"{text}: {session.directory / 'log'}/node-*.log", highlight=False, soft_wrap=True)
-    for sentence in (*map(hang_sentence, measured.snapshot.hangs), *strategy_warnings(measured.snapshot.nodes)):
+    for sentence in (*hang_summary(measured.snapshot.hangs), *strategy_warnings(measured.snapshot.nodes)):
         console.print(sentence, style="yellow", highlight=False, markup=False)
     faults = strategy_faults(measured.snapshot.nodes)
     for sentence in faults:

@@ -224,7 +224,7 @@ class NodeReporter:
             signed_ns=self.state.signed_ns,
             claimed_ns=self.claims.latest_ns,
             condition=condition,
-            hangs=self.leader.hangs.latest(self.node),
+            hangs=self.leader.hangs.latest(self.node, setup=(self.state.toggles, condition)),
         )
 
     def why_not_ready(self) -> str:

@@ -32,6 +32,7 @@ _SILENCE: Final = _Key()
 @dataclass(slots=True)
 class _Followed:
     sighting: Hang
+    seen_s: float
     misses: int = 0
 
 
@@ -106,9 +107,12 @@ class ProgramHangs:
         key = next((key for key, each in self._followed.items() if not each.misses), _SILENCE)
         if key in self._followed:
             last = self._followed[key].sighting
+            seen_s = self._followed[key].seen_s
         else:
+            seen_s = self._heard_s
             last = Hang(PROGRAM, None, time.time_ns() - int(1e9 * (now_s - self._heard_s)), 0.0, freeze.cause)
-        sighting = replace(last, ms=(time.time_ns() - last.started_ns) / 1e6, cause=freeze.cause, stack=stack)
+        age_ms = last.ms + 1e3 * (time.monotonic() - seen_s)  # Unix time would jump after a suspend.
+        sighting = replace(last, ms=age_ms, cause=freeze.cause, stack=stack)
         self._see(key, sighting, self._cycles if self._cycle_end_ns else UsualTimes())
 
     def _take_sightings(self, message: messages.Sightings, earlier_cycles: int) -> None:
@@ -172,7 +176,7 @@ class ProgramHangs:
             self.log.identify(_SILENCE, _Key(number), earlier_cycles + number, self._cycles)
 
     def _see(self, key: _Key, sighting: Hang, usual: UsualTimes) -> None:
-        self._followed[key] = _Followed(sighting)
+        self._followed[key] = _Followed(sighting, time.monotonic())
         self.log.see(key, sighting, usual)
 
     def _end(self, key: _Key, state: HangState, ms: float | None = None) -> None:

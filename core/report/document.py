@@ -8,7 +8,7 @@ import numpy as np
 
 from core.analysis.stages import STAGES
 from core.analysis.verdict.outcome import Fills
-from core.client.hangs.words import hang_sentence
+from core.client.hangs.words import hang_summary
 from core.model.node_status import strategy_faults, strategy_warnings
 from core.model.records import CycleRecord
 from core.model.spans import NAMES, ROOT
@@ -71,7 +71,7 @@ def _in_short(report: Report) -> Section:
         said = said[:-1]
     nodes = report.evidence.end.nodes
     said += tuple(f"Your strategy: {plain(text)}" for text in (*strategy_faults(nodes), *strategy_warnings(nodes)))
-    said += tuple(map(hang_sentence, report.evidence.end.hangs))
+    said += tuple(hang_summary(report.evidence.end.hangs))
     return Section("In short", (*blocks, *((Items(said),) if said else ())))
 
 

@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from core.client.alerts import instruments_out
+from core.model.hangs import hangs_json
 from core.model.spans import NAMES, ROOT
 from core.model.trade_changes import changes_to_dict
 from core.report.evidence import Evidence
@@ -186,6 +187,7 @@ def to_dict(report: Report) -> dict[str, Any]:
         "gpu": asdict(report.gpu),
         "earned": None if report.earned is None else earned_figures(report.earned),
         "instruments_not_traded": [each.as_dict() for each in instruments_out(evidence.end)],
+        "hangs": hangs_json(evidence.end.hangs),
         "changes": {**changes_to_dict(evidence.changes), "complete": evidence.are_changes_complete},
         "reference": {"rows": [asdict(row) for row in report.compared], "known_flaws": list(report.flaws)},
     }

@@ -55,7 +55,7 @@ class SilentProcess:
         """Return why `thread`, a native id, makes no progress; None unless all has stood still since the last look."""
         try:
             process = psutil.Process(self._pid)
-            is_stopped = process.status() in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP)
+            status = process.status()
             cpu_s = _cpu_s_by_thread(process)
         except (psutil.Error, OSError):
             return None
@@ -65,7 +65,7 @@ class SilentProcess:
             self._since_s = time.monotonic()
             self._cpu_s = cpu_s
             return None
-        if is_stopped:
+        if status in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP):
             return Freeze(CycleCause.STOPPED, stacks.get(thread, ()))
         used_s = {key: cpu_s[key] - before for key, before in self._cpu_s.items() if key in cpu_s}
         busy_s = BUSY_SHARE_MIN * (time.monotonic() - self._since_s)
@@ -74,6 +74,8 @@ class SilentProcess:
             return Freeze(CycleCause.COMPUTING, stacks.get(thread, ()))
         if busy:
             return Freeze(CycleCause.GIL, stacks.get(max(busy, key=used_s.__getitem__), ()))
+        if status == psutil.STATUS_RUNNING:  # It only waits for a processor, so its line is not to blame.
+            return None
         frames = stacks.get(thread, ())
         is_probe_at_exit = bool(frames) and _PROBE.search(frames[-1].file)
         return None if is_probe_at_exit or not frames else Freeze(CycleCause.UNKNOWN, frames)

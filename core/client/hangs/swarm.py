@@ -22,6 +22,7 @@ from core.tracing.hangs.log import HANGS_KEPT, PLACES_KEPT
 
 EARLY_LOOK_S: Final = 0.4
 """A freeze takes two looks to confirm, so the first one precedes the moment at which a node counts as silent."""
+OWN_STALL_S: Final = 3.0
 KNOWN_MAX: Final = 200
 _EVENT_LOOP_FILES: Final = ("asyncio/runners.py", "uvloop/__init__.py")
 
@@ -35,6 +36,8 @@ class _Node:
         self.heard_s = heard_s
         self.heard_ns = time.time_ns()
         self.open = next((each for each in report.hangs[-1:] if each.state is HangState.OPEN), None)
+        self.open_ms = self.open.ms if self.open else 0.0
+        """The age of the open hang in that status."""
         self.silent: SilentProcess | None = None
 
 
@@ -44,6 +47,9 @@ class SwarmHangs:
         self._nodes: dict[int, _Node] = {}
         self._kept: dict[tuple[str, int], Hang] = {}
         self._logged: deque[tuple[str, int, HangState]] = deque(maxlen=KNOWN_MAX)
+        self._looked_s = math.inf
+        self._woke_s = -math.inf
+        """When this process last continued after a stall of its own, during which it could hear nobody."""
 
     @property
     def hangs(self) -> tuple[Hang, ...]:
@@ -69,19 +75,22 @@ class SwarmHangs:
     def look(self, now_s: float, stale_after_s: float, directory: str, faulty: Collection[int]) -> None:
         """Inspect each leader that has fallen silent, unless it is `faulty` on purpose.
 
-        `directory` is the session's, by which its processes are recognised; it is empty on another machine.
+        `directory` is the session's, by which its processes are recognised; if it is empty, none is inspected.
         """
+        if now_s - self._looked_s > OWN_STALL_S:
+            self._woke_s = now_s
+        self._looked_s = now_s
         for number, node in self._nodes.items():
-            silent_s = now_s - node.heard_s
+            silent_s = now_s - max(node.heard_s, self._woke_s)
             if not (node.is_leading or node.open) or silent_s < stale_after_s - EARLY_LOOK_S:
                 continue
             if directory and number not in faulty and is_alive(node.pid, directory):
-                self._inspect(number, node, is_stale=silent_s >= stale_after_s)
+                self._inspect(number, node, now_s, is_stale=silent_s >= stale_after_s)
             elif silent_s >= stale_after_s:
                 node.is_leading = False
                 self._close(number, node, HangState.UNFINISHED)
 
-    def _inspect(self, number: int, node: _Node, *, is_stale: bool) -> None:
+    def _inspect(self, number: int, node: _Node, now_s: float, *, is_stale: bool) -> None:
         node.silent = node.silent or SilentProcess(node.pid)
         freeze = node.silent.look(node.pid)
         if freeze is None or not is_stale:
@@ -91,7 +100,7 @@ class SwarmHangs:
             return
         hang = node.open or Hang(f"node-{number}", None, node.heard_ns, 0.0, freeze.cause)
         stack = () if is_idle else freeze.places({})
-        node.open = replace(hang, ms=(time.time_ns() - hang.started_ns) / 1e6, cause=freeze.cause, stack=stack)
+        node.open = replace(hang, ms=node.open_ms + 1e3 * (now_s - node.heard_s), cause=freeze.cause, stack=stack)
         self._keep(number, node.open)
 
     def _close(self, number: int, node: _Node, state: HangState) -> None:
@@ -102,7 +111,7 @@ class SwarmHangs:
     def _keep(self, number: int, hang: Hang) -> None:
         process = f"node-{number}"  # A node speaks only for itself.
         is_new = (process, hang.started_ns, hang.state) not in self._logged
-        is_plausible = 0 <= hang.ms + (hang.usual_ms or 0.0) < math.inf
+        is_plausible = all(0 <= ms < math.inf for ms in (hang.ms, hang.usual_ms or 0.0))
         is_repeat = not is_new and hang.state in (HangState.ENDED, HangState.FAILED)
         if is_repeat or not is_plausible:
             return

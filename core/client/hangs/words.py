@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name
-from core.model.hangs import Hang, HangState
+from core.model.hangs import Hang, HangState, final_hangs
 from core.model.traced_cycles import PROGRAM, CycleCause
 from core.runtime.plain_text import age, duration, plain
 
@@ -39,7 +40,21 @@ def hang_sentence(hang: Hang) -> str:
     return f"{text[0].upper()}{text[1:]}."
 
 
+def hang_summary(hangs: Iterable[Hang]) -> list[str]:
+    """Return a result's sentences: one for each serious hang, and one for the longest of the others."""
+    final = final_hangs(hangs)
+    sentences = [hang_sentence(each) for each in final if each.is_serious]
+    if brief := [each for each in final if not each.is_serious]:
+        others = " The JSON result also lists shorter hangs." if len(brief) > 1 else ""
+        sentences.append(hang_sentence(max(brief, key=lambda each: each.ms)) + others)
+    return sentences
+
+
 def _predicate(hang: Hang) -> str:
+    if hang.cycle is None and hang.process != PROGRAM:
+        return "has been silent for {age}" if hang.state is HangState.OPEN else "was silent for {age}"
+    if hang.state is HangState.ENDED and hang.cycle is not None and hang.usual_ms is None:
+        return "took {age}"
     if hang.state is HangState.UNFINISHED and hang.cycle is None:
         return "spent its last {age} in one call"
     if hang.state is not HangState.OPEN:

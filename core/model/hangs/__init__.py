@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
 from core.model.traced_cycles import CycleCause
+
+SERIOUS_MS: Final = 10_000.0
 
 
 class HangState(StrEnum):
@@ -39,9 +41,19 @@ class Hang:
     def where(self) -> str:
         return self.stack[0] if self.stack else ""
 
+    @property
+    def is_serious(self) -> bool:
+        """Whether it is more than a brief stall, of which a busy machine has many."""
+        return self.ms >= SERIOUS_MS or self.state is HangState.UNFINISHED
+
+
+def final_hangs(hangs: Iterable[Hang]) -> list[Hang]:
+    """Return the hangs of a measurement that has ended, so that none of them is open."""
+    return [replace(each, state=HangState.UNFINISHED) if each.state is HangState.OPEN else each for each in hangs]
+
 
 def hangs_json(hangs: Iterable[Hang]) -> list[dict[str, Any]]:
-    """Return the field `hangs` of `run --json` and `profile --json`."""
+    """Return the field `hangs` of the JSON results."""
     return [
         {
             "cycle": each.cycle,
@@ -54,5 +66,5 @@ def hangs_json(hangs: Iterable[Hang]) -> list[dict[str, Any]]:
             "where": each.where or None,
             "callers": list(each.stack[1:]),
         }
-        for each in hangs
+        for each in final_hangs(hangs)
     ]

@@ -9,7 +9,7 @@ from core.analysis.experiment_log import ExperimentState
 from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
-from core.client.hangs.words import hang_sentence
+from core.client.hangs.words import hang_summary
 from core.client.slowdowns import slowdown_sentence
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
@@ -35,7 +35,7 @@ def document_of(report: ProgramReport) -> Document:
 
 def document_without_cycles(session: str, program: ProgramStatus) -> Document:
     """Return the report on a program that hung before it completed a cycle."""
-    items = (*map(hang_sentence, program.hangs), f"Command: {program.command}")
+    items = (*hang_summary(program.hangs), f"Command: {program.command}")
     return Document(
         title=f"Where the time of {program.loop.name} goes",
         subtitle=f"session {session}",
@@ -82,7 +82,7 @@ def _in_short(report: ProgramReport) -> Section:
         f"Tried {each.new}: {each.error or f'{each.speed_words()}; {each.equality_words()}'}."
         for each in report.run.program.tries
     ]
-    items += map(hang_sentence, report.run.program.hangs)
+    items += hang_summary(report.run.program.hangs)
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
 
 

@@ -12,10 +12,12 @@ from core.probe.agent.hangs.threads import LOOK_NS, ThreadWaits
 from core.probe.agent.stacks import awaiting_frames, stack_of
 from core.probe.agent.waits import Wait, module_of
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER, telling_places
-from core.tracing.hangs.log import HangLog, UsualTimes, cause_of
+from core.tracing.hangs.log import OVERDUE_MIN_MS, HangLog, UsualTimes, cause_of
 
 HANGS_SENT: Final = 3
 """Every status repeats the latest hangs; monitors and the recorder remember earlier ones."""
+WARM_UP_S: Final = 30.0
+"""A first cycle also loads code and starts workers. It may take this long, unless it waits for the user's strategy."""
 
 _Cycle = Coroutine[Any, Any, CycleRecord]
 
@@ -24,6 +26,8 @@ class LeaderHangs:
     def __init__(self) -> None:
         self._log = HangLog()
         self._usual = UsualTimes()
+        self._setup: object = None
+        self._is_warm = False
         self._waits = ThreadWaits()
         self._cycle: _Cycle | None = None
         self._number = 0
@@ -43,10 +47,19 @@ class LeaderHangs:
     def note_success(self) -> None:
         ms = 1e3 * (time.monotonic() - self._start_s)
         self._end(HangState.ENDED, ms)
-        self._usual.add(ms)
+        if self._is_warm or ms < OVERDUE_MIN_MS:  # As the only usual time, a long warm-up would hide the next hang.
+            self._usual.add(ms)
+        self._is_warm = True
 
-    def latest(self, node: int) -> tuple[Hang, ...]:
-        """Look at the cycle in progress, and return the latest hangs of this `node`."""
+    def latest(self, node: int, setup: object = None) -> tuple[Hang, ...]:
+        """Look at the cycle in progress, and return the latest hangs of this `node`.
+
+        Cycles are compared only within one `setup`, because toggles and conditions change their duration on purpose.
+        """
+        if setup != self._setup:
+            self._setup = setup
+            self._is_warm = False
+            self._usual = UsualTimes()
         if self._cycle is not None and time.monotonic() >= self._looked_s + LOOK_NS / 1e9:
             self._looked_s = time.monotonic()
             self._look(node)
@@ -62,6 +75,8 @@ class LeaderHangs:
         if job is not None and any(module_of(each) == "core.strategy.guarded" for each in frames):
             frames = stack_of(job.id)
             wait = self._waits.of(job.native_id, frames)
+        elif self._is_warming_up():
+            return
         sighting = Hang(
             process=f"node-{node}",
             cycle=self._number,
@@ -71,6 +86,9 @@ class LeaderHangs:
             stack=telling_places(frames),
         )
         self._log.see(self._number, sighting, self._usual)
+
+    def _is_warming_up(self) -> bool:
+        return self._usual.median_ms is None and not self._log.open and self._looked_s < self._start_s + WARM_UP_S
 
     def _end(self, state: HangState, ms: float | None = None) -> None:
         if self._cycle is not None:

@@ -2,7 +2,7 @@
 
 A process that is stopped, or in native code that keeps the interpreter lock, cannot report its own stacks. Reading
 `/proc/PID/mem` neither pauses nor changes it. The memory may change meanwhile, and is untrusted: types are checked,
-lengths are bounded, and callers should believe only what two readings agree on.
+the work is bounded, and callers should believe only what two readings agree on.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 THREADS_MAX: Final = 500
-FRAMES_MAX: Final = 5_000
-"""Maximum number of frames in all stacks together."""
+DEPTH_MAX: Final = 200
+"""Of a deeper stack, only this many inner frames are read."""
+READS_MAX: Final = 30_000
 BYTES_MAX: Final = 1 << 20
+"""Limits for all stacks together, because the caller's event loop waits meanwhile."""
 _UNREADABLE: Final = (OSError, ValueError, OverflowError, IndexError, struct.error)
 _SECTION: Final = struct.Struct("<I12xQQQ24x")
 """An ELF section header: the name's offset, the address, and the offset and size in the file."""
@@ -89,7 +91,7 @@ def _runtimes(pid: int) -> Iterator[int]:
     for line in Path(f"/proc/{pid}/maps").read_bytes().splitlines():
         fields = os.fsdecode(line).split(maxsplit=5)
         path = Path(fields[-1])
-        if int(fields[2], 16) == 0 and path.name.startswith(("python", "libpython")):
+        if int(fields[2], 16) == 0 and path.name.startswith(("python", "libpython")) and path.is_file():
             with contextlib.suppress(*_UNREADABLE):
                 yield _runtime_in(path, int(fields[0].partition("-")[0], 16))
 
@@ -111,10 +113,14 @@ def _runtime_in(path: Path, loaded_at: int) -> int:
 class _Memory:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+        self._reads_left = READS_MAX
+        self._bytes_left = BYTES_MAX
 
     def read(self, address: int, size: int) -> bytes:
-        if size > BYTES_MAX:
-            raise ValueError("implausible length")
+        if size > self._bytes_left or not self._reads_left:
+            raise ValueError("too much to read")
+        self._reads_left -= 1
+        self._bytes_left -= size
         return os.pread(self._descriptor, size, address)
 
     def number(self, address: int, size: int = 8) -> int:
@@ -140,7 +146,8 @@ class _Reader:
         self._memory = memory
         self._layout = layout
         self._offsets = layout.offsets
-        self._frames_left = FRAMES_MAX
+        self._known: dict[tuple[int, int], RemoteFrame | None] = {}
+        """By the addresses of code and instruction. The threads of a pool have the same frames."""
 
     def stacks(self, runtime: int) -> dict[int, tuple[RemoteFrame, ...]]:
         number = self._memory.number
@@ -158,15 +165,24 @@ class _Reader:
         frame = number(thread + self._offsets.frame)
         if self._layout.frame_in_c_frame is not None:
             frame = number(frame + self._layout.frame_in_c_frame)
-        while frame and self._frames_left:
-            self._frames_left -= 1
+        for _ in range(DEPTH_MAX):
+            if not frame:
+                break
             code = number(frame + self._offsets.code) & ~3  # Python 3.14 keeps flags in the lowest bits.
-            if code and self._memory.has_type(code, b"code"):  # A frame that marks a call from C has none.
-                file = self._text(number(code + self._offsets.file))
-                function = self._text(number(code + self._offsets.function))
-                if file != "<shim>":  # In Python 3.12 it has this one.
-                    yield RemoteFrame(file, function, self._line(code, number(frame + self._offsets.instruction)))
+            instruction = number(frame + self._offsets.instruction)
+            if (code, instruction) not in self._known:
+                self._known[code, instruction] = self._frame_at(code, instruction)
+            if found := self._known[code, instruction]:
+                yield found
             frame = number(frame + self._offsets.caller)
+
+    def _frame_at(self, code: int, instruction: int) -> RemoteFrame | None:
+        """Return None for a frame that marks a call from C: it has no code or, in Python 3.12, a shim."""
+        if not code or not self._memory.has_type(code, b"code"):
+            return None
+        file = self._text(self._memory.number(code + self._offsets.file))
+        function = self._text(self._memory.number(code + self._offsets.function))
+        return None if file == "<shim>" else RemoteFrame(file, function, self._line(code, instruction))
 
     def _line(self, code: int, instruction: int) -> int:
         memory = self._memory

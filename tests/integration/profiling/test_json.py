@@ -56,6 +56,15 @@ if __name__ == "__main__":
     assert (slow["cause"], slow["where"].rpartition(":")[0]) == ("child_process", "bot:fetch")
 
 
+def test_a_brief_stall_is_in_the_result_but_not_in_a_redirected_stderr(profile, tmp_path, monkeypatch):
+    monkeypatch.setattr("core.model.hangs.SERIOUS_MS", float("inf"))
+    monkeypatch.setattr("core.profiling.collector.hang_text", lambda hang: (tmp_path / "seen").touch() or "a hang")
+    ending = "def step(n):\n    while n == 3 and not os.path.exists('seen'): time.sleep(0.05)\n"
+    ending += "for n in range(5): step(n)"
+    assert profile("--cycle", "bot:step", "--", *write_bot(tmp_path, ending)) == (0, "", "")
+    assert {each["state"] for each in result_in(tmp_path)["hangs"]} == {"ended"}
+
+
 def test_a_call_long_before_the_first_cycle_counts_as_background(profile, tmp_path):
     bot = write_bot(tmp_path, "fetch(); __import__('time').sleep(0.5); run(2)")
     assert profile(*CYCLE, "--span", "bot:fetch", "--", *bot)[0] == 0

@@ -14,9 +14,11 @@ from core.analysis.bootstrap import median_interval, quotient_intervals
 from core.client.place import LocalPlace
 from core.commands.results.report import parse_days
 from core.cores import usable_cores
+from core.model.hangs import Hang, HangState
 from core.model.records import CoordinationSample
 from core.model.spans import NAMES, ROOT
 from core.model.toggles import BASELINE, OPTIMISED, Consensus, Serialization, pressed
+from core.model.traced_cycles import CycleCause
 from core.recorder.process import recording_file
 from core.recorder.recording import Moment, SessionRecording
 from core.report.comparison import load_series
@@ -493,6 +495,16 @@ def test_text_from_a_session_cannot_become_markup(report):
     document = document_of(hostile)
     assert "<script" not in to_html(document, {})
     assert r"a\|b \[c\](http://d) \`e\` \*f\* \_\_g_h\_\_ \~\~i\~\~" in to_markdown(document)
+
+
+def test_a_hang_that_is_open_at_the_end_is_unfinished_and_brief_ones_share_a_sentence(report):
+    brief = [Hang("node-1", n, n, 1e3 * n, CycleCause.UNKNOWN, (), 5.0, HangState.ENDED) for n in (1, 3, 2)]
+    end = replace(report.evidence.end, hangs=(*brief, replace(brief[0], cycle=9, state=HangState.OPEN)))
+    hung = replace(report, evidence=replace(report.evidence, end=end))
+    assert [each["state"] for each in to_dict(hung)["hangs"]] == ["ended"] * 3 + ["unfinished"]
+    text = to_markdown(document_of(hung))
+    assert "Cycle 9 was still unfinished" in text
+    assert text.count("hung for") == text.count("Cycle 3 hung for") == 1
 
 
 def test_the_json_holds_what_the_page_says(report):

@@ -1,9 +1,10 @@
-"""A leader that waits for the user's strategy names the strategy's line."""
+"""A leader that waits for the user's strategy names the strategy's line, and one that warms up is not overdue."""
 
 from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import closing
 from unittest.mock import MagicMock
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from core.model.hangs import HangState
 from core.strategy.guarded import GuardedStrategy
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
-from core.tracing.hangs.leader import LeaderHangs
+from core.tracing.hangs.leader import WARM_UP_S, LeaderHangs
 from tests.support.waiting import until
 
 
@@ -38,3 +39,30 @@ def test_a_strategy_that_hangs_in_its_thread_is_named(monkeypatch: pytest.Monkey
     asyncio.run(lead())
     # The cycle is over, and nobody has noted its success.
     assert [(each.process, each.cycle, each.state) for each in hangs.latest(2)] == [("node-2", 1, HangState.FAILED)]
+
+
+@pytest.mark.parametrize(("earlier", "limit_s"), [(None, WARM_UP_S), ("optimised", WARM_UP_S), ("baseline", 1.0)])
+def test_the_first_cycle_of_a_setup_may_warm_up(
+    earlier: str | None, limit_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = MagicMock(return_value=0.0)
+    monkeypatch.setattr("core.tracing.hangs.leader.time", MagicMock(monotonic=clock))
+    hangs = LeaderHangs()
+    if earlier:
+        hangs.latest(0, earlier)
+        hangs.note_success()
+    with closing(hangs.watch(asyncio.sleep(0, MagicMock()), 2)):
+        clock.return_value = limit_s - 0.5
+        assert not hangs.latest(0, "baseline")
+        clock.return_value = limit_s
+        assert [each.cycle for each in hangs.latest(0, "baseline")] == [2]
+
+
+def test_a_long_warm_up_does_not_become_the_usual_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = MagicMock(return_value=100.0)
+    monkeypatch.setattr("core.tracing.hangs.leader.time", MagicMock(monotonic=clock))
+    hangs = LeaderHangs()
+    hangs.note_success()
+    with closing(hangs.watch(asyncio.sleep(0, MagicMock()), 2)):
+        clock.return_value += WARM_UP_S
+        assert [(each.cycle, each.usual_ms) for each in hangs.latest(0)] == [(2, None)]

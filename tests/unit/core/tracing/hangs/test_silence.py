@@ -1,0 +1,40 @@
+"""A silent leader is blamed only if it is frozen itself."""
+
+from __future__ import annotations
+
+from unittest.mock import MagicMock
+
+import psutil
+import pytest
+
+from core.client.hangs.swarm import SwarmHangs
+from core.client.hangs.words import hang_text
+from core.model.node_status import Duty
+from core.tracing.hangs.remote_stacks import RemoteFrame
+
+PID = 7
+STEADY_S = (1.25, 1.5, 2.0)
+FROZEN = "node 1 has been silent for 2 s: unknown cause in signals (mine, line 3)"
+
+
+@pytest.mark.parametrize(
+    ("status", "command", "looks_s", "expected"),
+    [
+        pytest.param(psutil.STATUS_SLEEPING, "session", STEADY_S, [FROZEN], id="frozen"),
+        pytest.param(psutil.STATUS_RUNNING, "session", STEADY_S, [], id="waiting for a processor"),
+        pytest.param(psutil.STATUS_SLEEPING, "other", STEADY_S, [], id="not of this session"),
+        pytest.param(psutil.STATUS_SLEEPING, "session", (0.25, 60.0, 60.25), [], id="the observer was suspended"),
+    ],
+)
+def test_a_silent_leader(
+    status: str, command: str, looks_s: tuple[float, ...], expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = MagicMock(status=lambda: status, cmdline=lambda: [command], threads=list)
+    monkeypatch.setattr(psutil, "Process", lambda pid: process)
+    stacks = {PID: (RemoteFrame("mine.py", "signals", 3),)}
+    monkeypatch.setattr("core.client.hangs.frozen.read_stacks", lambda pid: stacks)
+    hangs = SwarmHangs(lambda events: None)
+    hangs.hear(1, MagicMock(status=MagicMock(pid=PID, duty=Duty.LEADING), hangs=()), 0.0)
+    for now_s in looks_s:
+        hangs.look(now_s, 1.5, "session", faulty=())
+    assert list(map(hang_text, hangs.hangs)) == expected
