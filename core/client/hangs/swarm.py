@@ -98,9 +98,11 @@ class SwarmHangs:
         is_idle = bool(freeze.frames) and freeze.frames[0].file.endswith(_EVENT_LOOP_FILES)
         if is_idle and freeze.cause is not CycleCause.STOPPED:
             return
-        hang = node.open or Hang(f"node-{number}", None, node.heard_ns, 0.0, freeze.cause)
+        # The strategy runs in a thread of its own, but to the user it is part of the cycle.
+        cause = CycleCause.COMPUTING if freeze.cause is CycleCause.GIL else freeze.cause
+        hang = node.open or Hang(f"node-{number}", None, node.heard_ns, 0.0, cause)
         stack = () if is_idle else freeze.places({})
-        node.open = replace(hang, ms=node.open_ms + 1e3 * (now_s - node.heard_s), cause=freeze.cause, stack=stack)
+        node.open = replace(hang, ms=node.open_ms + 1e3 * (now_s - node.heard_s), cause=cause, stack=stack)
         self._keep(number, node.open)
 
     def _close(self, number: int, node: _Node, state: HangState) -> None:

@@ -9,7 +9,9 @@ import pytest
 
 from core.analysis.order_path import path_of
 from core.analysis.stages import Group
+from core.model.hangs import Hang
 from core.model.toggles import OPTIMISED, parse_toggles
+from core.model.traced_cycles import CycleCause
 from tests.support.tui.fixtures import FakeSession
 from tui.view import ViewBuilder
 from tui.widgets.chrome import Mode
@@ -45,6 +47,8 @@ def test_a_swarm_without_cycles_gets_no_advice():
     session, builder = FakeSession(cycles=40), ViewBuilder()
     view_of(session, builder)
     session.now_ns += 60 * 10**9
+    hung = view_of(session, builder, hangs=(Hang("node-0", 9, 0, 7e3, CycleCause.NETWORK),))
+    assert "The current cycle has not ended" in text_of(headline(hung, Mode(), 80))
     assert "No cycle is running (halted)" in text_of(headline(view_of(session, builder, trading="halted"), Mode(), 80))
 
 

@@ -10,6 +10,7 @@ from core.analysis.order_path import OrderPath
 from core.analysis.slow_cycles import CAUSE_NAMES, NO_TRACES, Tail, tail
 from core.analysis.stages import CONSENSUS, ORDERS, STAGES, Group
 from core.analysis.verdict.outcome import Fills
+from core.model.hangs import HangState
 from core.model.loop import UNTIMED
 from core.runtime.plain_text import duration
 from tui.figures import percent, plain
@@ -99,6 +100,8 @@ def headline(view: View, mode: Mode, width: int) -> Row:
     if program is None and not view.snapshot.cycles_total:
         return (Part(f"No cycle has run yet ({trading_word(view)}).", "warning"),)
     if program is None and not view.cycles_per_s:
+        if any(each.state is HangState.OPEN and each.cycle is not None for each in view.snapshot.hangs):
+            return (Part("The current cycle has not ended. The times below are from before.", "warning"),)
         return (Part(f"No cycle is running ({trading_word(view)}). The times below are from before.", "warning"),)
     if blames_overload(view):
         return overload_line(view, width)

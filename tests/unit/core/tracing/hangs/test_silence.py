@@ -7,9 +7,11 @@ from unittest.mock import MagicMock
 import psutil
 import pytest
 
+from core.client.hangs.frozen import Freeze, SilentProcess
 from core.client.hangs.swarm import SwarmHangs
 from core.client.hangs.words import hang_text
 from core.model.node_status import Duty
+from core.model.traced_cycles import CycleCause
 from core.tracing.hangs.remote_stacks import RemoteFrame
 
 PID = 7
@@ -38,3 +40,12 @@ def test_a_silent_leader(
     for now_s in looks_s:
         hangs.look(now_s, 1.5, "session", faulty=())
     assert list(map(hang_text, hangs.hangs)) == expected
+
+
+def test_a_strategy_that_keeps_the_interpreter_lock_is_computing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.client.hangs.swarm.is_alive", lambda pid, marker: True)
+    monkeypatch.setattr(SilentProcess, "look", lambda self, thread: Freeze(CycleCause.GIL, ()))
+    hangs = SwarmHangs(lambda events: None)
+    hangs.hear(1, MagicMock(status=MagicMock(pid=PID, duty=Duty.LEADING), hangs=()), 0.0)
+    hangs.look(2.0, 1.5, "session", faulty=())
+    assert [each.cause for each in hangs.hangs] == [CycleCause.COMPUTING]
