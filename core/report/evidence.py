@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -12,7 +12,9 @@ from numpy.typing import NDArray
 
 from core.analysis.before_after import WARM_UP_CYCLES
 from core.analysis.captions import CaptionKind
+from core.client.hangs.words import hang_text
 from core.model.conditions import Condition
+from core.model.hangs import final_hangs
 from core.model.node_status import own_switches
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import CoordinationSample, CycleRecord, OrderState, SwarmSnapshot
@@ -151,10 +153,11 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
     cycles = groups.get(chosen, ())
     if len(cycles) < CYCLES_MIN:
         ran = "; ".join(f"{len(found)} with {in_words(setting)}" for setting, found in groups.items())
+        hangs = "".join(f"; {hang_text(each)}" for each in final_hangs(last.hangs) if each.is_serious)
         raise SessionError(
             f"cannot write a report on {session.directory.name}: it has {len(cycles)} cycles with {in_words(chosen)}, "
             f"a report needs {CYCLES_MIN} or more; let the swarm run longer (usable cycles, after warm-up and with "
-            f"all kernels compiled: {ran or 'none'})"
+            f"all kernels compiled: {ran or 'none'}){hangs}"
         )
     history = CaptionHistory(np.array(times, np.int64), captions)
     steps = {record.step for record in cycles}
@@ -166,7 +169,7 @@ def read_evidence(session: Session, toggles: Toggles | None = None) -> Evidence:
         captions=history.during(cycles),
         caption_history=history,
         market=end.market,
-        end=end,
+        end=replace(end, hangs=last.hangs),  # a hang that never ended comes after the last cycle
         toggles=chosen,
         cycles=cycles,
         by_toggles=groups,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from dataclasses import replace
 from html.parser import HTMLParser
 from xml.etree import ElementTree
@@ -505,6 +506,19 @@ def test_a_hang_that_is_open_at_the_end_is_unfinished_and_brief_ones_share_a_sen
     text = to_markdown(document_of(hung))
     assert "Cycle 9 was still unfinished" in text
     assert text.count("hung for") == text.count("Cycle 3 hung for") == 1
+
+
+@pytest.mark.slow
+def test_a_hang_after_the_last_cycle_is_read_and_explains_a_lack_of_cycles(tmp_path):
+    session = recorded_session(tmp_path / "hung")
+    hangs = (Hang("node-1", 301, 0, 5e3, CycleCause.NETWORK),)
+    with closing(SessionRecording(recording_file(session))) as recording:
+        last_ns = recording.span_ns()[1]
+        later = replace(recording.snapshot(last_ns, 1, 0, 0), taken_ns=last_ns + 5 * 10**9, hangs=hangs)
+        recording.append([Moment(later, (), (), ())])
+    assert read_evidence(session).end.hangs == hangs
+    with pytest.raises(SessionError, match="cycle 301 was still unfinished after 5 s"):
+        read_evidence(session, replace(BASELINE, parallel_orders=True))
 
 
 def test_the_json_holds_what_the_page_says(report):
