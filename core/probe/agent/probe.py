@@ -207,6 +207,7 @@ class Probe:
             self.chosen.choose(None)
         self.recorder.set_timing(False)
         self.recorder.watch.time_collections(False)
+        self.wakes.close()
         self.recorder.points.next_ns = self.recorder.points.due_ns = NEVER_NS
         self.scouts.remove()
         if reporter is not None:

@@ -283,6 +283,8 @@ class Recorder:
             log, watched, now = self.watch.thread(), self.watched, now_ns()
             queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read_for_cycle(is_start=True)
             cycle.run_queue_ns, watched.last_thread = queue_ns if log.has_queue else -1, cycle.thread
+            if is_alone and watched.computed_ns and self.watch.alarm:
+                self.watch.alarm.postpone(now, log.last[5])
             if now > watched.detail_due_ns:
                 cycle.is_detailed = True
                 watched.detail_due_ns = now + DETAIL_INTERVAL_NS

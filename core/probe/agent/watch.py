@@ -208,6 +208,8 @@ class Watch:
         self.readings: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
         self.intervals: deque[tuple[Any, ...]] = deque(maxlen=ROWS_KEPT)
         self.threads: dict[int, ThreadLog] = {}
+        self.alarm: Any = None
+        """In a profiled program, the `pacing.alarm.Alarm` that its cycles postpone."""
         self.is_sampling = False
         """Whether the watchdog holds stacks of other threads at the moment."""
         self._keeps_files = keeps_files
@@ -295,7 +297,9 @@ class Watch:
         self.is_sampling = False
         self._used_by_thread = None
         read_at, queued_before_ns = self._watchdog_queue
-        if self._freezes or now_ns() - read_at > 25e9 * TICK_S:
+        # While a program's cycles postpone the ticks, the watchdog seldom wakes, and so it seldom queues.
+        age_max_ticks = 100 if resumed and self.alarm else 25
+        if self._freezes or now_ns() - read_at > age_max_ticks * TICK_S * 1e9:
             self._watchdog_queue = now_ns(), watchdog.scheduler_counters()[0]
             for start, end, frozen_ns in self._freezes if watchdog.has_queue else ():
                 if frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:

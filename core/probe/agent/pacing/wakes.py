@@ -12,6 +12,7 @@ from ..overdue import OverdueSampler
 from ..recording import Recorder
 from ..spans import now_ns
 from ..watch import TICK_S
+from .alarm import DELAY_NS, Alarm
 
 COMPUTING_WAKES = 25
 """The program counts as computing once this many consecutive wakes were forced.
@@ -25,6 +26,7 @@ class Wakes:
     def __init__(self, recorder: Recorder, overdue: OverdueSampler) -> None:
         self._recorder = recorder
         self._overdue = overdue
+        self._alarm = recorder.watch.alarm = Alarm()
         self._forced = 0
         """The number of consecutive forced wakes."""
 
@@ -44,8 +46,8 @@ class Wakes:
     def sleep(self, seconds: float, may_put_off_until_ns: int) -> None:
         """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress.
 
-        While wakes are costly, only whole ticks are slept, and the sleep goes on until a stack sample is due or
-        `may_put_off_until_ns` has come.
+        While wakes are costly, the sleep goes on until a stack sample is due or `may_put_off_until_ns` has come, and
+        punctual cycles postpone the ticks. If that time is 0, nothing is put off.
         """
         recorder = self._recorder
         now = now_ns()
@@ -53,11 +55,18 @@ class Wakes:
         while recorder.pid:
             tick_s = CALM_TICK_S if self._overdue.is_calm else TICK_S
             left_s = max(end_ns - now, 0) / 1e9
-            if self.is_costly and now < may_put_off_until_ns:
-                tick_s += TICK_S * (recorder.points.jitter() - 1)  # Samples must not lock onto the loop.
-            elif left_s < 1.4 * tick_s:
-                tick_s = left_s
-            is_late = self._tick(tick_s)
+            is_put_off = self.is_costly and now < may_put_off_until_ns
+            latest_ns = min(recorder.points.next_ns, may_put_off_until_ns)
+            if is_put_off and latest_ns > now + DELAY_NS and self._alarm.arm(latest_ns):
+                is_late = recorder.watch.tick(DELAY_NS / 1e9, self._overdue.sample, self._alarm.wait)
+                self._count_wake(self._alarm.due_ns)
+            else:
+                if is_put_off:
+                    tick_s += TICK_S * (recorder.points.jitter() - 1)  # Samples must not lock onto the loop.
+                elif left_s < 1.4 * tick_s:
+                    tick_s = left_s
+                is_late = recorder.watch.tick(tick_s, self._overdue.sample)
+                self._count_wake(now + int(tick_s * 1e9))
             now = now_ns()
             if self.is_costly and may_put_off_until_ns:
                 is_due = now >= min(recorder.points.next_ns, may_put_off_until_ns)
@@ -66,15 +75,13 @@ class Wakes:
             if is_due or is_late:
                 return
 
-    def _tick(self, seconds: float) -> bool:
-        """Sleep once, and return whether the wake was late."""
-        watch = self._recorder.watch
-        start_ns = now_ns()
-        is_late = watch.tick(seconds, self._overdue.sample)
-        if (now_ns() - start_ns) / 1e9 - seconds >= sys.getswitchinterval():
+    def _count_wake(self, due_ns: int) -> None:
+        if (now_ns() - due_ns) / 1e9 >= sys.getswitchinterval():
             self._forced += 1
-        else:
-            log = watch.threads.get(self._recorder.watched.last_thread)
-            if log is None or not log.is_reading_file:  # That frees the lock, although the program does not wait.
-                self._forced = 0
-        return is_late
+            return
+        log = self._recorder.watch.threads.get(self._recorder.watched.last_thread)
+        if log is None or not log.is_reading_file:  # That frees the lock, although the program does not wait.
+            self._forced = 0
+
+    def close(self) -> None:
+        self._alarm.close()
