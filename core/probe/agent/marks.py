@@ -119,8 +119,9 @@ class _CycleMark(Mark):
             self._enter_again()
         else:
             frame = sys._getframe(1)
+            frame_id = id(frame)  # A signal handler must not run between the cycle's start and the block.
             call = recorder.begin(self._span, bool(frame.f_code.co_flags & (COROUTINE | ASYNC_GENERATOR)))
-            call.cycle.frame_id = id(frame)
+            call.cycle.frame_id = frame_id
 
 
 class Switch:

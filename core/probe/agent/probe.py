@@ -17,6 +17,7 @@ from .carriers import with_probe
 from .children.deferred import CHILD_WAIT_S, HELPERS, block_signals, is_helper
 from .chosen import ChosenCycle
 from .hangs.lookout import Lookout
+from .hooking.monitoring import MONITOR
 from .hooks import FOLDER, Hook, begin_hooks, end_hooks
 from .installer import Installer
 from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
@@ -210,6 +211,7 @@ class Probe:
         self.wakes.close()
         self.recorder.points.next_ns = self.recorder.points.due_ns = NEVER_NS
         self.scouts.remove()
+        MONITOR.rest()
         if reporter is not None:
             reporter.link.close()
 

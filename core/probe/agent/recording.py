@@ -175,9 +175,9 @@ class Recorder:
         if node is None:
             return None
         call = Call(previous, previous.cycle, node, span, thread)
-        set_call(call)
         call.start = now_ns()
-        call.cycle.running.add(call)
+        _SET_CALL[call]
+        call.cycle.running |= {call}
         return call
 
     def read_between_stages(self, cycle: Cycle) -> None:
@@ -268,7 +268,16 @@ class Recorder:
         cycle.task = _task() if is_async else None
         call = Call(get_call(), cycle, ROOT, span, cycle.thread)
         cycle.running.add(call)
-        set_call(call)
+        try:
+            set_call(call)
+            self._start(cycle, is_async)
+        except BaseException:  # A signal handler has raised, so nothing will end this cycle.
+            set_call(call.previous or OUTSIDE)
+            self.drop(cycle)
+            raise
+        return call
+
+    def _start(self, cycle: Cycle, is_async: bool) -> None:
         clock, is_alone = self.clock, not self.open
         if is_alone:
             clock.opened_ns = now_ns()
@@ -278,7 +287,7 @@ class Recorder:
             self.rest -= 1
         else:
             cycle.is_timed, cycle.room = True, 3 * INTERVALS_MAX
-            if not self.timing and span.role is Role.CYCLE:
+            if not self.timing and cycle.span.role is Role.CYCLE:
                 self.set_timing(True)
             log, watched, now = self.watch.thread(), self.watched, now_ns()
             queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read_for_cycle(is_start=True)
@@ -292,19 +301,20 @@ class Recorder:
         cycle.start = now_ns()
         if is_alone:
             clock.opened_ns = cycle.start
-        return call
 
+    @atomic
     def end(self, call: Call) -> None:
+        """End a cycle. No signal handler can interrupt this until the cycle is closed."""
         cycle = call.cycle
-        cycle.end = end = now_ns()
+        cycle.end = end = CALL[now_ns]
         was_open, cycle.is_open, cycle.room, cycle.task, cycle.waiter = cycle.is_open, False, 0, None, None
-        if get_call() is call or call in _open_calls():
-            set_call(call.previous or OUTSIDE)
+        if _encloses(call, CALL[get_call]):
+            _SET_CALL[call.previous or OUTSIDE]
         call.previous = None
-        cycle.running.discard(call)
+        cycle.running -= {call}
         if not was_open:
             return
-        self.open.discard(cycle)
+        self.open -= {cycle}
         if not self.open:
             self.clock.covered_ns += end - self.clock.opened_ns
         if end >= self.points.due_ns:
@@ -393,7 +403,12 @@ class Recorder:
 @atomic
 def _encloses(call: Call, inner: Call) -> bool:
     """Return whether `call` is `inner` or one of the calls around it."""
-    return inner is call or (inner.previous is not None and _encloses(call, inner.previous))
+    # The loop lets threads switch only if calls end out of order. Recursion could exceed Python's limit.
+    while inner is not call:
+        if inner.previous is None:
+            return False
+        inner = inner.previous
+    return True
 
 
 def _open_calls() -> Iterator[Call]:

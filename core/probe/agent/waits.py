@@ -6,8 +6,11 @@ import os
 import sys
 from _stat import S_ISFIFO, S_ISREG, S_ISSOCK
 from enum import IntEnum
+from errno import EBADF, ESPIPE
+from functools import partial
 from itertools import takewhile
 
+from .hooking.atomic import as_subscript
 from .stacks import Frame, attribute, awaited_by, awaiting_frames
 
 TYPE_CHECKING = False
@@ -21,6 +24,8 @@ CODES_MAX = 20_000
 INSPECTED_MAX = 8
 """Number of descriptors or child processes that one sample inspects."""
 _POLL_ENTRY_BYTES = 8
+_OPEN = as_subscript(partial(os.open, flags=os.O_RDONLY))
+"""After a plain call, a signal handler could raise before the descriptor is stored, and so leave it open."""
 
 
 class Wait(IntEnum):
@@ -128,12 +133,22 @@ class Places:
 def read_task_file(native_id: int, name: str, size: int = 200, offset: int = 0) -> bytes:
     """Return a part of a thread's file in Linux's /proc, or no bytes if it cannot be read."""
     try:
-        file = os.open(f"/proc/self/task/{native_id}/{name}", os.O_RDONLY)
+        file = _OPEN[f"/proc/self/task/{native_id}/{name}"]
+        is_ours = True
         try:
             return os.pread(file, size, offset)
+        except OSError as error:
+            # A daemon may have closed all descriptors meanwhile, and reused this number for a socket or a log.
+            is_ours = error.errno not in (EBADF, ESPIPE)
+            raise
         finally:
-            os.close(file)
-    except (OSError, OverflowError):
+            if is_ours:
+                os.close(file)
+    except OverflowError:
+        return b""
+    except OSError as error:
+        if error.errno is None or isinstance(error, TimeoutError):
+            raise  # It comes from a signal handler of the program, which may raise TimeoutError.
         return b""
 
 

@@ -1,6 +1,7 @@
 """The blocks that time a hooked function, and the wrappers that run in its place to try a replacement.
 
-The end of a stage must not let threads switch; `hooking.atomic` has the rules.
+The end of a stage must not let threads switch; `hooking.atomic` has the rules. They also apply from the moment at which
+a call is recorded as open: if a signal handler raised there, as for a timeout, nothing would ever end that call.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from contextvars import ContextVar
 from time import thread_time_ns
 
 from .carriers import CARRIERS
-from .hooking.atomic import CALL, LEN, Entered, as_property, atomic
+from .hooking.atomic import CALL, LEN, Entered, as_property, as_subscript, atomic
 from .hooks import COROUTINE, VARARGS, Hook
 from .points import NEVER_NS, SKIPPED
 from .recording import Recorder
@@ -20,7 +21,7 @@ from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from types import FrameType
     from typing import Any
 
@@ -74,12 +75,13 @@ class StageBlock:
         if cycle.folded and node is not None and node in cycle.folded:
             self._untime_if_brief(*cycle.folded[node])
         if node is not None and self._is_plain and inside.thread == thread_id():
+            entered = _PlainExit((recorder, inside, node))
+            inside.starts += (now_ns(),)
             inside.top = node
-            inside.starts.append(now_ns())
-            return _PlainExit((recorder, inside, node))
+            return entered
         call = recorder.enter(self._span)
         if call is not None:
-            return Exit((recorder, recorder.leave, call))
+            return _EXIT[recorder, recorder.leave, call]
         if not self._is_plain:
             return untimed_exit(recorder)
         _begin_recursion(self._hook, recorder)
@@ -110,7 +112,7 @@ class CycleBlock(StageBlock):
             SKIPPED.frame_id = frame_id
             span.calls += 1
             self.skips_lines = True
-            return _SkippedExit((recorder, _begin_skipped(recorder)))
+            return _SKIPPED_EXIT[recorder, _begin_skipped(recorder)]
         if recorder.in_cycle():
             return super().enter(depth + 1)
         if now_ns() >= self._points.due_ns:
@@ -119,7 +121,7 @@ class CycleBlock(StageBlock):
         arguments = () if span.has_cycled else _arguments_of(frame)
         call = recorder.begin(span, not self._is_plain, self._hook, arguments)
         call.cycle.frame_id = frame_id
-        return _CycleExit((recorder, call))
+        return _CYCLE_EXIT[recorder, call]
 
 
 def _arguments_of(frame: FrameType) -> tuple[Any, ...]:
@@ -174,9 +176,10 @@ class _CycleExit(Exit):
 
     __slots__ = ()
 
+    @atomic
     def finish(self, has_failed: bool) -> None:
         recorder, call = self
-        call.cycle.failed = int(has_failed)
+        call.cycle.failed = 1 if has_failed else 0
         recorder.end(call)
 
 
@@ -185,9 +188,15 @@ class _SkippedExit(Exit):
 
     __slots__ = ()
 
+    @atomic
     def finish(self, has_failed: bool) -> None:
         SKIPPED.frame_id = 0
         _end_skipped(self[0], self[1])
+
+
+_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(Exit)
+_CYCLE_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(_CycleExit)
+_SKIPPED_EXIT: Mapping[tuple[Any, ...], Exit] = as_subscript(_SkippedExit)
 
 
 @atomic
@@ -202,16 +211,18 @@ def untimed_exit(recorder: Recorder) -> Exit:
 
 def _begin_skipped(recorder: Recorder) -> int:
     """Begin a cycle between two bursts, which is only counted and measured as a whole. Return its start time."""
+    start = now_ns()
     recorder.resting_thread = thread_id()
     recorder.resting_switches = recorder.switches
     recorder.rest -= 1
     recorder.begun += 1
-    return now_ns()
+    return start
 
 
+@atomic
 def _end_skipped(recorder: Recorder, start: int) -> None:
-    wall_ns = now_ns() - start
     recorder.resting_thread = 0
+    wall_ns = now_ns() - start
     recorder.skipped += 1
     recorder.skipped_ns += wall_ns
     if wall_ns > recorder.skipped_max_ns:

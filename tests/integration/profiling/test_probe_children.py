@@ -89,3 +89,22 @@ def test_a_child_runs_on_when_the_probes_files_are_gone(tmp_path: Path) -> None:
     write(tmp_path, strategy=STRATEGY)
     probed = run_child(tmp_path, NAMED, "-c", textwrap.dedent(source))
     assert (probed.stdout, probed.stderr) == ("2 False\n", "")
+
+
+def test_a_fork_does_not_inherit_the_locks_of_another_thread_that_forks(tmp_path: Path) -> None:
+    source = """
+        import os, signal, sys, threading, warnings
+        warnings.simplefilter("ignore")
+        sys.setswitchinterval(1e-6)
+        def fork(child):
+            if not (pid := os.fork()):
+                signal.alarm(60)
+                os._exit(child() != 0)
+            return os.waitpid(pid, 0)[1]
+        statuses = set()
+        threads = [threading.Thread(target=lambda: statuses.add(fork(lambda: fork(int)))) for _ in range(8)]
+        for thread in threads: thread.start()
+        for thread in threads: thread.join()
+        print(statuses)
+    """
+    assert run_child(tmp_path, RECIPE, "-c", textwrap.dedent(source)).stdout == "{0}\n"

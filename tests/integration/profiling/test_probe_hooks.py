@@ -169,3 +169,62 @@ def test_a_replaced_function_is_reported(tmp_path: Path, change: str, words: str
         assert [probed.calls(cycle)[">signal"] for cycle in probed.finish().cycles] == [1, calls]
     assert probed.stdout == "0\n1\n"
     assert ["bot:signal" in notice.text and words in notice.text for notice in probed.of(Notice)] == [True]
+
+
+def test_bursts_do_not_use_up_the_changes_of_global_events(tmp_path: Path) -> None:
+    if python_version() < (3, 12):
+        pytest.skip("this Python has no sys.monitoring")
+    source = """
+        import os, sys
+        from tradetui.probe import cycle
+        recorder = sys.modules["_tradetui_probe"].marks.recorder
+        def stage(): pass
+        with cycle(): stage()
+        recorder.set_timing(False)
+        print(sys.monitoring.get_events(4) > 0, sys.monitoring.get_local_events(4, stage.__code__), flush=True)
+        if os.fork(): os.wait()
+        else: print(sys.monitoring.get_events(4))
+    """
+    assert run(tmp_path, source, "bot:stage").stdout == "True 0\n0\n"
+
+
+# The handler makes its signal due again, so it runs at every possible place. Each pass times out at a later one.
+TIMEOUTS = """
+    import _thread, itertools, os, signal, sys
+    probe = sys.modules["_tradetui_probe"]
+    recorder = probe.marks.recorder
+    alarm = type("Alarm", (), {"__getitem__": staticmethod(_thread.interrupt_main)})()
+    def on_alarm(*_):
+        global left
+        left -= 1
+        if left == 0: raise TimeoutError
+        if left > 0: alarm[signal.SIGUSR1]
+    signal.signal(signal.SIGUSR1, on_alarm)
+    def stage(): pass
+    def step(): stage()
+    def read(): probe.waits.read_task_file(_thread.get_native_id(), "stat")
+
+    stage(); step()
+    descriptors = len(os.listdir("/dev/fd"))
+    for function, rest in [(step, 0), (stage, 0), (step, 1)] + [(read, 0)] * 20:
+        for left in itertools.count(1):
+            recorder.rest = rest
+            try:
+                alarm[signal.SIGUSR1]
+                function()
+                unused = left
+                left = -1
+            except TimeoutError:
+                assert not recorder.open and not recorder.resting_thread and not probe.spans.get_call().previous
+            else:
+                assert unused > 0, "the exception is lost"
+                break
+    print(len(os.listdir("/dev/fd")) - descriptors < 10)
+"""
+
+
+def test_a_timeout_inside_the_probe_reaches_the_program_and_leaves_nothing_open(tmp_path: Path) -> None:
+    if python_version() < (3, 11):
+        pytest.skip("an older Python runs signal handlers between any two instructions")
+    probed = run(tmp_path, TIMEOUTS, "bot:stage")
+    assert (probed.stderr, probed.stdout) == ("", "True\n")

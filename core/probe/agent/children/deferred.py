@@ -78,7 +78,7 @@ class DeferredProbe:
     def install(self, has_timer: bool) -> None:
         _LOADER.get_code = self
         if has_timer:
-            os.register_at_fork(before=self._before_fork)
+            os.register_at_fork(before=self._before_fork, after_in_child=self._after_fork)
             atexit.register(self._at_exit)
             self._timer_running.acquire()
             try:
@@ -137,8 +137,14 @@ class DeferredProbe:
         """Let the probe follow the fork. A forked child must not inherit the timer's unfinished imports."""
         self.load()
         with self._timer_running:
-            if self._probe is not None:
-                self._probe.before_fork()
+            probe = self._probe
+        if probe is not None:
+            probe.before_fork()
+
+    def _after_fork(self) -> None:
+        """Replace the locks, which a thread that the child does not have may hold."""
+        self._loading = RLock()
+        self._timer_running = allocate_lock()
 
     def _at_exit(self) -> None:
         self._stop_waiting()

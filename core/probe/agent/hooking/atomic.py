@@ -6,6 +6,8 @@ without locks may rely on that, so a hook at a return or between two statements 
 - It is decorated with `atomic`, and calls only functions that are decorated too.
 - It reaches C functions through operators, as in `LEN[items]`, `CALL[now_ns]` or `items += (item,)`.
 - It has no loop and no comprehension.
+
+The end of a cycle follows these rules only until the cycle is closed.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from __future__ import annotations
 import operator
 import sys
 from functools import partial
-from itertools import repeat
+from itertools import repeat, starmap
 from types import FunctionType
 
 from .files import hide_frames
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
     F = TypeVar("F", bound=Callable[..., Any])
 
+_KNOWS_BYTECODE = sys.implementation.name == "cpython" and (3, 11) <= sys.version_info < (3, 15)
+"""On any other Python, hooks keep their thread switches, because wrong bytecode could crash the program."""
 _RESUME_AT_START = (lambda: None).__code__.co_code[:2]
 _AFTER_YIELD_FROM = 2
 """An argument of the instruction RESUME with which it does not check for other threads and signals."""
@@ -34,7 +38,7 @@ _call = getattr(operator, "call", operator.methodcaller("__call__"))
 def atomic(function: F) -> F:
     """Remove the thread switch at the start of one of the probe's own functions, which must not be a closure."""
     code = function.__code__
-    if sys.version_info >= (3, 11) and code.co_code.startswith(_RESUME_AT_START):
+    if _KNOWS_BYTECODE and code.co_code.startswith(_RESUME_AT_START):
         resume = bytes((_RESUME_AT_START[0], _AFTER_YIELD_FROM))
         function.__code__ = code.replace(co_code=resume + code.co_code[2:])
     return function
@@ -66,6 +70,7 @@ def _exit(kind: object, error: object, traceback: object, entered: Any) -> None:
 
 
 _EXIT_CODE = _exit.__code__
+_FUNCTIONS = as_subscript(partial(starmap, FunctionType))
 
 
 class Entered:
@@ -75,6 +80,9 @@ class Entered:
     __enter__ = int
 
     @property
-    def __exit__(self) -> Callable[[object, object, object], None]:
+    @atomic
+    def __exit__(self) -> Any:
         # A `with` statement calls a bound method as if it were C code, and then lets threads switch.
-        return FunctionType(_EXIT_CODE, _exit.__globals__, None, (self,))
+        arguments = (_EXIT_CODE, _exit.__globals__, None, (self,))
+        (function,) = _FUNCTIONS[(arguments,)]
+        return function

@@ -70,6 +70,11 @@ class Monitor:
         self._sites: dict[int, _Site] = {}
         """By the id of the code, because equal code objects are different sites."""
         self._active: set[_Site] = set()
+        self._keeps_unwinds = False
+        """Whether exceptions are reported even without an active site, as between the bursts of a marked cycle.
+
+        Python 3.13 raises OverflowError after 2**24 changes of the global events, which bursts would reach in a week.
+        """
         self._calls: dict[int, list[Any]] = {}
         """Each open call by frame id: the result of `enter`, the site, the line, and the offsets of its line events."""
 
@@ -112,6 +117,13 @@ class Monitor:
         self._active.clear()
         self._calls.clear()
 
+    @atomic
+    def rest(self) -> None:
+        """End the events for exceptions as soon as no site is active, because no further block is expected soon."""
+        self._keeps_unwinds = False
+        if self.is_on and not self._active:
+            CALL[self._cancel_unwinds]
+
     def block_of(self, code: CodeType) -> object:
         site = self._sites.get(id(code))
         return None if site is None else site.block
@@ -141,8 +153,9 @@ class Monitor:
             return
         site.is_muted = not site.has_lines or site.block.skips_lines
         if site.block is not None:
-            if not self._active:
+            if not self._keeps_unwinds:
                 CALL[self._request_unwinds]
+                self._keeps_unwinds = True
             self._active |= {site}
             CALL[site.request_calls]
             if not site.is_muted:  # Requested separately, which enables the disabled lines again.
@@ -152,7 +165,7 @@ class Monitor:
         else:
             CALL[site.request_nothing]
             self._active -= {site}
-            if not self._active:
+            if not self._active and not self._keeps_unwinds:
                 CALL[self._cancel_unwinds]
 
     @atomic

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from core.probe.agent.stacks import awaiting_frames, stack_of
-from core.probe.agent.waits import Wait, callers, shows_system_calls, task_wait, thread_wait
+from core.probe.agent.waits import Wait, callers, read_task_file, shows_system_calls, task_wait, thread_wait
 
 needs_proc = pytest.mark.skipif(not shows_system_calls(threading.get_native_id()), reason="/proc hides system calls")
 
@@ -145,3 +145,10 @@ def test_a_network_library_explains_its_own_waits_but_not_those_of_a_handler():
 
     assert asyncio.run(awaited(library["call"](asyncio.Event().wait))) is Wait.NETWORK
     assert asyncio.run(awaited(library["call"](handler))) is Wait.LOCK
+
+
+def test_a_descriptor_that_the_program_has_reused_stays_open(monkeypatch):
+    with socket.socket() as reused:
+        monkeypatch.setattr("core.probe.agent.waits._OPEN", {"/proc/self/task/1/stat": reused.fileno()})
+        assert read_task_file(1, "stat") == b""
+        assert reused.getsockname()[1] == 0
