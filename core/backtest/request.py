@@ -59,7 +59,7 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     data = backtester.data
     if data.understood:
         console.print(f"{data.spec.name}: {data.understood}", style="dim", highlight=False, soft_wrap=True)
-    remarks.extend(filter(None, (*data.remarks, unaffordable(data, settings.starting_cash))))
+    remarks.extend(data.remarks)
     period = backtester.period(request.start, request.until)
     if request.until and parse_time("--until", request.until) > int(data.ts_ns[-1]):
         remarks.append(f"the market data ends at {time_text(data, -1)}, before the date given with --until")
@@ -85,6 +85,9 @@ def carry_out(request: Request, console: Console) -> tuple[BacktestOutcome, Sear
     if request.whole_account:
         outcome = mark_whole_account(outcome)
     outcome = with_advice(outcome, settings)
+    traded = set(outcome.orders["instrument"][outcome.orders["filled_lots"] != 0].tolist())
+    if warning := unaffordable(outcome.data, settings.starting_cash, traded):
+        remarks.append(warning)
     outcome = reviewed(outcome, starting_portfolio(settings, data.spec), remarks)
     for problem in request.outputs.write(outcome, found):
         console.print(problem, style="yellow", highlight=False)

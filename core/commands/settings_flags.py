@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
 TRADING_FLAGS = (
     "starting_cash",
+    "account",
     "venue_fee_bps",
     "venue_spread_bps",
     "venue_depth_notional",
@@ -25,7 +26,7 @@ TRADING_FLAGS = (
     "var_budget_fraction",
     "daily_loss_fraction_max",
 )
-"""The settings for cash, costs and limits, which affect the trades of both a swarm and a backtest."""
+"""The settings for the account, costs and limits, which affect the trades of both a swarm and a backtest."""
 
 _SHORT_FLAGS = {"venue_fee_bps": "--fee-bps", "venue_spread_bps": "--spread-bps"}
 
@@ -77,7 +78,9 @@ def add_settings_flags(parser: argparse.ArgumentParser, names: Sequence[str] = S
         if name == "strategy":
             options["action"] = "append"
         description = (field.description or "").replace("%", "%%")
-        if name in TRADING_FLAGS:
+        if name == "account":
+            options["metavar"] = "{margin,spot}"
+        elif name in TRADING_FLAGS:
             options["metavar"] = "NUMBER"
         group.add_argument(*flags_of(name), dest=name, default=None, help=description, **options)
 

@@ -35,12 +35,13 @@ from core.market.files.recognise import (
 from core.market.files.sheet import Sheet, is_nested, unreadable
 from core.market.files.table import Table, first_true
 from core.market.files.times import TimeColumn
-from core.market.files.values import decimal_evidence, number
+from core.market.files.values import decimal_evidence, number, without_cell_format
 from core.market.sql import index_in, literal
 
 SPAN_REMEDY: Final = "Read part of the rows, for example with from=2024-01-01,until=2024-02-01 in data_reading"
 _COUNT_BEYOND_ROWS: Final = 1_000_000
 _NOTES_MOST: Final = 20
+_SHORT_YEAR: Final = re.compile(r"\d\d?[-/.]\d\d?[-/.]\d\d\b")
 _NUMERIC_TYPE: Final = re.compile(r"DOUBLE|FLOAT|BOOLEAN|DECIMAL\([\d,]+\)|[A-Z]*INT(EGER)?")
 
 
@@ -535,13 +536,17 @@ class _Reader:
         found = self._sheet.query(
             f"SELECT CAST({self._sheet.identifiers[place]} AS VARCHAR) FROM {{}} LIMIT 1 OFFSET {row}"
         ).fetchone()
+        remedy = ROW_REMEDY
         if found is None or found[0] is None or not str(found[0]).strip():
             problem = "the value is missing"
+        elif place == self._form.time and _SHORT_YEAR.match(found[0]):
+            problem = f"the date {found[0]!r:.100} is ambiguous"
+            remedy = "Save the dates with four-digit years, such as 2024-12-31"
         else:
             wanted = "a date such as 2024-12-31" if place == self._form.time else "a number"
             problem = f"{found[0]!r:.100} is not {wanted}"
         name = self._sheet.names[place]
-        raise MarketDataError(self._sheet.label, problem, ROW_REMEDY, row=row + 1, column=name)
+        raise MarketDataError(self._sheet.label, problem, remedy, row=row + 1, column=name)
 
     def _check_no_value_beyond(self) -> None:
         """Refuse a row with an extra separator, as in an unquoted 1,234.50, which would shift its values."""
@@ -569,9 +574,7 @@ def _has_value(column: str) -> str:
 def _lenient_number(column: str, comma: bool) -> str:
     """Return SQL that parses a number in any format. True and false give 1 and 0, and other text gives infinity."""
     flag = f"CASE lower(trim({column})) WHEN 'true' THEN 1 WHEN 'false' THEN 0 ELSE 'inf'::DOUBLE END"
-    # Accounting formats write -1.5 as (1.5) or 1.5-.
-    signed = rf"regexp_replace({column}, '^\s*(?:\((.+)\)|(.+)-)\s*$', '-\1\2')"
-    return f"coalesce({_number(signed, comma)}, CASE WHEN {_has_value(column)} THEN {flag} END)"
+    return f"coalesce({_number(without_cell_format(column), comma)}, CASE WHEN {_has_value(column)} THEN {flag} END)"
 
 
 def _number(column: str, comma: bool | None) -> str:

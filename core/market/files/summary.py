@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 import numpy as np
@@ -20,17 +20,24 @@ _FIXED_POINT_LEAST: Final = 1e8
 """Integer prices of at least this value are probably fixed-point numbers in units of 1e-9."""
 
 
-def unaffordable(data: MarketData, cash: float) -> str:
-    """Return a warning about instruments whose minimum order is too expensive for `cash`, or '' if there are none."""
+def unaffordable(data: MarketData, cash: float, traded: Collection[int] = ()) -> str:
+    """Return a warning about instruments whose minimum order is too expensive for `cash`, or '' if there are none.
+
+    `traded` lists the instruments that a backtest did trade, which need no warning.
+    """
     spec = data.spec
     row = min(data.layout.first_trading_row, spec.steps_total - 1)
     least = spec.price(data.events.closes(row, row + 1))[0]
     least *= spec.quantity(np.array(spec.order_lots))
-    dear = [f"{name} {cost:,.0f}" for name, cost in zip(spec.symbols, least, strict=True) if cost > _SHARE_MOST * cash]
+    dear = [
+        f"{spec.symbols[at]} {cost:,.0f}"
+        for at, cost in enumerate(least.tolist())
+        if cost > _SHARE_MOST * cash and at not in traded
+    ]
     if not dear:
         return ""
     return (
-        f"Cash of {cash:,.0f} covers few or no orders at these minimum order costs: {named(dear)}; raise "
+        f"Cash of {cash:,.0f} allows no small positions at these minimum order costs: {named(dear)}; raise "
         "starting_cash, or lower lot_sizes"
     )
 
@@ -60,9 +67,19 @@ def remarks(data: MarketData, files: Sequence[Prices], said: Sequence[str]) -> t
             sentences.append(
                 f"these jumps look like splits: {named(jumps)}; choose a column of adjusted prices with price="
             )
+    sentences += _reordered_columns(spec.symbols, files)
     if not all(prices.is_adjusted for prices in files):
         sentences += unbooked_dividends(data)
     closes = data.closes(0, min(spec.steps_total, 1000))
     if min(spec.tick_sizes) >= 1.0 and closes.min() >= _FIXED_POINT_LEAST:
         sentences.append("prices this large look like units of a billionth; set unit=1e-9 to convert them")
     return tuple(sentences)
+
+
+def _reordered_columns(symbols: Sequence[str], files: Sequence[Prices]) -> Iterator[str]:
+    """Warn if a list of weights in the order of a table's columns would go to the wrong instruments."""
+    if any(prices.kind is Kind.WIDE and list(prices.symbols) != sorted(prices.symbols) for prices in files):
+        yield (
+            f"instruments are sorted by name, unlike the columns: {named(symbols)}; a list of signals or weights"
+            " follows that order, whereas a dict is matched by symbol"
+        )

@@ -113,3 +113,10 @@ def number(column: str, *, comma: bool) -> str:
     text = CLEAN.format(column)
     plain = f"replace(replace({text}, '.', ''), ',', '.')" if comma else f"replace({text}, ',', '')"
     return f"CASE WHEN regexp_matches({text}, '{right}') THEN TRY_CAST({plain} AS DOUBLE) END"
+
+
+def without_cell_format(column: str) -> str:
+    """Return SQL that rewrites a spreadsheet's formats: `$ -` is 0, `(1.5)` and `1.5-` are -1.5, and `5%` is 0.05."""
+    with_zero = rf"regexp_replace({column}, '^\s*([$€£]\s*-|-\s*[$€£\x{{80}}])\s*$', '0')"
+    signed = rf"regexp_replace({with_zero}, '^\s*(?:\((.+)\)|(.+)-)\s*$', '-\1\2')"
+    return f"replace({signed}, '%', 'e-2')"

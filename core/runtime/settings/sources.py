@@ -183,7 +183,9 @@ def _assignment(name: str, value: Any) -> str:
 def _no_such_setting(name: str) -> str:
     name = bounded.shorten(name)
     nearest = get_close_matches(name, Settings.model_fields, 1)
-    hint = f"did you mean {nearest[0]}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
+    if not nearest:
+        nearest = [each for each in Settings.model_fields if name in each.split("_")]
+    hint = f"did you mean {' or '.join(nearest)}?" if nearest else f"there are {', '.join(Settings.model_fields)}"
     return f"{name}: there is no such setting; {hint}"
 
 

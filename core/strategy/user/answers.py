@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from datetime import date
 from functools import lru_cache
 from numbers import Integral
 from typing import Any, Final, NamedTuple
@@ -140,7 +141,8 @@ def _signals(value: Any, symbols: Sequence[str], agents: Sequence[str]) -> NDArr
     signals = _numbers(value if isinstance(value, _PLAIN) else _aligned_signals(value, symbols, agents))
     if signals is None or not signals.ndim:
         expected = f"{n} numbers, one for each instrument" if n > 1 else "a list with one number, such as [1.0]"
-        raise AnswerError(f"signals() returned {value!r:.60}, but must return {expected}")
+        hint = "; to keep the positions, return the same signals or Weights again" if value is None else ""
+        raise AnswerError(f"signals() returned {value!r:.60}, but must return {expected}{hint}")
     if signals.shape != shape:
         raise AnswerError(
             f"signals() returned numbers of shape {signals.shape}, but the shape must be {shape}: one for each "
@@ -203,6 +205,8 @@ def _affordable(weights: NDArray[np.float64], symbols: Sequence[str], *, is_spot
         return weights * (gross_max / gross)
     if is_spot:
         problem = "a spot account cannot borrow; divide them by their sum, or use a margin account (--account margin)"
+        if gross > LEVERAGE_MAX:
+            problem = "a spot account cannot borrow; give fractions that add up to at most 1, such as 0.6 for 60 %"
     else:
         problem = f"a margin account holds at most {gross_max:g} times; give fractions, such as 0.6 for 60 %"
     raise AnswerError(f"signals() returned weights that need {gross:.6g} times the equity, but {problem}")
@@ -336,6 +340,11 @@ def _indices(field: str, labels: Sequence[Any], names: Sequence[str], kind: str)
         index = int(label) if is_index else known.get(str(label))
         if index is None and kind == "symbol":
             index = known.get(resolve_symbol(str(label), known))
+        if index is None and isinstance(label, date):
+            raise AnswerError(
+                f"signals() returned {field} labelled by date, not by {kind}; in signals(), take the last row with"
+                " .iloc[-1], and in all_signals(), return a DataFrame with a column for each symbol"
+            )
         if index is None:
             more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
             raise AnswerError(

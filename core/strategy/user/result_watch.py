@@ -1,4 +1,4 @@
-"""Notices results that are valid but hardly meant: a `take_profit` given as a price, and too short a `history`."""
+"""Notices results that are valid but hardly meant: `sizes` in percent, a price as `take_profit`, a short `history`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.strategy.api import Market, Strategy
-from core.strategy.user.answers import Answer, checked_answer, unset
+from core.strategy.user.answers import LEVERAGE_MAX, Answer, checked_answer, unset
 from core.strategy.user.history import strict_window
 from core.strategy.user.listings.late_listings import LateListings
 from core.strategy.user.side_effects import signals_have_effects, silenced
@@ -41,6 +41,8 @@ class ResultWatch:
         self._take_profit: NDArray[np.float64] | None = None
         self._take_profit_problem = ""
         self._history_problem = ""
+        self._sizes: NDArray[np.float64] | None = None
+        self._sizes_problem = ""
 
     def look(self, answer: Answer, market: Market) -> None:
         """Note the strategy's result at `market`. A result that repeats the previous one may be left out."""
@@ -51,6 +53,18 @@ class ResultWatch:
         if answer.options is not None and answer.options.take_profit is not self._take_profit:
             self._take_profit = answer.options.take_profit
             self._check_take_profit(self._take_profit, market)
+        if answer.sizes is not self._sizes and not self._sizes_problem:
+            self._sizes = answer.sizes
+            self._check_sizes(answer.sizes)
+
+    def _check_sizes(self, sizes: NDArray[np.float64]) -> None:
+        for size in sizes.tolist():
+            if size > LEVERAGE_MAX:
+                self._sizes_problem = (
+                    f"sets sizes={size:g}, which means {size:g} times the equity, not percent or shares; give a"
+                    " fraction of equity, such as 0.5 for 50 %"
+                )
+                return
 
     def _check_take_profit(self, values: NDArray[np.float64], market: Market) -> None:
         if self._take_profit_problem or values is unset(len(values)):
@@ -114,6 +128,8 @@ class ResultWatch:
         return sorted(each for each in found if each <= _LENGTH_MAX)
 
     def warnings(self, name: str) -> Iterator[str]:
+        if self._sizes_problem:
+            yield f"{name} {self._sizes_problem}"
         if self._take_profit_problem:
             yield f"{name} {self._take_profit_problem}"
         if self._history_problem and not self._has_changed:

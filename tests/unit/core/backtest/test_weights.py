@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -191,6 +192,8 @@ def test_both_forms_give_the_result_of_planning_every_bar(tmp_path: Path, seed: 
         (Weights([0.5]), "margin", r"one number for each instrument \(2\)"),
         (Weights({"GOLD": 1}), "margin", "unknown symbol 'GOLD'"),
         (Weights([60, 40]), "margin", "need 100 times the equity.*0.6 for 60 %"),
+        (Weights([60, 40]), "spot", "cannot borrow; give fractions"),
+        (Weights({date(2020, 1, 1): 0.5}), "spot", "weights labelled by date, not by symbol"),
         (Weights([0.6, 0.5]), "spot", "need 1.1 times the equity, but a spot account cannot borrow"),
         (Weights([0.6, -0.1]), "spot", "-0.1 for S1, but a spot account cannot sell short"),
         (Weights([0.6, 0.4], tolerance=5), "margin", "invalid tolerance: 5 must be a fraction"),
@@ -212,3 +215,8 @@ def test_agents_cannot_share_weights(tmp_path: Path) -> None:
 
 def test_weights_may_use_the_credit_that_the_venue_gives() -> None:
     assert ExchangeSettings().leverage_max == LEVERAGE_MAX
+
+
+def test_returning_nothing_between_rebalances_gets_the_remedy(tmp_path: Path) -> None:
+    with pytest.raises(StrategyError, match="return the same signals or Weights again"):
+        run(strategy_of(lambda _: None), write(tmp_path, flat(2)))

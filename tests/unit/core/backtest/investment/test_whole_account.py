@@ -74,3 +74,28 @@ def test_the_flag_reaches_the_workers_of_a_search(
     assert (code, "--whole-account" in out, result["whole_account"]) == (0, True, True)
     shares = [each["average_invested"] for each in (result, *result["grid"]["trials"])]
     assert shares == pytest.approx([1, 1, 1], abs=0.03)
+
+
+@pytest.mark.parametrize(("size", "is_warned"), [(3, False), (50, True)])
+def test_sizes_in_percent_get_a_warning(tmp_path: Path, size: float, is_warned: bool) -> None:
+    warnings = result_of(tmp_path, size)["warnings"]
+    assert any("not percent or shares" in each for each in warnings) == is_warned
+
+
+@pytest.mark.parametrize(("cash", "is_warned"), [(1_000, False), (50, True)])
+def test_an_expensive_lot_is_reported_only_if_none_was_traded(tmp_path: Path, cash: float, is_warned: bool) -> None:
+    warnings = result_of(tmp_path, 1, starting_cash=cash, lot_sizes=1)["warnings"]
+    assert any("minimum order costs" in each for each in warnings) == is_warned
+
+
+@pytest.mark.parametrize(("account", "expected"), [("margin", True), ("spot", False)])
+def test_the_account_flag_decides_whether_short_sales_are_made(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, account: str, expected: bool
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    always_short = CROSS.replace(" 1.0, -1.0)", " -1.0, -1.0)")
+    Path("cross.py").write_text(always_short, encoding="utf-8")
+    write_walk(Path("a.csv"))
+    command = f"backtest --strategy cross.py --data a.csv --whole-account --account {account} --json r.json"
+    assert said(capsys, monkeypatch, *command.split())[0] == 0
+    assert bool(json.loads(Path("r.json").read_text(encoding="utf-8"))["orders"]) == expected

@@ -81,6 +81,11 @@ def test_a_misspelt_setting_gets_the_nearest_one(tmp_path: Path) -> None:
         load_settings(file)
 
 
+def test_a_word_of_a_setting_gets_its_full_name() -> None:
+    with pytest.raises(ConfigError, match=r"did you mean starting_cash\?$"):
+        load_settings(cash=100)
+
+
 def test_a_bad_file_is_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="does not exist"):
         load_settings(tmp_path / "none.toml")
