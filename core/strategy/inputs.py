@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -34,8 +34,11 @@ class AgentInputs:
     """Each instrument's volatility per step over the last 20 steps; never 0, see `moves`."""
     long_volatility: NDArray[np.float64]
     """Each instrument's volatility per step over the whole history; never 0, see `moves`."""
-    listed: NDArray[np.bool_] | None = None
-    """Whether each instrument has had a price yet; None if all have."""
+
+    @property
+    def listed(self) -> NDArray[np.bool_] | None:
+        """Whether each instrument has had a price yet; None if all have."""
+        return None
 
     @property
     def listed_count(self) -> int:
@@ -82,9 +85,22 @@ def agent_inputs(history: NDArray[np.float64], indicators: NDArray[np.float64] |
     return AgentInputs(close, returns, table, volatility, long_volatility)
 
 
+@dataclass(frozen=True, slots=True)
+class _PartlyListedInputs(AgentInputs):
+    is_listed: NDArray[np.bool_]
+
+    @property
+    def listed(self) -> NDArray[np.bool_]:
+        return self.is_listed
+
+
 def with_listings(inputs: AgentInputs, listed: NDArray[np.bool_] | None) -> AgentInputs:
     """Return `inputs` for a market in which only the instruments `listed` have had a price; None stands for all."""
-    return inputs if listed is None else replace(inputs, listed=listed)
+    if listed is None:
+        return inputs
+    return _PartlyListedInputs(
+        inputs.close, inputs.returns, inputs.indicators, inputs.volatility, inputs.long_volatility, listed
+    )
 
 
 def follow_indicators(stream: IndicatorStream | None, history: NDArray[np.float64]) -> IndicatorStream | None:

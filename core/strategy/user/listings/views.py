@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.strategy.api import Book, Market, Targets, Weights, _Columns, _Symbols
-from core.strategy.inputs import AgentInputs
+from core.strategy.inputs import AgentInputs, with_listings
 from core.strategy.user.answers import in_row_order
 
 
@@ -112,7 +112,7 @@ class _ViewedMarket(Market):
         names = (each.name for each in fields(inputs) if each.name not in ("returns", "listed"))
         arrays: dict[str, Any] = {name: self._prices(getattr(inputs, name)) for name in names}
         returns = np.ascontiguousarray(self._prices(inputs.returns.T).T)
-        return AgentInputs(returns=returns, listed=self._rows(self._view.listed), **arrays)
+        return with_listings(AgentInputs(returns=returns, **arrays), self._rows(self._view.listed))
 
     cash = _derived("cash", _same)
     equity = _derived("equity", _same)
