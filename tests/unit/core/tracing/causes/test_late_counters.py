@@ -20,7 +20,7 @@ def test_counters_that_were_read_late_are_unknown(delay_ms, wakeups, monkeypatch
         times_ns.append(times_ns[-1] + delay_ms * MS)
         return 0, 37
 
-    watch = Watch(Places(None), keeps_files=False)
+    watch = Watch(Places(lambda frame: (-1, "")), keeps_files=False)
     log = watch.thread()
     monkeypatch.setattr(watch_module, "now_ns", lambda: times_ns[-1])
     monkeypatch.setattr(log, "scheduler_counters", read_after_a_delay)
