@@ -28,6 +28,7 @@ from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
 from core.node.leadership.pacer import Pacer
 from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
+from core.node.leadership.resending import decisions_to_resend
 from core.node.leadership.rest import Rest
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
@@ -44,13 +45,11 @@ from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
-from core.state.cash import sales_first
 from core.state.entries import OpenDecision
 from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
 from core.state.order_messages import ExitsPriced
 from core.state.signed_changes import ConditionChange, ToggleChange, TradingState
-from core.state.snapshot import is_proven
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from core.tracing.hangs.leader import LeaderHangs
 
@@ -468,7 +467,8 @@ class LeaderLoop:
             return
         self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
         ready_s = time.monotonic()
-        if (pause_s := self._pacer.due_s - ready_s) > 0:
+        pause_s = self._pacer.due_s - ready_s
+        if pause_s > 0:
             self._cycle.forget_last()
             await asyncio.sleep(pause_s)
         late_s = self._pacer.start_cycle(ready_s, time.monotonic())
@@ -516,7 +516,7 @@ class LeaderLoop:
         await self._reports.commit_all()
         await self._wait_for_proofs()
         self._orders.given = set(self._state.open_decisions)
-        decisions = self._decisions_to_resend()
+        decisions = decisions_to_resend(self._state, is_lockstep=self._is_lockstep)
         if decisions:
             try:
                 await self._resend(decisions)
@@ -525,15 +525,6 @@ class LeaderLoop:
                 return
             await self._reports.commit_all()
         self._trouble = ""
-
-    def _decisions_to_resend(self) -> list[OpenDecision]:
-        in_doubt = self._state.generations.in_doubt  # the gateway asks the venue about these
-        decisions = [each for name, each in self._state.open_decisions.items() if name not in in_doubt]
-        decisions = [each for each in decisions if is_proven(each.committed)]
-        if self._is_lockstep and self._state.trading is not TradingState.HALTED:
-            # Hold back the orders of a partly decided step: their fills would influence its remaining decisions.
-            decisions = [each for each in decisions if self._state.is_decided(each.step)]
-        return sales_first(decisions, self._state.limits)
 
     async def _resend(self, decisions: list[OpenDecision]) -> None:
         epoch, term = self._agreement.place()

@@ -25,6 +25,7 @@ from core.gateway.storage import rows
 from core.node.execution import OrderFlow
 from core.node.leader import LeaderLoop
 from core.node.leadership.reports import ReportCommitter
+from core.node.leadership.resending import decisions_to_resend
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
 from core.simulation.exchange import Exchange
@@ -143,7 +144,7 @@ MUTATIONS = {
         (
             ANY_GENERATION,
             (OrderFlow.execute, " if each.generation == self._generation]", "]"),
-            (LeaderLoop._decisions_to_resend, " if name not in in_doubt]", "]"),
+            (decisions_to_resend, " if name not in in_doubt]", "]"),
             (Handover.books, "if left > 0:", "if False:"),
             (Placement.inherit, "if known is None:", "if known is None:\n            continue"),
         ),

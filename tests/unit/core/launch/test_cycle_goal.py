@@ -90,6 +90,7 @@ class Swarm:
         self.state = SimpleNamespace(
             cycles_done=0, toggles=BASELINE, trading="active", open_decisions={}, switch_order=None, last_report=0,
             is_decided=lambda step: self.state.cycles_done > step, generations=Generations({}),
+            limits=SimpleNamespace(short_max_bps=10_000),
         )  # fmt: skip
         self.records: list[int] = []
         self.activities: list[str] = []
@@ -151,7 +152,7 @@ def test_a_cycle_that_is_broken_off_leaves_no_record_and_the_leader_trades_on_wh
 def test_no_cycle_is_traded_while_the_gateway_can_take_no_orders(monkeypatch: pytest.MonkeyPatch) -> None:
     """As where its disk is full: whatever was decided meanwhile would go out late, at old prices."""
     monkeypatch.setattr("core.node.leader.TROUBLE_AGAIN_S", 0.0)
-    monkeypatch.setattr("core.node.leader.is_proven", lambda committed: True)
+    monkeypatch.setattr("core.node.leadership.resending.is_proven", lambda committed: True)
     swarm, tried_at = Swarm(3, {}), []
 
     async def execute(*_: object, **options: object) -> None:
