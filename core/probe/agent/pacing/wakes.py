@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from ..overdue import OverdueSampler
+from ..overdue import ON_TIME_MAX_NS, OverdueSampler
 from ..recording import Recorder
 from ..spans import now_ns
 from ..watch import TICK_S
@@ -52,6 +52,10 @@ class Wakes:
         recorder = self._recorder
         now = now_ns()
         end_ns = now + seconds * 1e9
+        if self._overdue.is_calm and any(0 < each.start < now - ON_TIME_MAX_NS for each in list(recorder.open)):
+            # A cycle has become late while this thread was sending, and could be over after another whole tick.
+            recorder.watch.tick(0.0, self._overdue.sample, lambda seconds: None)
+            now = now_ns()
         while recorder.pid:
             tick_s = CALM_TICK_S if self._overdue.is_calm else TICK_S
             left_s = max(end_ns - now, 0) / 1e9
