@@ -224,6 +224,8 @@ class Watch:
         """Start, end and length of apparent freezes. The watchdog may only have been waiting for a processor."""
         self._watchdog_queue = (0, 0)
         """When the watchdog's own wait for a processor was last read, and its value."""
+        self._earlier_queue_ns = 0
+        """The value before that one."""
         self._unfinished: list[tuple[ThreadLog, list[Frame], list[Any]]] = []
         self._cpu_by_thread: dict[int, int] = {}
         self._used_by_thread: dict[int, int] | None = None
@@ -280,6 +282,7 @@ class Watch:
         if self._watchdog is None:
             # A new thread has hardly waited yet. No file is opened now, when a daemon may be closing all descriptors.
             self._watchdog_queue = now_ns(), 0
+            self._earlier_queue_ns = 0
         watchdog = self._watchdog = self._watchdog or ThreadLog(self.readings, self._keeps_files)
         if now_ns() - self._looked[0] > NOTABLE_NS // 4:
             self._look_for_freeze(0.0)  # The process may also have been frozen while the watchdog was awake.
@@ -302,9 +305,12 @@ class Watch:
         if self._freezes or now_ns() - read_at > age_max_ticks * TICK_S * 1e9:
             self._watchdog_queue = now_ns(), watchdog.scheduler_counters()[0]
             for start, end, frozen_ns in self._freezes if watchdog.has_queue else ():
-                if frozen_ns - (self._watchdog_queue[1] - queued_before_ns) > LATE_NS:
+                # If the delay was in the previous reading itself, that reading already includes the wait.
+                baseline_ns = self._earlier_queue_ns if start <= read_at else queued_before_ns
+                if frozen_ns - (self._watchdog_queue[1] - baseline_ns) > LATE_NS:
                     self.intervals.append((end, start, Pause.STOPPED, 0))
             self._freezes.clear()
+            self._earlier_queue_ns = queued_before_ns
         if self._collections:
             self.take_collections()
         return is_late

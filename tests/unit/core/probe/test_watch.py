@@ -67,3 +67,24 @@ def test_a_sudden_wait_for_a_processor_is_measured_and_later_pauses_are_kept_apa
 def test_a_sudden_rival_thread_is_measured(quiet):
     quiet.cycle(rival_ms=5)
     assert quiet.log.last[5] == quiet.cpu_ns + 5 * MS
+
+
+@pytest.mark.parametrize(("queued_ms", "freezes"), [(500, 0), (0, 1)])
+def test_a_watchdog_that_queues_while_it_reads_its_counters_is_not_frozen(monkeypatch, queued_ms, freezes):
+    machine = Machine(monkeypatch)
+    delays_ms = [500]
+
+    def delayed_schedstat(native_id, name):
+        if delays_ms:
+            machine.now_ns += delays_ms.pop() * MS
+        return f"0 {queued_ms * MS} 1".encode()
+
+    def sleep(seconds):
+        machine.now_ns += int(seconds * 1e9)
+
+    monkeypatch.setattr(watch, "read_task_file", delayed_schedstat)
+    monkeypatch.setattr(watch, "_voluntary_switches", lambda: int)
+    watchdog = watch.Watch(watch.Places(None), keeps_files=False)
+    for _ in range(30):
+        watchdog.tick(watch.TICK_S, bool, sleep)
+    assert (delays_ms, len(watchdog.intervals)) == ([], freezes)
