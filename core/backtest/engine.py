@@ -342,7 +342,8 @@ class _Run:
             self._changes.add_cuts((code,), count)
         data = self._period.of(backtester.data)
         curve, orders = self._ledger.finish(backtester.name, data)
-        warnings = self._signals.warnings(backtester.data.layout.history_rows)
+        warnings = self._signals.early_entries(orders, backtester.data.layout.history_rows)
+        warnings += self._signals.warnings(backtester.data.layout.history_rows)
         warnings += [] if self._extras is None else self._extras.warnings
         if any(len(each.agents) > 1 for each in backtester.classes):
             warnings.append("the strategy's agents have equal weights here; in a swarm, closed trades adjust them")

@@ -14,6 +14,7 @@ from core.backtest.extras import Extras
 from core.backtest.period import time_text
 from core.backtest.skipping import Holdings
 from core.market.events import MarketData
+from core.market.files.calendars import named
 from core.model.instrument_state import Cause
 from core.model.toggles import parse_toggles
 from core.runtime.settings import Settings
@@ -71,6 +72,33 @@ class Signals:
         for member in self.ensemble.members:
             member.check_history(self.market(row, max(length, member.history), cash=self._cash) for row in rows)
         return [*self.ensemble.warnings, *self.remarks]
+
+    def early_entries(self, orders: NDArray[np.void], length: int) -> list[str]:
+        """Warn of positions that were opened on a history with bars from before the instrument's listing.
+
+        `orders` is a finished run's `ORDER_DTYPE` array. A strategy without `history` has seen `length` bars.
+        """
+        if self._bars.was_known_read:
+            return []
+        data = self.data
+        seen = max(length, *(member.history for member in self.ensemble.members))
+        listing_rows = data.listing_rows()
+        entries = []
+        for at in np.flatnonzero(listing_rows).tolist():
+            steps = orders["step"][(orders["instrument"] == at) & (orders["filled_lots"] != 0)]
+            if not len(steps):
+                continue
+            row = data.layout.first_trading_row + int(steps[0])
+            if row + 1 - seen < listing_rows[at]:
+                entries.append(f"{data.spec.symbols[at]} on {time_text(data, row)}")
+        if not entries:
+            return []
+        warning = (
+            f"the strategy opened a position in {named(entries)} while its history still had bars from before the"
+            " listing; these repeat the first price, which distorts returns, averages and rankings; compute those from"
+            " np.where(market.known, market.closes, np.nan)"
+        )
+        return [warning]
 
     def unlisted_fraction(self) -> float:
         """Return the fraction of a finished run's signals that was for instruments that were not listed yet."""

@@ -99,7 +99,8 @@ def test_backtests(tmp_path_factory: pytest.TempPathFactory, kind: str, listing:
     assert expected
     assert found == expected
     compares = kind in ("indicators", "rotation", "equal weights", "covariance")
-    new_warnings = set(added.warnings) ^ set(without.warnings)
+    # A position that is opened after the listing has a warning of its own.
+    new_warnings = {text for text in added.warnings if "repeat the first price" not in text} ^ set(without.warnings)
     assert [f"has no row for {listing.symbol}" in text for text in new_warnings] == ([True] if compares else [])
     assert added.buy_and_hold().tolist() == without.buy_and_hold().tolist()
 

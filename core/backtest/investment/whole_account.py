@@ -31,6 +31,8 @@ def lift_limits(settings: Settings) -> tuple[Settings, list[str]]:
     if settings.short_max_bps == 0:
         del lifted["short_max_bps"]  # A ban on short sales is not a limit on size.
     replaced = [name for name in lifted if getattr(settings, name) != Settings.model_fields[name].default]
+    if "daily_loss_fraction_max" not in settings.model_fields_set:
+        lifted["daily_loss_fraction_max"] = 1.0  # A user's own loss limit is part of what they are testing.
     warnings = []
     if replaced:
         warnings.append(f"--whole-account overrides your {', '.join(replaced)}; omit the flag to apply your settings")

@@ -49,8 +49,8 @@ def instrument_signal(
         if reasoning is not None and own is not None and not decision.cause:
             reasons = [_with_exceeded_limits(each, reasoning) for each in reasons]
             reasons = _with_strategy_state(reasons, reasoning, own)
-            if reasoning.has_weights and decision.reason in STOP_REASONS:
-                reasons = list(map(_as_option_of_weights, reasons))
+            if reasoning.has_weights:
+                reasons = [_in_terms_of_weights(each, decision) for each in reasons]
         trade = _trade(decision, reasons, logged.lot_size, orders)
     exits = [_trade(each, list(map(why, _exit_codes(each))), logged.lot_size, orders) for each in logged.exits]
     return InstrumentSignal(
@@ -99,8 +99,10 @@ def _band_reason(decision: Decision, own: InstrumentReasoning | None, lot_size: 
     return reason
 
 
-def _as_option_of_weights(reason: Why) -> Why:
-    if not isinstance(reason.code, Exit):
+def _in_terms_of_weights(reason: Why, decision: Decision) -> Why:
+    if reason.code is Idle.NO_SIGNAL:
+        return why(Idle.ZERO_WEIGHT)
+    if not isinstance(reason.code, Exit) or decision.reason not in STOP_REASONS:
         return reason
     return replace(reason, setting=f"Weights({reason.code.name.lower()}=…)")
 

@@ -47,8 +47,9 @@ def add_backtest_command(commands: Commands) -> None:
     backtest.add_argument(
         "--whole-account",
         action="store_true",
-        help="lift the swarm's limits on size and the modelled depth, so that the backtest trades the strategy's "
-        "weights or sizes in full, as other backtesters do; fees and spread still apply",
+        help="lift the swarm's limits on size, its default daily loss limit and the modelled depth, so that the "
+        "backtest trades the strategy's weights or sizes in full, as other backtesters do; fees and spread still "
+        "apply",
     )
     add_json_flag(backtest)
     backtest.add_argument(

@@ -20,6 +20,9 @@ _ANY_RATIO: Final = 3.0
 """A larger jump is reported whatever its ratio: reverse splits have odd ones, and move the price too."""
 _SPLIT_TOLERANCE: Final = 0.06
 """Relative tolerance around a split ratio, because the jump also includes that day's return."""
+_LONG_BAR_NS: Final = 20 * 86_400 * 10**9
+_LONG_BAR_RATIO_MIN: Final = 0.55
+"""Within a month, shares do lose a third or double. Ratios from this one up to `_ANY_RATIO` then suggest no split."""
 
 
 def rows_to_play(
@@ -140,6 +143,8 @@ def splits(ts_ns: NDArray[np.int64], symbols: Sequence[str], close: NDArray[np.i
         ratios = prices[1:] / prices[:-1]
         factors = np.maximum(ratios, 1.0 / ratios)
         for row in np.flatnonzero(factors > 1.4):
+            if ts_ns[row + 1] - ts_ns[row] >= _LONG_BAR_NS and _LONG_BAR_RATIO_MIN < ratios[row] < _ANY_RATIO:
+                continue
             nearest = _SPLITS[np.abs(_SPLITS / factors[row] - 1.0).argmin()]
             if factors[row] > _ANY_RATIO and abs(nearest / factors[row] - 1.0) >= _SPLIT_TOLERANCE:
                 found.append(f"{symbol} on {day(ts_ns[row + 1])} (price × {ratios[row]:.3g})")

@@ -18,6 +18,7 @@ class Idle(Enum):
     NO_SIGNAL = "the strategy gave no signal"
     WARM_UP = "the strategy waits for as many bars as its history needs"
     ZERO_SIZE = "the position's size is 0: the strategy set it so, or the price has not moved yet"
+    ZERO_WEIGHT = "the strategy gave this instrument a weight of 0"
     AT_TARGET = "the position is already at its target"
     SAME_WEIGHTS = "the weights have not changed, so the position stays as the last rebalance left it"
     OPEN_ORDER = "an earlier order, not yet booked as filled, covers the difference"

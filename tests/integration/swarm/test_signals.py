@@ -358,7 +358,7 @@ def test_weights_are_explained_by_their_last_rebalance(tmp_path):
     assert (codes(later[0]), later[0].wanted) == ([Idle.SAME_WEIGHTS], entry[0].wanted)
     (stop,) = later[2].trade.reasons
     assert stop.setting == f"Weights({Exit(stop.code).name.lower()}=…)"
-    assert codes(later[3]) == [Idle.NO_SIGNAL]
+    assert codes(later[3]) == [Idle.ZERO_WEIGHT]
 
 
 def test_trading_continues_if_steps_can_be_neither_explained_nor_stored(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""`--whole-account` lifts the limits on size and the modelled depth, and nothing else."""
+"""`--whole-account` lifts the limits on size, the default daily loss limit and the modelled depth, and nothing else."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from core.public.tradetui import backtest
-from core.strategy.api import Targets
+from core.strategy.api import Targets, Weights
 from tests.support.command_line import said
 from tests.support.market.backtests import CROSS, strategy_of, write_bars, write_walk
 
@@ -46,6 +46,14 @@ def test_a_limit_that_the_user_set_is_lifted_with_a_warning(tmp_path: Path) -> N
     result = result_of(tmp_path, 1, position_notional_max=5_000)
     assert result.final_equity == 2e6
     assert result["warnings"][0].startswith("--whole-account overrides your position_notional_max;")
+
+
+@pytest.mark.parametrize(("flags", "equity"), [({}, 1.4e6), ({"daily_loss_fraction_max": 0.25}, 0.9e6)])
+def test_only_the_users_own_daily_loss_limit_stays(tmp_path: Path, flags: dict[str, Any], equity: float) -> None:
+    strategy = strategy_of(lambda market: Weights([1 if market.step else 0.5]))
+    data = write_bars(tmp_path / "a.csv", [100.0] * 31 + [40.0, 80.0])
+    result = backtest(strategy, data, whole_account=True, fill="close", fee_bps=0, spread_bps=0, **flags)
+    assert result.final_equity == equity
 
 
 def test_an_account_beyond_the_largest_limit_gets_a_warning(tmp_path: Path) -> None:

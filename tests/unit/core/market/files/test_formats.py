@@ -243,6 +243,15 @@ def test_an_adjusted_price_comes_before_a_raw_one_and_a_split_is_named(tmp_path:
     assert "look like splits: MINE on 2024-04-01 (1:10)" in raw.understood
 
 
+@pytest.mark.parametrize(
+    ("days", "price", "is_named"), [(1, 40, True), (30, 40, False), (30, 120, False), (30, 30, True), (30, 600, True)]
+)
+def test_a_large_monthly_move_is_not_a_split(tmp_path: Path, days: int, price: int, is_named: bool) -> None:
+    rows = [f"{START + datetime.timedelta(days=days * k):%Y-%m-%d},{60 if k < 90 else price}" for k in range(200)]
+    data = load_market(write(tmp_path / "mine.csv", "date,close", rows))
+    assert ("look like splits" in data.understood) == is_named
+
+
 def test_fixed_point_prices_are_named_and_read_by_their_unit(tmp_path: Path) -> None:
     sheet = ticks()
     for row in sheet.rows:

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 
 LISTING_ROW = 100
 REVEALED = "saw the first price of AA too early"
+REPEATED = "these repeat the first price"
 
 
 @pytest.fixture
@@ -68,7 +69,7 @@ def test_a_row_number_keeps_its_instrument(file: Path) -> None:
 def test_a_strategy_that_cannot_handle_nan_trades_with_a_warning(file: Path, strategy: type[Strategy]) -> None:
     outcome = run(strategy, file)
     assert orders_of(outcome, "market_time")[0] == (day(HISTORY),)
-    assert [REVEALED in text for text in outcome.warnings] == [True]
+    assert [REVEALED in text for text in outcome.warnings if REPEATED not in text] == [True]
 
 
 def test_nan_does_not_get_into_a_strategys_state(file: Path) -> None:
@@ -149,3 +150,26 @@ def test_a_later_file_of_closes_leaves_the_opens_of_the_others(tmp_path: Path) -
     (tmp_path / "b.csv").write_text(f"date,close\n{day(58)},50\n{day(59)},50\n", encoding="utf-8")
     outcome = run(strategy_of(lambda _: Targets({"A": 1}, sizes=0.01)), tmp_path)
     assert orders_of(outcome, "average_price")[0] == (pytest.approx(99, abs=0.01),)
+
+
+@pytest.mark.parametrize("is_vectorised", [False, True])
+@pytest.mark.parametrize(
+    ("bars_listed", "reads_known", "warns"), [(1, False, True), (1, True, False), (79, False, True), (80, False, False)]
+)
+def test_a_position_opened_on_repeated_bars_gets_a_warning(
+    tmp_path: Path, is_vectorised: bool, bars_listed: int, reads_known: bool, warns: bool
+) -> None:
+    lines = [f"{day(row)},{77 + row % 7 if row >= LISTING_ROW else ''},{50 + row % 5}" for row in range(200)]
+    path = tmp_path / "a.csv"
+    path.write_text("\n".join(["date,AA,BB", *lines]), encoding="utf-8")
+    entry = day(LISTING_ROW + bars_listed - 1)
+
+    def table(market: Market) -> Any:
+        return (market.known if reads_known else market.closes > 0) & (market.times >= np.datetime64(entry))
+
+    base = strategy_of(lambda market: Targets(table(market)[:, -1], sizes=0.05))
+    if is_vectorised:
+        base = vectorised(lambda market: Targets(table(market), sizes=0.05))
+    outcome = run(type("Entering", (base,), {"history": 80}), path)
+    found = [f"in AA on {entry} while" in text for text in outcome.warnings if REPEATED in text]
+    assert found == ([True] if warns else [])
