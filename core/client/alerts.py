@@ -10,7 +10,7 @@ from enum import StrEnum
 from statistics import median_high
 
 from core.analysis.drift import Look
-from core.client.hangs.words import hang_text
+from core.client.hangs.words import hang_text, short_hang_text
 from core.client.slowdowns import slowdown_headline
 from core.market.live.exchange_clock import skew_text
 from core.model.hangs import Hang, HangState
@@ -104,6 +104,8 @@ class Alert:
     text: str
     kind: str = ""
     """Identifies the alert while its text changes. Empty for a transient alert, which notifies nobody."""
+    short_text: str = ""
+    """What a banner shows if it would have to cut `text`."""
 
     @property
     def must_be_shown_whole(self) -> bool:
@@ -226,7 +228,8 @@ def _of_program(snapshot: SwarmSnapshot, program: ProgramStatus, now_ns: int) ->
 
 def _hangs(hangs: Iterable[Hang], state: HangState = HangState.OPEN) -> list[Alert]:
     """Return an alert about the oldest hang in `state`. Later ones usually wait for the same thing."""
-    return [Alert(Severity.WARNING, hang_text(each)) for each in hangs if each.state is state][:1]
+    oldest = [each for each in hangs if each.state is state][:1]
+    return [Alert(Severity.WARNING, hang_text(each), short_text=short_hang_text(each)) for each in oldest]
 
 
 def _orders(snapshot: SwarmSnapshot) -> list[Alert]:

@@ -326,10 +326,23 @@ async def stop_program(session: Session, console: Console) -> None:
     source = ProgramSource(session)
     await source.connect()
     try:
+        if not source.is_attached:
+            warn_before_stop(source.program, console)
         await source.stop_swarm()
     finally:
         await source.close()
     console.print(f"{session.directory.name}: the program {source.program.outcome}", highlight=False)
+
+
+def warn_before_stop(program: ProgramStatus, console: Console) -> None:
+    """Say how to end a hung program. An interrupt reaches only the main thread, and Python waits for the others."""
+    from core.client.hangs.words import hang_sentence
+    from core.model.traced_cycles import CycleCause
+
+    if hang := program.open_hang:
+        kill = "kill -KILL" if hang.cause is CycleCause.STOPPED else "kill"
+        text = f"{hang_sentence(hang)}\nIf the interrupt does not end the program, run `{kill} {program.pid}`."
+        console.print(text, style="yellow", highlight=False, markup=False, soft_wrap=True)
 
 
 def final_code(exit_code: int, *, was_interrupted: bool, errors: Sequence[str]) -> int:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import signal
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from core.model.hangs import Hang
+from core.model.hangs import Hang, HangState
 from core.model.loop import Loop, function_of
 from core.model.tries import TryResult
 
 MEMORY_GROWTH_BYTES_MIN: Final = 1_000_000
 MEMORY_GROWTH_SHARE_MIN: Final = 0.02
+_SIGNAL_NAMES: Final = {each.value: each.name for each in signal.Signals}
 
 
 class ProgramState(StrEnum):
@@ -205,15 +207,24 @@ class ProgramStatus:
         return None
 
     @property
+    def open_hang(self) -> Hang | None:
+        """The oldest hang that still lasts."""
+        return next((each for each in self.hangs if each.state is HangState.OPEN), None)
+
+    @property
     def is_over(self) -> bool:
         """Whether the figures are final."""
         return self.state in (ProgramState.ENDED, ProgramState.DETACHED)
 
     @property
     def outcome(self) -> str:
-        """Describe how the program ended: `ended with code 0`, `ended by signal 9` or just `ended`."""
+        """Describe how the program ended: `ended with code 0`, `was interrupted`, `ended by SIGKILL` or `ended`."""
         if self.state is ProgramState.DETACHED:
             return "runs on without the probe"
         if self.exit_code is None:
             return "ended"
-        return f"ended by signal {-self.exit_code}" if self.exit_code < 0 else f"ended with code {self.exit_code}"
+        if self.exit_code >= 0:
+            return f"ended with code {self.exit_code}"
+        number = -self.exit_code
+        name = _SIGNAL_NAMES.get(number, f"signal {number}")
+        return "was interrupted" if number == signal.SIGINT else f"ended by {name}"

@@ -12,7 +12,7 @@ from core.client.hangs.frozen import SilentProcess, printable_places
 from core.model.hangs import Hang, HangState
 from core.model.traced_cycles import PROGRAM, CycleCause
 from core.profiling import messages
-from core.tracing.hangs.log import HangLog, UsualTimes, cause_of
+from core.tracing.hangs.log import HangLog, UsualPauses, UsualTimes, cause_of
 
 SILENCE_S: Final = 0.75
 LOOK_S: Final = 0.25
@@ -46,7 +46,7 @@ class ProgramHangs:
         self._program: messages.Decoder | None = None
         self._followed: dict[_Key, _Followed] = {}
         self._cycles = UsualTimes()
-        self._pauses = UsualTimes()
+        self._pauses = UsualPauses()
         self._cycle_end_ns = 0
         self._calls: dict[str, tuple[int, float]] = {}
         """For each candidate for the cycle, its number of calls or passes, and when that last changed."""
@@ -82,7 +82,7 @@ class ProgramHangs:
     def forget_usual_times(self) -> None:
         """Call this when another function or loop becomes the cycle."""
         self._cycles = UsualTimes()
-        self._pauses = UsualTimes()
+        self._pauses = UsualPauses()
         self._cycle_end_ns = 0
 
     def end_all(self, state: HangState) -> None:
@@ -120,7 +120,10 @@ class ProgramHangs:
         for followed in self._followed.values():
             followed.misses += 1
         for row in message.rows:
-            age_ns = row.age_ns if row.cycle else self._untimed_age_ns(row)
+            key = _Key(row.cycle, row.call)
+            if row.is_pause and key not in self._followed and not self._pauses.is_unusual(row.age_ns / 1e6, row.wait):
+                continue
+            age_ns = row.age_ns if row.cycle or row.is_pause else self._untimed_age_ns(row)
             sighting = Hang(
                 process=PROGRAM,
                 cycle=earlier_cycles + row.cycle if row.cycle else None,
@@ -128,8 +131,9 @@ class ProgramHangs:
                 ms=age_ns / 1e6,
                 cause=CycleCause.EVENT_LOOP if row.is_other_task else cause_of(row.wait),
                 stack=printable_places(row.stack),
+                is_pause=row.is_pause,
+                is_on_pipe=row.is_on_pipe,
             )
-            key = _Key(row.cycle, row.call)
             if row.cycle:
                 self._identify_silence(row.cycle, earlier_cycles, range(sighting.started_ns, time.time_ns()))
             elif key in self._followed and sighting.ms < self._followed[key].sighting.ms:
@@ -139,7 +143,7 @@ class ProgramHangs:
             self._end(key, HangState.ENDED)
 
     def _usual_times(self, row: messages.Sighting) -> UsualTimes:
-        if row.is_between:
+        if row.is_between or row.is_pause:
             return self._pauses
         if row.cycle or (row.loop and not self._cycle_end_ns):
             return self._cycles

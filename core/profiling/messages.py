@@ -253,6 +253,9 @@ class Sighting(msgspec.Struct, frozen=True):
     """The loop whose pass that call belongs to, if any, named like a `Candidate`."""
     is_between: bool = False
     """Whether the call keeps the next cycle from beginning."""
+    is_pause: bool = False
+    is_on_pipe: bool = False
+    """These two are described by `core.model.hangs.Hang`."""
 
 
 class Sightings(msgspec.Struct, frozen=True):

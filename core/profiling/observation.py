@@ -480,7 +480,10 @@ class Observation:
         """Return lines with candidates for `--cycle`; none once a cycle has begun."""
         if self.cycles or self.open_spans or self._main is None:
             return []
-        return candidate_lines(self.chooser.listed())
+        candidates = self.chooser.listed()
+        # A first call that hangs is the likely cycle, unlike the scheduler that waits for it in another thread.
+        hung = {place.rpartition(":")[0] for hang in self.hangs.log.hangs for place in hang.stack}
+        return candidate_lines([each for each in candidates if each.name in hung] or candidates)
 
     def trace(self) -> cycle_trace.SwarmTrace:
         """Return the timelines of the slowest cycle and the latest ones."""

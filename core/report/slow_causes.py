@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
 
 from core.analysis.slow_cycles import CAUSE_NAMES, place_name, process_name, sentence
+from core.client.hangs.words import hang_text
 from core.model.conditions import Condition
+from core.model.hangs import Hang, HangState, final_hangs
 from core.model.traced_cycles import CycleCause
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
@@ -111,14 +114,17 @@ def read_slow_causes(
     return SlowCauses(*totals, tuple(causes))
 
 
-def with_slow_causes(document: Document, slow: SlowCauses | None) -> Document:
+def with_slow_causes(document: Document, slow: SlowCauses | None, hangs: Iterable[Hang] = ()) -> Document:
     """Return a report with the main cause added to its opening section, and all causes after its second section."""
     first, second, *others = document.sections
     if slow is not None and slow.causes:
         top = slow.causes[0]
         summary = f"Main cause of slow cycles: {CAUSE_NAMES[top.cause]}, with {top.share:.0%} of their extra time."
         first = replace(first, blocks=(*first.blocks, Paragraph(summary)))
-    return replace(document, sections=(first, second, Section("Why cycles were slow", _blocks(slow)), *others))
+    blocks = _blocks(slow)
+    if unfinished := [hang_text(each) for each in final_hangs(hangs) if each.state is HangState.UNFINISHED]:
+        blocks = (Paragraph(f"This section counts only completed cycles. Left out: {'; '.join(unfinished)}."), *blocks)
+    return replace(document, sections=(first, second, Section("Why cycles were slow", blocks), *others))
 
 
 def _blocks(slow: SlowCauses | None) -> tuple[Block, ...]:

@@ -15,7 +15,8 @@ from rich.console import Console
 from textual.content import Content
 
 from core.client.alerts import alerts
-from core.model.hangs import Hang
+from core.commands.profile import warn_before_stop
+from core.model.hangs import Hang, HangState
 from core.model.loop import Span, SpanTree
 from core.model.program import OpenSpan, ProgramState, RunKind, RunPart, SampledLine, Slowdown
 from core.model.toggles import BASELINE, OwnSwitch, pressed
@@ -32,6 +33,8 @@ from tui.dialogs.help import help_page
 from tui.dialogs.new_code import NewCodeDialog
 from tui.pages.program import cycle_rows, stage_rows, try_rows
 from tui.view import ViewBuilder
+from tui.widgets.cycle.selection import CycleSelection
+from tui.widgets.cycle.strip import StripPanel
 from tui.widgets.program.cycles import PacePanel, SlowestPanel
 from tui.widgets.program.run import RunPanel, outside_line
 from tui.widgets.program.stages import StageRankingPanel, StagesPanel, ranked_tree
@@ -39,6 +42,7 @@ from tui.widgets.program.words import label
 
 OF_THE_SWARM = re.compile(r"swarm|consensus|\bnodes?\b|leader|venue|gateway|trading|quic\b|preset|\bfaults?\b", re.I)
 MINUTE_NS = 60 * 10**9
+HANG = Hang(PROGRAM, 13, 0, 106e3, CycleCause.NETWORK, ("bot:Strategy.place_all_orders:109",), 0.114, longest_ms=115.0)
 
 
 @pytest.fixture(autouse=True)
@@ -298,7 +302,7 @@ def test_a_stage_that_has_run_for_minutes_is_shown_until_the_program_ends():
     program.change(state=ProgramState.ENDED, exit_code=-9)
     assert "▶" not in text_of(SlowestPanel().rows(view_of(program), 80, 3))
     (alert,) = alerts(program.snapshot(), program.now_ns + MINUTE_NS)
-    assert alert.text == "the program ended by signal 9: see /sessions/bot/program.log"
+    assert alert.text == "the program ended by SIGKILL: see /sessions/bot/program.log"
 
 
 @pytest.mark.parametrize(
@@ -352,7 +356,51 @@ def test_a_hang_in_the_first_cycle_is_replayed_above_every_screen(tmp_path):
 
     async def body(app, press):
         for key in "2561":
-            assert "cycle 1 has run for 5 s: network in [b]fetch (bot, line 10)" in await press(key)
+            assert "cycle 1 has run for 5 s: waiting for the network in [b]fetch (bot, line 10)" in await press(key)
 
     drive(Replay(recording, 0.0), body)
     recording.close()
+
+
+@pytest.mark.slow
+def test_a_crowded_banner_keeps_the_line_of_a_hang():
+    program = FakeProgram().advance(12)
+    hang = replace(HANG, state=HangState.UNFINISHED)
+    program.change(hangs=(hang,), state=ProgramState.ENDED, exit_code=-2, warnings=("one", "two"))
+
+    async def body(app, press):
+        text = await press("1")
+        assert "the program was interrupted" in text
+        assert "cycle 13 was still unfinished after 1 min 46 s: line 109 of bot (network" in text
+
+    drive(program, body)
+
+
+@pytest.mark.slow
+def test_a_program_with_a_dead_feed_does_not_look_healthy():
+    program = FakeProgram().advance(12)
+    program.change(hangs=(replace(HANG, cycle=None, is_pause=True),))
+
+    async def body(app, press):
+        text = await press("1")
+        assert "no cycle for 1 min 46 s" in text.splitlines()[0]
+        assert "no cycles now" in text
+
+    drive(program, body)
+
+
+def test_the_strip_of_cycles_does_not_deny_a_hang():
+    program = FakeProgram().advance(12)
+    program.change(hangs=(HANG,))
+    view = replace(view_of(program), snapshot=replace(program.snapshot(), traced=()))
+    assert StripPanel(CycleSelection()).heading(view) == "Cycles: cycle 13 overdue, 1 min 46 s so far"
+
+
+def test_stopping_a_hung_program_says_how_to_kill_it(capsys):
+    status = FakeProgram().status
+    warn_before_stop(status, Console())
+    assert not capsys.readouterr().out
+    warn_before_stop(replace(status, hangs=(HANG,), pid=77), Console())
+    printed = capsys.readouterr().out
+    assert "(bot, line 109); usually 114 µs, at times 115 ms" in printed
+    assert "`kill 77`" in printed

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
 
-from core.commands.profile import final_code, print_findings
+from core.commands.profile import final_code, print_findings, warn_before_stop
 from core.runtime.consoles import print_error
 from core.runtime.errors import SessionError
 from core.runtime.home import sessions_root
@@ -97,6 +97,7 @@ async def _show(
         stop = ending is Ending.STOP and source.may_stop
         if stop:
             console.print("interrupting the program", style="dim")
+            warn_before_stop(source.program, console)
             await source.stop_swarm()
         elif started_here and source.is_attached and source.may_control:
             await source.stop_swarm()  # This only detaches.

@@ -42,13 +42,13 @@ class QuitDialog(ModalScreen[Answer]):
     def _about_program(self, program: ProgramStatus) -> ComposeResult:
         with titled_box("Leave"):
             if self._has_stopped:
-                yield Static(f"The program has {program.outcome}.")
+                yield Static(f"The program {program.outcome}.")
             else:
                 yield Static("Leaving the monitor does not end the program.")
             leave = "close the monitor" if self._has_stopped else "the program keeps running"
             choices = [Option(f"{'l  leave':<22}{leave}", "keep")]
             if self._may_stop:
-                choices.append(Option(f"{'s  stop the program':<22}end it, then close the monitor", "stop"))
+                choices.append(Option(f"{'s  stop the program':<22}send Ctrl-C, close the monitor", "stop"))
             yield OptionList(*choices, Option(f"{'c  cancel':<22}back to the screen", "cancel"))
 
     def compose(self) -> ComposeResult:

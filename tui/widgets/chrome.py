@@ -11,6 +11,7 @@ from rich.cells import cell_len
 
 from core.analysis.captions import CaptionKind, is_injected
 from core.client.alerts import STALE_AFTER_S, Alert, has_failed, market_of, next_bar_s
+from core.client.hangs.words import hang_headline
 from core.model.market_time import market_time
 from core.model.node_status import Duty
 from core.model.phase import RunState, is_compiling
@@ -173,6 +174,8 @@ def _fitting(facts: Iterable[Row], width: int) -> Row:
 def _program_word(view: View, program: ProgramStatus) -> str:
     if program.state is not ProgramState.RUNNING:
         return program.outcome if program.state is ProgramState.ENDED else str(program.state)
+    if (hang := program.open_hang) and hang.is_pause:
+        return hang_headline(hang)
     if since := running_for(view.snapshot).get(program.loop.spans.root):
         return f"in a cycle for {since}"
     return "no updates" if view.silent_s > STALE_AFTER_S else "running"
@@ -298,6 +301,8 @@ class Banner(Panel):
         text = f" {mark} {self._with_key(alert.text)}"
         remedy = f" {self._with_key(alert.remedy)}"
         room = width - len(tail)
+        if alert.short_text and room < cell_len(text):
+            text = f" {mark} {alert.short_text}"
         if alert.remedy and cell_len(remedy) + SUBJECT_CELLS_MIN <= room < cell_len(text):
             tail = remedy + tail
         fitted = fit((Part(text),), width - cell_len(tail))

@@ -81,7 +81,7 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
             earned = None
     report = make_report(evidence, parse_days(arguments.days), earned)
     about = f"{len(evidence.cycles):,} cycles of {evidence.session}"
-    document = with_slow_causes(document_of(report), slow)
+    document = with_slow_causes(document_of(report), slow, report.evidence.end.hangs)
     return _write(
         document, lambda: to_dict(report) | _slow_field(slow), lambda: draw(report), about, arguments, console
     )
@@ -109,7 +109,7 @@ def _report_on_program(session: Session, arguments: argparse.Namespace, console:
     about = f"{len(report.cycles):,} cycles of {report.session}"
     plots = partial(draw_program, report, short_names(report))
     slow = read_slow_causes(session, report.run.program.former_cycles)
-    document = with_slow_causes(document_of(report), slow)
+    document = with_slow_causes(document_of(report), slow, report.run.program.hangs)
     return _write(document, lambda: to_dict(report) | _slow_field(slow), plots, about, arguments, console)
 
 

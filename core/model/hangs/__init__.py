@@ -36,6 +36,12 @@ class Hang:
     usual_ms: float | None = None
     """The median of the earlier cycles or, between cycles, of the earlier pauses; None if there were none."""
     state: HangState = HangState.OPEN
+    longest_ms: float | None = None
+    """The longest of the times that `usual_ms` is based on."""
+    is_pause: bool = False
+    """Whether the program waits for its next cycle, as it does on a dead feed or in a quiet market."""
+    is_on_pipe: bool = False
+    """Whether it is blocked on a pipe whose other end is unknown."""
 
     @property
     def where(self) -> str:
@@ -61,6 +67,7 @@ def hangs_json(hangs: Iterable[Hang]) -> list[dict[str, Any]]:
             "ms": each.ms,
             "usual_ms": each.usual_ms,
             "state": each.state.value,
+            "is_pause": each.is_pause,
             "cause": each.cause.value,
             "process": each.process,
             "where": each.where or None,

@@ -9,8 +9,9 @@ from core.analysis.experiment_log import ExperimentState
 from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
-from core.client.hangs.words import hang_summary
+from core.client.hangs.words import hang_sentence, hang_summary
 from core.client.slowdowns import slowdown_sentence
+from core.model.hangs import HangState, final_hangs
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
 from core.model.tries import NOT_A_SANDBOX
@@ -82,7 +83,13 @@ def _in_short(report: ProgramReport) -> Section:
         f"Tried {each.new}: {each.error or f'{each.speed_words()}; {each.equality_words()}'}."
         for each in report.run.program.tries
     ]
-    items += hang_summary(report.run.program.hangs)
+    hangs = final_hangs(report.run.program.hangs)
+    if unfinished := [each for each in hangs if each.state is HangState.UNFINISHED]:
+        longest = max(unfinished, key=lambda each: each.ms)
+        hangs.remove(longest)
+        items.insert(0, f"The other figures cover only the completed cycles: {headline}")
+        headline = hang_sentence(longest)
+    items += hang_summary(hangs)
     return Section("In short", (Headline(headline), Items((*items, *report.run.program.warnings))))
 
 

@@ -27,6 +27,12 @@ SIGHTINGS_KEPT: Final = 40
 LATEST_SIGHTINGS: Final = 5
 HANGS_KEPT: Final = 10
 PLACES_KEPT: Final = 5
+PAUSE_MIN_MS: Final = 5_000.0
+PAUSE_FACTOR: Final = 3.0
+RHYTHM_MS: Final = 2_000.0
+"""Pauses are judged once they add up to this. Until then, the cycles may be the first batch of an hourly bot."""
+OWN_RHYTHM_MS: Final = 60_000.0
+"""The same for a program that sleeps or computes, which it probably does on purpose."""
 
 
 def cause_of(wait: Wait) -> CycleCause:
@@ -47,11 +53,30 @@ class UsualTimes:
         return median_low(self._times_ms) if self._times_ms else None
 
     @property
+    def longest_ms(self) -> float | None:
+        return max(self._times_ms, default=None)
+
+    @property
     def limit_ms(self) -> float:
         """The age from which a cycle is overdue."""
         ordered = sorted(self._times_ms) or [0.0]
         p90_ms = ordered[9 * (len(ordered) - 1) // 10]
         return max(OVERDUE_MIN_MS, MEDIAN_FACTOR * median_low(ordered), HEAVY_FACTOR * p90_ms)
+
+
+class UsualPauses(UsualTimes):
+    def __init__(self) -> None:
+        super().__init__()
+        self._total_ms = 0.0
+
+    def add(self, ms: float) -> None:
+        super().add(ms)
+        self._total_ms += ms
+
+    def is_unusual(self, ms: float, wait: Wait) -> bool:
+        """Return whether a wait for the next cycle is worth reporting. Feeds are far less regular than cycles."""
+        needed_ms = OWN_RHYTHM_MS if wait in (Wait.SLEEP, Wait.RUNNING) else RHYTHM_MS
+        return self._total_ms >= needed_ms and ms >= max(PAUSE_MIN_MS, PAUSE_FACTOR * (self.longest_ms or 0.0))
 
 
 @dataclass(slots=True)
@@ -79,9 +104,9 @@ class HangLog:
         watched.sightings.append(sighting)
         hang = _summary(list(watched.sightings))
         if watched.hang is not None:
-            watched.hang = replace(hang, usual_ms=watched.hang.usual_ms)
+            watched.hang = replace(hang, usual_ms=watched.hang.usual_ms, longest_ms=watched.hang.longest_ms)
         elif hang.ms >= max(usual.limit_ms, HEAVY_FACTOR * self._habit_ms(hang)):
-            watched.hang = replace(hang, usual_ms=usual.median_ms)
+            watched.hang = replace(hang, usual_ms=usual.median_ms, longest_ms=usual.longest_ms)
             if usual.median_ms is not None:
                 self._report(watched.hang)
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.client.alerts import alerts
+from core.client.hangs.words import hang_text
 from core.model.hangs import HangState
 from core.profiling.messages import Sightings
 from core.profiling.monitors.source import ProgramSource
@@ -71,6 +72,32 @@ def test_a_first_pass_that_hangs_is_named_although_no_cycle_can_be_chosen(kind: 
 
 def test_a_call_that_keeps_the_next_cycle_from_beginning_is_named() -> None:
     assert_named_and_kept(hanging_bot(RECEIVE), "network", "bot:helper")
+
+
+@pytest.mark.parametrize(("body", "call"), [(RECEIVE, "stuck()"), (NEVER, "await stuck()")])
+def test_a_dead_feed_between_cycles_is_named(body: str, call: str) -> None:
+    source = hanging_bot(body, call, at=0)
+    source = source.replace("sleep(0.02)", f"sleep(0.02) if number < 120 else {call}")
+    with watched_bot(source) as bot:
+        bot.follow_until(lambda: any(each.where == place_of(source) for each in bot.log.open))
+        os.kill(bot.pid, signal.SIGKILL)
+        bot.follow_until(lambda: not bot.log.open)
+    assert hang_text(bot.log.hangs[-1]).startswith("no cycle for the last ")
+
+
+def test_a_full_pipe_is_named() -> None:
+    with watched_bot(hanging_bot("os.write(os.pipe()[1], bytes(10**7))")) as bot:
+        bot.follow_until(lambda: any("waiting for a pipe in stuck" in hang_text(each) for each in bot.log.open))
+        assert bot.log.open[-1].cycle == 5
+
+
+def test_a_hung_first_job_is_suggested_as_the_cycle_instead_of_its_scheduler() -> None:
+    source = hanging_bot(RECEIVE, at=1).removesuffix("main()\n")
+    source += "def start():\n    threading.Thread(target=step, args=[1]).start()\n    queue.Queue().get()\nstart()\n"
+    with watched_bot(source, "") as bot:
+        follow_until_named(bot, source, "network")
+        bot.follow_until(lambda: {"bot:start", "bot:step"} <= {each.name for each in bot.seen.chooser.listed()})
+        assert {line.split()[1] for line in bot.seen.suggestions()[1:]} <= {"bot:step", "bot:stuck"}
 
 
 def test_a_freeze_that_ends_is_attributed_to_its_cycle() -> None:

@@ -9,6 +9,8 @@ from typing import Final
 
 from textual import events
 
+from core.client.hangs.words import hang_headline
+from core.model.hangs import HangState
 from core.runtime.plain_text import duration
 from tui.figures import sparkline
 from tui.view import View
@@ -43,6 +45,9 @@ class StripPanel(Panel):
         skipped = sum(each.skipped for each in view.snapshot.traced)
         missing = f", at least {skipped:,} more not traced" if skipped else ""
         if not selection.slow and not skipped:
+            hangs = (view.snapshot.program or view.snapshot).hangs
+            if unended := [each for each in hangs if each.state in (HangState.OPEN, HangState.UNFINISHED)]:
+                return f"Cycles: {hang_headline(unended[-1])}"
             return "Cycles: none unusually slow"
         return f"Cycles: {len(selection.slow):,} slow (marked !){missing}"
 

@@ -113,7 +113,9 @@ class PacePanel(ThroughputPanel):
             times = {"mean": table.wall_ms / table.cycles, "p50": table.root.p50_ms, "p99": table.root.p99_ms}
             for name, value_ms in times.items():
                 figures += [Part(f"{name} ", "muted"), Part(f"{duration(value_ms)}  ", "strong")]
-        rate = (Part(rate_words(view.cycles_per_s)),)
+        program = view.snapshot.program
+        is_stalled = program is not None and program.open_hang is not None and program.open_hang.is_pause
+        rate = (Part("no cycles now", "warning") if is_stalled else Part(rate_words(view.cycles_per_s)),)
         texts = [row_of(figures, rate, width)] if height < 4 else [tuple(figures), rate]
         lines, _ = curve(view.snapshot.cycles[-width:], table.tree.root, width, max(1, height - len(texts)))
         return [*texts, *lines]

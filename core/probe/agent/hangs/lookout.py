@@ -13,7 +13,7 @@ from ..recording import Recorder
 from ..spans import CURRENT_CALL, OUTSIDE, Cycle, Role, State, now_ns
 from ..stacks import Frame, stack_of, thread_ids, variables_of
 from ..waits import TASKS_MAX, Wait, awaited_tasks, awaits_worker, callers, module_of, task_wait
-from .threads import LOOK_NS, ThreadWaits
+from .threads import LOOK_NS, ThreadWaits, is_on_pipe
 from .untimed import Work, is_asleep, is_in_while_loop, work_of
 
 TYPE_CHECKING = False
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 CYCLES_MAX = 4
 THREADS_MAX = 32
 PLACES_MAX = 40
+PAUSE_LOOK_NS = 4_000_000_000
+"""The interval between two looks at a pause. It is long, because some bots pause nearly all the time."""
 EARLY_NS = 3_000_000_000
 """For this long after a guessed cycle has begun, the real loop may turn out to be stuck in its first pass."""
 
@@ -47,6 +49,10 @@ class Lookout:
         """Since when each untimed call has been seen."""
         self._calls: dict[str, tuple[int, int]] = {}
         """For the stages seen inside a loop, the cycle and their number of calls then."""
+        self._active_ns = 0
+        """When a cycle was last seen to begin or run."""
+        self._pause_look_ns = 0
+        self._pause_row: dict[str, Any] = {}
 
     def report(self, is_guess: bool) -> dict[str, Any] | None:
         """Return the fields of `core.profiling.messages.Sightings` if due. If `is_guess`, nobody named the cycle."""
@@ -59,6 +65,10 @@ class Lookout:
             self._begun_ns = now
         try:
             rows = [*self._cycle_rows(now), *self._untimed_rows(now, is_guess)]
+            if self._begun_ns == now or any("cycle" in row for row in rows):
+                self._active_ns = now
+            elif self._begun and not rows:
+                rows = list(self._pause_rows(now))
         except Exception:  # The program changed the data being read; the collector tolerates one gap.
             rows = []
         return {"rows": rows, "thread": self._native_id(self._recorder.watched.last_thread)}
@@ -141,6 +151,25 @@ class Lookout:
         loop = f"{_function_name(frame)}@{loop_line}" if loop_line else ""
         return _Suspect(work, (stack.thread, frame.id, frame.f_lineno), loop, stack._replace(frames=frames))
 
+    # Pauses between cycles
+
+    def _pause_rows(self, now: int) -> Iterator[dict[str, Any]]:
+        age_ns = now - self._active_ns
+        if age_ns < PAUSE_LOOK_NS:
+            return
+        if now - self._pause_look_ns >= PAUSE_LOOK_NS:
+            self._pause_row = self._waiting_row()
+            self._pause_look_ns = now
+        yield {"call": self._active_ns, "age_ns": age_ns, "is_pause": True, **self._pause_row}
+
+    def _waiting_row(self) -> dict[str, Any]:
+        """Describe the last cycle's thread or, if that has ended or is an idle worker, the oldest other thread."""
+        for thread in (self._recorder.watched.last_thread, *_oldest_threads()):
+            if rows := [row for row in map(self._row, _stacks_in(thread)) if row["stack"]]:
+                # Among tasks, one that sleeps is more likely a heartbeat than the feed.
+                return max(rows, key=lambda row: (row["wait"] is Wait.NETWORK, row["wait"] is not Wait.SLEEP))
+        return {"wait": Wait.UNKNOWN, "stack": []}
+
     # Describing a stack
 
     def _row(self, stack: _Stack) -> dict[str, Any]:
@@ -152,7 +181,8 @@ class Lookout:
         if wait is Wait.RUNNING:
             frames = self._without_helpers(frames[:PLACES_MAX])
         places = [f"{_function_name(each)}:{each.f_lineno or each.f_code.co_firstlineno}" for each in frames]
-        return {"wait": wait, "stack": places[:PLACES_MAX]}
+        has_pipe = wait is Wait.UNKNOWN and stack.task is None and is_on_pipe(self._native_id(stack.thread))
+        return {"wait": wait, "stack": places[:PLACES_MAX], "is_on_pipe": has_pipe}
 
     def _without_helpers(self, frames: list[Frame]) -> list[Frame]:
         """Drop the frames below the innermost `while` loop if they keep returning, because then the loop is stuck."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
+from _stat import S_ISFIFO
+
 from ..spans import now_ns
 from ..stacks import Frame
-from ..waits import Wait, thread_wait
+from ..waits import _CALLS, Wait, read_task_file, thread_wait
 from ..watch import THREADS_MAX, _cpu_ns
 
 LOOK_NS = 200_000_000
@@ -32,3 +35,12 @@ class ThreadWaits:
         has_computed = clocks[1] - before[1] > RUNNING_SHARE_MIN * (clocks[0] - before[0])
         wait = thread_wait(native_id, frames)
         return Wait.RUNNING if has_computed and wait in (Wait.LOCK, Wait.UNKNOWN) else wait
+
+
+def is_on_pipe(native_id: int) -> bool:
+    """Return whether a thread is reading or writing a pipe."""
+    try:
+        call, descriptor = read_task_file(native_id, "syscall").split()[:2]
+        return _CALLS.get(int(call)) == "descriptor" and S_ISFIFO(os.fstat(int(descriptor, 16)).st_mode)
+    except (OSError, OverflowError, ValueError):
+        return False

@@ -9,9 +9,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from core.model.hangs import Hang
 from core.model.loop import Span, SpanTree
 from core.model.program import Slowdown
 from core.model.toggles import BASELINE, pressed
+from core.model.traced_cycles import PROGRAM, CycleCause
 from core.report.comparison import ProfileSeries, common_stages, load_series, save_series
 from tests.support.command_line import said
 from tests.support.program import FETCH, INDICATORS, ORDERS, PROCESS, TREE, WMA, FakeProgram, candle_bot
@@ -55,6 +57,17 @@ def test_the_report_names_a_recorded_slowdown(tmp_path, capsys, monkeypatch):
     assert "slowed from at most 2.00 ms to 62.0 ms between cycles 3 and 22; memory is unknown." in text
     (found,) = json.loads((tmp_path / "r.json").read_text(encoding="utf-8"))["slowdowns"]
     assert (found["stage"], found["after_ms"], found["memory_grew"]) == (WMA, 62.0, None)
+
+
+def test_a_hang_that_never_ended_is_the_headline(tmp_path, capsys, monkeypatch):
+    program = FakeProgram()
+    program.change(hangs=(Hang(PROGRAM, 25, 0, 106e3, CycleCause.NETWORK, ("bot:order:9",), 5.0),))
+    session = str(program.record(tmp_path / "bot", 24).directory)
+    said(capsys, monkeypatch, "report", session, f"--md={tmp_path / 'r.md'}")
+    text = (tmp_path / "r.md").read_text(encoding="utf-8")
+    assert "**Cycle 25 was still unfinished after 1 min 46 s" in text
+    assert f"only the completed cycles: {WMA} takes" in text
+    assert "Left out: cycle 25" in text.partition("Why cycles were slow")[2]
 
 
 def test_one_cycle_is_enough_for_a_report_without_intervals(tmp_path, capsys, monkeypatch):

@@ -6,7 +6,8 @@ import pytest
 
 from core.model.hangs import Hang, HangState
 from core.model.traced_cycles import PROGRAM, CycleCause
-from core.tracing.hangs.log import HANGS_KEPT, HangLog, UsualTimes
+from core.probe.agent.waits import Wait
+from core.tracing.hangs.log import HANGS_KEPT, HangLog, UsualPauses, UsualTimes
 
 
 def usual_times(*times_ms: float) -> UsualTimes:
@@ -74,3 +75,23 @@ def test_the_latest_and_the_longest_hangs_are_kept() -> None:
         log.see(seconds, sighting(1e3 * seconds), usual_times(10))
         log.end(seconds, HangState.FAILED)
     assert [each.ms / 1e3 for each in log.hangs] == [*range(40, 41 - HANGS_KEPT, -1), 2]
+
+
+@pytest.mark.parametrize(
+    ("earlier_s", "pause_s", "wait", "is_unusual"),
+    [
+        pytest.param([0.15] * 30, 5, Wait.NETWORK, True, id="dead feed"),
+        pytest.param([0.15] * 500, 5, Wait.SLEEP, True, id="dead feed that is polled"),
+        pytest.param([0.1] * 50 + [4], 11, Wait.NETWORK, False, id="irregular feed"),
+        pytest.param([], 3_600, Wait.LOCK, False, id="first hour"),
+        pytest.param([0.001] * 500, 3_600, Wait.NETWORK, False, id="first hour after a backfill"),
+        pytest.param([1] * 20, 3_600, Wait.SLEEP, False, id="first hour after a throttled batch"),
+        pytest.param([3_600] + [1] * 20, 3_700, Wait.LOCK, False, id="later hour"),
+        pytest.param([3_600], 11_000, Wait.LOCK, True, id="missed hours"),
+    ],
+)
+def test_a_pause_is_judged_by_earlier_ones(earlier_s: list[float], pause_s: int, wait: Wait, is_unusual: bool) -> None:
+    pauses = UsualPauses()
+    for seconds in earlier_s:
+        pauses.add(1e3 * seconds)
+    assert pauses.is_unusual(1e3 * pause_s, wait) is is_unusual
