@@ -43,7 +43,7 @@ class ExplanationPanel(Panel):
         elif shown.trace is None:
             which = "Latest cycle"
         else:
-            which = "Latest slow cycle" if shown.trace.verdict else "A usual cycle (no slow one to show)"
+            which = "Latest slow cycle" if shown.trace.verdict else "A usual cycle (no completed slow one to show)"
         skipped = shown.trace.skipped if shown.trace else 0
         missing = f"; {skipped:,} slow before it not traced" if skipped else ""
         return f"{which}, at {clock(known.started_ns)}{missing}"
