@@ -10,7 +10,7 @@ from errno import EBADF, ESPIPE
 from functools import partial
 from itertools import takewhile
 
-from .hooking.atomic import as_subscript
+from .hooking.atomic import CALL
 from .stacks import Frame, attribute, awaited_by, awaiting_frames
 
 TYPE_CHECKING = False
@@ -24,8 +24,6 @@ CODES_MAX = 20_000
 INSPECTED_MAX = 8
 """Number of descriptors or child processes that one sample inspects."""
 _POLL_ENTRY_BYTES = 8
-_OPEN = as_subscript(partial(os.open, flags=os.O_RDONLY))
-"""After a plain call, a signal handler could raise before the descriptor is stored, and so leave it open."""
 
 
 class Wait(IntEnum):
@@ -133,7 +131,8 @@ class Places:
 def read_task_file(native_id: int, name: str, size: int = 200, offset: int = 0) -> bytes:
     """Return a part of a thread's file in Linux's /proc, or no bytes if it cannot be read."""
     try:
-        file = _OPEN[f"/proc/self/task/{native_id}/{name}"]
+        # After a plain call, a signal handler could raise before the descriptor is stored, and so leave it open.
+        file = CALL[partial(os.open, f"/proc/self/task/{native_id}/{name}", os.O_RDONLY)]
         is_ours = True
         try:
             return os.pread(file, size, offset)
@@ -144,11 +143,9 @@ def read_task_file(native_id: int, name: str, size: int = 200, offset: int = 0) 
         finally:
             if is_ours:
                 os.close(file)
-    except OverflowError:
-        return b""
-    except OSError as error:
-        if error.errno is None or isinstance(error, TimeoutError):
-            raise  # It comes from a signal handler of the program, which may raise TimeoutError.
+    except (TimeoutError, InterruptedError):  # These come from a signal handler of the program.
+        raise
+    except (OSError, OverflowError):
         return b""
 
 

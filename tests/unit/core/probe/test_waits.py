@@ -7,6 +7,7 @@ import socket
 import subprocess
 import threading
 import time
+from collections import defaultdict
 from contextlib import contextmanager
 
 import pytest
@@ -149,6 +150,6 @@ def test_a_network_library_explains_its_own_waits_but_not_those_of_a_handler():
 
 def test_a_descriptor_that_the_program_has_reused_stays_open(monkeypatch):
     with socket.socket() as reused:
-        monkeypatch.setattr("core.probe.agent.waits._OPEN", {"/proc/self/task/1/stat": reused.fileno()})
+        monkeypatch.setattr("core.probe.agent.waits.CALL", defaultdict(reused.fileno))
         assert read_task_file(1, "stat") == b""
         assert reused.getsockname()[1] == 0
