@@ -387,8 +387,8 @@ def _holding(plan: Plan, absent: list[int], books: Books) -> Plan:
 
 def _opens(data: MarketData, row: int) -> NDArray[np.int64]:
     events = data.events
-    if isinstance(events, PanelEvents) and events.rest is not None:
-        return events.rest[row, :, 0]  # without copying the whole bar
+    if isinstance(events, PanelEvents):  # without copying the whole bar
+        return events.close[row, :] if events.rest is None else events.rest[row, :, 0]
     return events.bars(row).open
 
 

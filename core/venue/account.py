@@ -117,6 +117,8 @@ class Account:
 
     def locked_cash(self, settings: ExchangeSettings) -> int:
         """Return the cash reserved by open buy orders, assuming the higher of the maker and taker fees."""
+        if not self.open_orders:
+            return 0
         return sum(self._cost(o.leaves * o.price_ticks, settings) for o in self.open_orders.values() if o.side == BUY)
 
     @staticmethod
@@ -124,7 +126,7 @@ class Account:
         if settings.commission is not Commission.QUOTE:
             return value
         fees = settings.fees
-        return value + max(fees.fee(value, is_maker=True), fees.fee(value, is_maker=False))
+        return value + fees.fee(value, is_maker=fees.maker_ppm > fees.taker_ppm)
 
     def can_afford(
         self,

@@ -282,6 +282,10 @@ class Orders:
         books = self._books
         pending = sum(lots * math.ceil(self._budget_price(at)) for at, lots in enumerate(books.buying_lots) if lots)
         free_quanta = books.booked_cash - cost_quanta(pending, rules.fee_ppm)
+        if rules.at_close:  # Pricing the orders twice is slow, and needless if the cash suffices without any sale.
+            value = sum(lots * books.closes[at] for at, lots in self._changes.items() if lots > 0)
+            if cost_quanta(value, rules.fee_ppm) + len(self._changes) <= free_quanta:  # each fee is rounded up
+                return
         # Price the orders first, because a sale that the venue would not accept pays for nothing.
         zeros = [0] * books.instruments
         priced = self.plan(zeros, zeros, limit_prices).orders
