@@ -280,7 +280,7 @@ async def _collect(
     finally:
         if relay:
             relay.close()
-    from core.client.slowdowns import slowdowns_json
+    from core.client.slowdowns import slowdowns_json, unclear_growth_notes
     from core.model.traced_cycles import slow_cycles_json
 
     seen, status = collector.observation, collector.status()
@@ -295,7 +295,7 @@ async def _collect(
     }
     figures |= {
         "slow_cycles": slow_cycles_json(seen.tracer.traced),
-        "notes": [*status.choice_notes, *result_notes(summary, tries), *unfinished],
+        "notes": [*status.choice_notes, *result_notes(summary, tries), *unfinished, *unclear_growth_notes(status)],
         "run": list(map(asdict, status.run)),
         "sampled_lines": list(map(asdict, status.lines)),
         "slowdowns": slowdowns_json(status.slowdowns),
@@ -388,11 +388,12 @@ def print_findings(program: ProgramStatus, console: Console) -> None:
     """Print the results of `--try`, candidates for `--cycle`, and warnings."""
     from core.analysis.what_if import try_lines
     from core.client.hangs.words import hang_text
-    from core.client.slowdowns import slowdown_sentence
+    from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
     from core.model.tries import NOT_A_SANDBOX
 
     tries, warnings = program.tries, [each for each in program.warnings if each not in program.errors]
     warnings += map(slowdown_sentence, program.slowdowns)
+    warnings += unclear_growth_notes(program)
     warnings += map(hang_text, program.hangs)
     lines = [(note, "") for note in (*program.notes, *program.choice_notes)]
     for each in (each for each in tries if not each.error):

@@ -125,6 +125,9 @@ class Slowdown:
     """The function that most of the growth is in, if the stage's figures include the time of that function."""
     inside: str = ""
     """The enclosing stage; empty directly below the cycle."""
+    cpu_queue_before_ms: float | None = None
+    cpu_queue_after_ms: float | None = None
+    """The whole cycle's wait for a processor, part of which is in the stage's times; None if small or unknown."""
 
     @property
     def growth_ms(self) -> float:
@@ -179,6 +182,8 @@ class ProgramStatus:
     """The stages that have become slower over the run, the largest growth first."""
     hangs: tuple[Hang, ...] = ()
     """The overdue cycles, by their start."""
+    unclear_growth: Slowdown | None = None
+    """The largest growth that is not in `slowdowns` because the machine may have caused it."""
 
     @property
     def choice_notes(self) -> list[str]:

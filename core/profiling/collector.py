@@ -200,7 +200,8 @@ class Collector:
             for program, message in messages:
                 self._recent.extend(self.observation.take(program, message))
             self.observation.steer(time.monotonic())
-            self.observation.slowdowns.read_gauges(time.monotonic())
+            if measured := self.observation.program:
+                self.observation.slowdowns.read_gauges(time.monotonic(), measured.probe_thread)
         except Exception as error:  # Whatever went wrong, the program still needs its signals and its exit code.
             self._failures = (one_sentence(f"measuring has stopped: {type(error).__name__}: {error}"),)
             self.observation.hangs.end_all(HangState.UNFINISHED)
@@ -338,6 +339,7 @@ class Collector:
             seen.former_cycles,
             slowdowns=seen.slowdowns.found,
             hangs=seen.hangs.log.hangs,
+            unclear_growth=seen.slowdowns.unclear,
         )
 
     def snapshot(self) -> SwarmSnapshot:

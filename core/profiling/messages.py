@@ -337,6 +337,8 @@ class Decoder:
         self.pid = 0
         self.spans: dict[int, Span] = {}
         self.frames: list[Frame] = []
+        self.probe_thread = 0
+        """The native id of the probe's thread; 0 while it is unknown."""
         self.switches: tuple[str, ...] = ()
         self.exited = False
         self._nodes = np.array([[-1, -1, 0]], np.int64)
@@ -384,6 +386,7 @@ class Decoder:
                 return switches
             case "cycles":
                 totals = msgspec.convert(head, _Totals)
+                self.probe_thread = msgspec.convert(head.get("probe_thread", 0), int)
                 cycles = tuple(self._cycles(numbers, totals.clock_ns))
                 return Cycles(cycles, *msgspec.structs.astuple(totals)[:-1])
             case "progress":

@@ -9,7 +9,7 @@ from typing import Final
 from core.analysis.rhythm import counted_cycles
 from core.analysis.statistics import SpanTable, span_table
 from core.analysis.what_if import amdahl, is_sequential, shares, try_lines
-from core.client.slowdowns import slowdown_sentence
+from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.model.loop import UNTIMED, Span, function_of
 from core.model.records import CycleRecord
 from core.model.tries import NOT_A_SANDBOX, TryResult
@@ -58,6 +58,9 @@ def stage_rows(view: View, width: int, name: str) -> list[Row]:
     for slowdown in view.snapshot.program.slowdowns if view.snapshot.program else ():
         if slowdown.stage == name:
             rows += wrapped(f"{slowdown_sentence(slowdown)}.", width, "warning")
+    status = view.snapshot.program
+    if status and status.unclear_growth and status.unclear_growth.stage == name:
+        rows += wrapped(" ".join(unclear_growth_notes(status)), width, "warning")
     rows += [(), *_cost(view.table, name, width)]
     if name in tree or name == UNTIMED:
         rows += _source(view, tree[tree.root if name == UNTIMED else name], width)

@@ -7,7 +7,8 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     span      id, name, role, state, file, line, reason, never_imported, known (names to suggest), first_cycle, base
     nodes     nodes: [parent node, span] for each new position in the call tree; node 0 is the cycle
     switches  names: switch i is bit i of a mask
-    cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock).
+    cycles    total, skipped, skipped_ns, skipped_max_ns, dropped, clock_ns (Unix time minus the probe's clock),
+              probe_thread (the native id of the probe's thread).
               The array has for each cycle: number, span, start, end, switches, cpu_ns, run_queue_ns (-1: unknown),
               failed, n, m; then n times (node, start, end), where node -1 is a pause that `--try` caused; then
               m times (node, count, ns) for the calls beyond INTERVALS_MAX
@@ -227,7 +228,14 @@ class Reporter:
             self._totals = totals
             counts = {name: getattr(recorder, name) for name in ("skipped", "skipped_ns", "skipped_max_ns", "dropped")}
             total = recorder.timed - len(recorder.finished) + counts["skipped"]
-            self.link.put("cycles", numbers, total=total, clock_ns=time_ns() - now_ns(), **counts)
+            self.link.put(
+                "cycles",
+                numbers,
+                probe_thread=recorder.watched.probe_thread,
+                total=total,
+                clock_ns=time_ns() - now_ns(),
+                **counts,
+            )
 
     def _put_progress(self, opened: list[list[int]], spans: list[Span]) -> None:
         background = []

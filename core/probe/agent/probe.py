@@ -7,7 +7,7 @@ import atexit
 import json
 import os
 import sys
-from _thread import allocate_lock, get_ident  # Bound now: gevent replaces them.
+from _thread import allocate_lock, get_ident, get_native_id  # Bound now: gevent replaces them.
 from functools import partial
 from time import thread_time_ns
 
@@ -279,6 +279,7 @@ class Probe:
     def run(self) -> None:
         recorder = self.recorder
         block_signals()
+        recorder.watched.probe_thread = get_native_id()
         sent_at = retried_at = now_ns()
         pause_s = FINE_SAMPLE_S
         while recorder.pid:

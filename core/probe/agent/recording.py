@@ -44,6 +44,8 @@ class WatchedCycles:
         self.rows: deque[tuple[int, ...]] = deque(maxlen=ROWS_KEPT)
         """The fields of `core.profiling.messages.WatchedCycle`."""
         self.last_thread = 0
+        self.probe_thread = 0
+        """The native id of the thread that watches them."""
         self.detail_due_ns = 0
         self.computed_ns = 0
         """The duration of the last cycle if it hardly waited, and otherwise 0."""

@@ -29,6 +29,8 @@ FALL_MULTIPLE: Final = 3.0
 PROCESSOR_RATIO_MAX: Final = 2.2
 """The same work can take this much more CPU time on a core that shares its hardware or has lowered its clock."""
 STOPPED_SHARE_MAX: Final = 0.05
+HIDDEN_QUEUE_SHARE: Final = 0.25
+"""A thread also waits for starved threads that hold the GIL. This share of its own queueing allows for that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,10 @@ class Growth:
 
     def of(self, figure: Sum) -> float:
         return float(self.after[figure] - self.before[figure])
+
+    @property
+    def ratio(self) -> float:
+        return self.after.item(Sum.OWN_MS) / max(self.before.item(Sum.OWN_MS), 1e-9)
 
 
 def find_growth(series: Floats, warm_up_blocks: int, figure: Sum = Sum.OWN_MS) -> Growth | None:
@@ -64,14 +70,15 @@ def find_growth(series: Floats, warm_up_blocks: int, figure: Sum = Sum.OWN_MS) -
             before = first
         slow = windows[times_ms > (before[figure] + after[figure]) / 2].sum(axis=0)
         growth = Growth(before, after, float(slow[Sum.STOPPED] / max(slow[Sum.GAUGED], 1)))
-        if growth.of(Sum.OWN_MS) >= _notable_ms(growth):
+        own = Sum.OWN_WALL_MS if figure is Sum.OWN_WALL_MS else Sum.OWN_MS
+        if growth.of(own) >= _notable_ms(growth, own):
             return growth
     return None
 
 
-def _notable_ms(growth: Growth) -> float:
+def _notable_ms(growth: Growth, own: Sum = Sum.OWN_MS) -> float:
     before = growth.before
-    return float(max((RATIO_MIN - 1) * before[Sum.OWN_MS], CYCLE_SHARE_MIN * before[Sum.CYCLE_MS], GROWTH_MS_MIN))
+    return float(max((RATIO_MIN - 1) * before[own], CYCLE_SHARE_MIN * before[Sum.CYCLE_MS], GROWTH_MS_MIN))
 
 
 def _windows(series: Floats, count: int) -> Floats:
@@ -130,6 +137,12 @@ def is_beyond_doubt(growth: Growth) -> bool:
     return bool(growth.after[Sum.OWN_WALL_MS] - growth.after[Sum.QUEUE_MS] > 3 * growth.before[Sum.OWN_WALL_MS])
 
 
+def may_hide_in_queueing(growth: Growth) -> bool:
+    """Return whether the measured time has doubled, and a notable part of that was deducted as queueing."""
+    grown_ms = growth.of(Sum.OWN_WALL_MS)
+    return grown_ms > growth.before.item(Sum.OWN_WALL_MS) and growth.of(Sum.QUEUE_MS) >= grown_ms / 4
+
+
 def may_be_machine(growth: Growth) -> bool:
     """Return whether a slower processor, competition for processors, or throttling could explain the growth."""
     grown_ms = growth.of(Sum.OWN_MS)
@@ -162,7 +175,8 @@ def _competition_ms(growth: Growth) -> float:
     stretch = _stretch(growth.after) / _stretch(growth.before)
     # Competition usually slows the processor as well.
     stretched_ms = max(stretch - 1, 0.0) * PROCESSOR_RATIO_MAX * float(growth.before[Sum.OWN_WALL_MS])
-    return max(min(stretched_ms, growth.of(Sum.PROCESS_QUEUE_MS)), growth.of(Sum.QUEUE_MS), 0.0)
+    own_ms = growth.of(Sum.QUEUE_MS) + HIDDEN_QUEUE_SHARE * growth.after.item(Sum.QUEUE_MS)
+    return max(min(stretched_ms, growth.of(Sum.PROCESS_QUEUE_MS)), own_ms, 0.0)
 
 
 def _stretch(level: Floats) -> float:

@@ -20,6 +20,7 @@ from core.profiling.slowdowns.growth import (
     find_growth,
     is_beyond_doubt,
     may_be_machine,
+    may_hide_in_queueing,
     slows_cycle,
 )
 from core.profiling.slowdowns.history import History, Sum
@@ -31,6 +32,7 @@ WARM_UP_SHARE: Final = 0.15
 WARM_UP_MS_MAX: Final = 600_000.0
 RECENT_BLOCKS: Final = 8
 SIMILAR_SHARE: Final = 0.75
+QUEUE_SHARE_MIN: Final = 0.1
 SLOWDOWNS_MAX: Final = 5
 LARGEST_SHARE_MIN: Final = 0.15
 """A stage that grew by less than this share of the larger growths is left out: colder caches can explain it."""
@@ -42,6 +44,8 @@ class SlowdownWatch:
     def __init__(self) -> None:
         self.gauges: Gauges | None = None
         """The latest gauges, which apply to the next cycles."""
+        self.unclear: Slowdown | None = None
+        """The largest growth that the machine may have caused, as of the last call of `slowdowns`."""
         self._history = History()
         self._timed_from: dict[str, int] = {}
         self._removed_at: dict[str, int] = {}
@@ -81,6 +85,7 @@ class SlowdownWatch:
                 if search.has_lasted(each):
                     found.setdefault(each.stage, each)
             self._found = tuple(found.values())[:SLOWDOWNS_MAX]
+            self.unclear = search.unclear_growth(self._found)
         return self._found
 
 
@@ -93,7 +98,7 @@ class _Finding(NamedTuple):
     @property
     def cost_ms(self) -> float:
         """The growth, averaged over all cycles."""
-        return self.frequency * self.slowdown.growth_ms
+        return self.frequency * self.growth.of(Sum.OWN_MS)
 
 
 class _Search:
@@ -109,6 +114,7 @@ class _Search:
     ) -> None:
         self._tree = tree
         self._helpers = helpers
+        self._dismissed: list[Slowdown] = []
         self._blocks = np.pad(history.blocks, ((0, 0), (0, 0), (0, len(tree) - history.blocks.shape[2])))
         self._first_blocks = [bisect_left(history.first_cycles, timed_from.get(name, 0)) for name in tree.names]
         self._warm_up_blocks = _warm_up_blocks(self._blocks[:, :, 0])
@@ -127,9 +133,22 @@ class _Search:
                 found[each.slowdown.stage] = each
         return tuple(_without_side_effects(_ranked(list(found.values()), self._helpers))) or self._of_cpu_time()
 
+    def unclear_growth(self, named: Collection[Slowdown]) -> Slowdown | None:
+        """Return the largest growth that `run` could not tell from a busy machine, if it exceeds those `named`."""
+        found = list(self._dismissed)
+        for span, name in enumerate(self._tree.names):
+            # Deducting the wait for a processor can hide growth, because that wait may overlap an awaited one.
+            growth = find_growth(*self._series([span]), figure=Sum.OWN_WALL_MS)
+            if growth is not None and may_hide_in_queueing(growth):
+                found.append(_slowdown(name, growth))
+        stages = {each.stage for each in named}
+        least_ms = max((each.growth_ms / SIMILAR_SHARE for each in named), default=0.0)
+        others = (each for each in found if each.stage not in stages and each.growth_ms > least_ms)
+        return max(others, key=lambda each: each.growth_ms, default=None)
+
     def has_lasted(self, slowdown: Slowdown) -> bool:
         """Return whether a stage has been slow for most of the run, and still is."""
-        own_ms = self._blocks[:, Sum.OWN_MS, self._tree.index[slowdown.stage]] / self._blocks[:, Sum.CYCLES, 0]
+        own_ms = self._blocks[:, Sum.OWN_WALL_MS, self._tree.index[slowdown.stage]] / self._blocks[:, Sum.CYCLES, 0]
         lasting_ms = min(np.quantile(own_ms, 0.25).item(), np.median(own_ms[-RECENT_BLOCKS:]).item())
         return bool(lasting_ms > slowdown.before_ms + slowdown.growth_ms / 2)
 
@@ -139,8 +158,9 @@ class _Search:
         for span, name in enumerate(self._tree.names):
             growth = find_growth(*self._series([span]), figure=Sum.CPU_MS)
             if growth is not None and computes_more(growth):
-                found.append(_slowdown(name, growth))
-        return tuple(sorted(found, key=lambda each: (each.stage in self._helpers, each.before_ms / each.after_ms))[:1])
+                found.append(_Finding(_slowdown(name, growth), growth))
+        found.sort(key=lambda each: (each.slowdown.stage in self._helpers, -each.growth.ratio))
+        return tuple(each.slowdown for each in found[:1])
 
     def _series(self, spans: list[int], cycles_of: int = 0) -> tuple[Floats, int]:
         """Return the own time of `spans` in the cycles in which `cycles_of` ran, and the number of warm-up blocks."""
@@ -161,11 +181,14 @@ class _Search:
         cycles = self._blocks[self._first_blocks[span] :, Sum.CYCLES].sum(axis=0)
         for cycles_of in (span, 0) if cycles[span] < cycles[0] else (0,):
             growth = find_growth(*self._series([span], cycles_of))
-            if growth is None or may_be_machine(growth):
+            if growth is None:
                 continue
             has_same_callees = self._last_change < growth.before[Sum.NUMBER]
             if slows_cycle(growth) or (has_same_callees and is_beyond_doubt(growth)):
-                return _Finding(_slowdown(self._tree.names[span], growth), growth, cycles[cycles_of] / cycles[0])
+                slowdown = _slowdown(self._tree.names[span], growth)
+                if not may_be_machine(growth):
+                    return _Finding(slowdown, growth, cycles[cycles_of] / cycles[0])
+                self._dismissed.append(slowdown)
         return None
 
     def _late_below(self, span: int, after_block: int) -> Iterator[int]:
@@ -183,6 +206,8 @@ class _Search:
         if growth is None:
             return None
         if not computes_more(growth) and (may_be_machine(growth) or not slows_cycle(growth)):
+            if slows_cycle(growth):
+                self._dismissed.append(_slowdown(self._tree.names[span], growth))
             return None
         return _Finding(self._blamed(family, growth), growth)
 
@@ -201,10 +226,11 @@ class _Search:
         whole = _slowdown(self._tree.names[culprit], growth)
         if culprit == span:
             return whole
-        after_ms = float(last_ms[culprit])
+        after_ms = _own_ms(all_timed[-part:], Sum.OWN_WALL_MS).item(culprit)
         # A shared helper's earlier time lay in other stages, but it cannot have grown by more than the cycle.
-        bound_ms = max(whole.before_ms, after_ms - max(growth.of(Sum.CYCLE_MS), growth.of(Sum.CPU_MS)))
-        before_ms = min(bound_ms, float(first_ms[culprit]))
+        cycle_growth_ms = max(growth.of(Sum.CYCLE_MS) + growth.of(Sum.QUEUE_MS), growth.of(Sum.CPU_MS))
+        bound_ms = max(whole.before_ms, after_ms - cycle_growth_ms)
+        before_ms = min(bound_ms, _own_ms(all_timed[:part], Sum.OWN_WALL_MS).item(culprit))
         if after_ms - before_ms < half_ms:  # The bound says too little, so give the figures of the whole caller.
             return replace(whole, stage=self._tree.names[span], mostly_in=whole.stage)
         return replace(whole, before_ms=before_ms, after_ms=after_ms, is_before_a_bound=True)
@@ -217,7 +243,7 @@ def _ranked(findings: list[_Finding], helpers: Collection[str]) -> list[_Finding
     """
     ranked = sorted(findings, key=lambda each: -each.cost_ms)
     largest = [each for each in ranked if each.cost_ms >= SIMILAR_SHARE * ranked[0].cost_ms]
-    largest.sort(key=lambda each: (each.slowdown.stage in helpers, each.slowdown.before_ms / each.slowdown.after_ms))
+    largest.sort(key=lambda each: (each.slowdown.stage in helpers, -each.growth.ratio))
     return largest + ranked[len(largest) :]
 
 
@@ -229,15 +255,15 @@ def _without_side_effects(ranked: list[_Finding]) -> Iterator[Slowdown]:
     explained_ms = 0.0
     for each in ranked:
         is_large = each.cost_ms >= LARGEST_SHARE_MIN * explained_ms
-        has_room = each.growth.of(Sum.CYCLE_MS) - explained_ms >= each.slowdown.growth_ms / 2
+        has_room = each.growth.of(Sum.CYCLE_MS) - explained_ms >= each.growth.of(Sum.OWN_MS) / 2
         if not explained_ms or (is_large and has_room):
             explained_ms += each.cost_ms
             yield each.slowdown
 
 
-def _own_ms(blocks: Floats) -> Floats:
+def _own_ms(blocks: Floats, figure: Sum = Sum.OWN_MS) -> Floats:
     """Return each span's own time per cycle."""
-    own_ms: Floats = blocks[:, Sum.OWN_MS].sum(axis=0) / blocks[:, Sum.CYCLES, 0].sum()
+    own_ms: Floats = blocks[:, figure].sum(axis=0) / blocks[:, Sum.CYCLES, 0].sum()
     return own_ms
 
 
@@ -250,12 +276,17 @@ def _warm_up_blocks(series: Floats) -> int:
 
 
 def _slowdown(stage: str, growth: Growth) -> Slowdown:
+    """Describe `growth` by measured times. Those without queueing are estimates, and far off under overload."""
+    levels = growth.before, growth.after
+    has_queued = any(each[Sum.QUEUE_MS] > QUEUE_SHARE_MIN * each[Sum.CYCLE_MS] for each in levels)
     return Slowdown(
         stage=stage,
-        before_ms=growth.before.item(Sum.OWN_MS),
-        after_ms=growth.after.item(Sum.OWN_MS),
+        before_ms=growth.before.item(Sum.OWN_WALL_MS),
+        after_ms=growth.after.item(Sum.OWN_WALL_MS),
         before_cycle=round(growth.before.item(Sum.NUMBER)),
         after_cycle=round(growth.after.item(Sum.NUMBER)),
         memory_before_bytes=round(growth.before.item(Sum.MEMORY_BYTES)) or None,
         memory_after_bytes=round(growth.after.item(Sum.MEMORY_BYTES)) or None,
+        cpu_queue_before_ms=growth.before.item(Sum.QUEUE_MS) if has_queued else None,
+        cpu_queue_after_ms=growth.after.item(Sum.QUEUE_MS) if has_queued else None,
     )

@@ -17,6 +17,7 @@ class SlowdownTracker:
         self.watch = SlowdownWatch()
         self.found: tuple[Slowdown, ...] = ()
         """The result of the latest `review`."""
+        self.unclear: Slowdown | None = None
         self._reader: GaugeReader | None = None
         self._earlier: tuple[Slowdown, ...] = ()
 
@@ -26,13 +27,14 @@ class SlowdownTracker:
         self.watch = SlowdownWatch()
         self._reader = GaugeReader(pid)
 
-    def read_gauges(self, now_s: float) -> None:
-        if self._reader is not None and (gauges := self._reader.read_if_due(now_s)) is not None:
+    def read_gauges(self, now_s: float, probe_thread: int = 0) -> None:
+        if self._reader is not None and (gauges := self._reader.read_if_due(now_s, probe_thread)) is not None:
             self.watch.gauges = gauges
 
     def review(self, tree: SpanTree, lines: Sequence[SampledLine], helpers: Collection[str] = ()) -> None:
-        """Bring `found` up to date."""
+        """Bring `found` and `unclear` up to date."""
         found = self.watch.slowdowns(tree, helpers)
+        self.unclear = self.watch.unclear
         current = {each.stage: _with_caller(_with_callee(each, lines), tree) for each in found}
         earlier = [each for each in self._earlier if each.stage not in current]
         self.found = (*current.values(), *earlier)[:SLOWDOWNS_MAX]

@@ -10,7 +10,7 @@ from core.analysis.slow_cycles import sentence
 from core.analysis.statistics import cycle_parts
 from core.analysis.what_if import try_lines
 from core.client.hangs.words import hang_sentence, hang_summary
-from core.client.slowdowns import slowdown_sentence
+from core.client.slowdowns import slowdown_sentence, unclear_growth_notes
 from core.model.hangs import HangState, final_hangs
 from core.model.loop import UNTIMED, function_of
 from core.model.program import ProgramState, ProgramStatus
@@ -69,6 +69,7 @@ def _in_short(report: ProgramReport) -> Section:
     if busiest := report.run.program.busiest_outside:
         items.insert(0, f"That covers only the cycles. Outside them, {busiest[0]} takes {busiest[1]:.0%} of the run.")
     items += [f"{slowdown_sentence(each)}." for each in report.run.program.slowdowns]
+    items += unclear_growth_notes(report.run.program)
     if report.run.program.untimed_note:
         items.append(report.run.program.untimed_note)
     if report.heavy is not None:

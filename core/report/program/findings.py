@@ -13,7 +13,7 @@ from core.analysis.experiment_log import ExperimentState
 from core.analysis.rhythm import HeavyCycles, counted_cycles, heavy_cycles, slowest_cycles
 from core.analysis.statistics import SpanTable, by_toggles, cycle_parts, span_table
 from core.analysis.what_if import amdahl, is_sequential
-from core.client.slowdowns import slowdowns_json
+from core.client.slowdowns import slowdowns_json, unclear_growth_notes
 from core.model.hangs import hangs_json
 from core.model.program import ProgramStatus
 from core.model.records import CycleRecord, SwarmSnapshot
@@ -155,6 +155,7 @@ def to_dict(report: ProgramReport) -> dict[str, Any]:
             for each in report.slowest
         ],
         "slowdowns": slowdowns_json(program.slowdowns),
+        "notes": unclear_growth_notes(program),
         "tries": [asdict(each) for each in program.tries],
         "experiments": [experiment_log.to_dict(each) for each in report.experiments],
         "hangs": hangs_json(program.hangs),

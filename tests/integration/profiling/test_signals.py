@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.support.profiling.command import CYCLE, TRADETUI, result_in, write_bot
+from tests.support.profiling.command import CYCLE, TRADETUI, result_in, without_growth, write_bot
 from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.slow
@@ -51,7 +51,8 @@ def test_each_signal_arrives_once_and_a_fatal_one_ends_the_command_too(command, 
         os.kill(command.pid, signal.SIGUSR1)  # It is relayed after any second copy of SIGINT.
         assert command.stdout.readline() == "SIGUSR1\n"
     command.terminate()
-    assert command.communicate() == ("", "")
+    output, errors = command.communicate()
+    assert (output, without_growth(errors)) == ("", "")
     assert command.returncode == -signal.SIGTERM
     assert result_in(tmp_path)["spans"]["bot:Bot.step"]["count"] > 0
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
 from typing import Any
@@ -47,6 +48,11 @@ def write_bot(folder: Path, ending: str) -> tuple[str, ...]:
     """Write `bot.py`, which ends with the code `ending`, and return the command that runs it in `folder`."""
     (folder / "bot.py").write_text(f"{BOT}{ending}\n", encoding="utf-8")
     return sys.executable, "bot.py"
+
+
+def without_growth(errors: str) -> str:
+    """Remove the lines about stages that grew. An overloaded machine can cause them in any run of several seconds."""
+    return re.sub(r"(?m)^tradetui: .* (slowed|went) from .* between cycles .*\n", "", errors)
 
 
 def result_in(folder: Path) -> dict[str, Any]:

@@ -70,6 +70,17 @@ def test_a_hang_that_never_ended_is_the_headline(tmp_path, capsys, monkeypatch):
     assert "Left out: cycle 25" in text.partition("Why cycles were slow")[2]
 
 
+def test_the_report_mentions_growth_of_unknown_cause(tmp_path, capsys, monkeypatch):
+    program = FakeProgram()
+    program.change(unclear_growth=Slowdown(WMA, 2.0, 62.0, 3, 22, cpu_queue_before_ms=1.0, cpu_queue_after_ms=50.0))
+    session = str(program.record(tmp_path / "bot", 24).directory)
+    said(capsys, monkeypatch, "report", session, f"--md={tmp_path / 'r.md'}", f"--json={tmp_path / 'r.json'}")
+    assert "a busy machine caused this is unknown." in (tmp_path / "r.md").read_text(encoding="utf-8")
+    result = json.loads((tmp_path / "r.json").read_text(encoding="utf-8"))
+    assert result["slowdowns"] == []
+    assert "waiting for a processor (1.00 ms → 50.0 ms in the whole cycle)" in result["notes"][0]
+
+
 def test_one_cycle_is_enough_for_a_report_without_intervals(tmp_path, capsys, monkeypatch):
     session = str(FakeProgram().record(tmp_path / "bot", 1).directory)
     code, text, _ = said(capsys, monkeypatch, "report", session)

@@ -95,6 +95,22 @@ def test_the_figures_are_those_of_the_named_cycles(last_mb, memory_grew):
     assert found.memory_grew is memory_grew
 
 
+def test_the_times_on_a_busy_machine_are_the_measured_ones():
+    (found,) = SimulatedRun(score_ms=step(3, 30), rivals=ramp(3, 3), cycles=2_000).slowdowns()
+    assert (found.before_ms, found.after_ms) == pytest.approx((4 * 3, 4 * 30), rel=0.15)
+    assert (found.cpu_queue_before_ms, found.cpu_queue_after_ms) == pytest.approx((3 * 5, 3 * 32), rel=0.15)
+
+
+@pytest.mark.parametrize(
+    ("name", "stage"),
+    [("rivals come", "score"), ("rivals of a worker", "score"), ("suspended", "fetch"), ("plain", None)],
+)
+def test_growth_that_the_machine_may_explain_is_kept_as_unclear(name, stage):
+    watch = SlowdownWatch()
+    STEADY[name].slowdowns(watch)
+    assert (watch.unclear and watch.unclear.stage) == stage
+
+
 def test_two_stages_that_grow_are_both_named():
     found = SimulatedRun(fetch_ms=ramp(5, 20), score_ms=step(3, 30)).slowdowns()
     assert [each.stage for each in found] == ["score", "fetch"]

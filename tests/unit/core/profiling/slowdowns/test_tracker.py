@@ -30,6 +30,16 @@ def test_the_memory_of_a_running_process_is_read():
     assert gauges_of(os.getpid()).memory_bytes == pytest.approx(psutil.Process().memory_info().rss, rel=0.2)
 
 
+def test_the_probes_wait_for_a_processor_is_not_the_programs(monkeypatch):
+    readings = iter([{"7": (0, 0), "8": (0, 0)}, {"7": (10**9, 2 * 10**9), "8": (9 * 10**9, 90 * 10**9)}])
+    monkeypatch.setattr("core.profiling.slowdowns.gauges._scheduler_counters", lambda _: next(readings))
+    tracker = SlowdownTracker()
+    tracker.follow(os.getpid())
+    tracker.read_gauges(0.0, probe_thread=8)
+    tracker.read_gauges(100.0, probe_thread=8)
+    assert (tracker.watch.gauges.running, tracker.watch.gauges.queueing) == pytest.approx((0.01, 0.02))
+
+
 def test_an_ended_process_has_no_gauges():
     with subprocess.Popen(["true"]) as child:
         child.wait()
