@@ -46,6 +46,11 @@ class Growth:
         return float(self.after[figure] - self.before[figure])
 
     @property
+    def is_measured(self) -> bool:
+        """Whether the measured time grew notably too, and not only the estimate without queueing."""
+        return self.after.item(Sum.OWN_WALL_MS) >= WARM_RATIO_MIN * self.before.item(Sum.OWN_WALL_MS)
+
+    @property
     def ratio(self) -> float:
         return self.after.item(Sum.OWN_MS) / max(self.before.item(Sum.OWN_MS), 1e-9)
 
@@ -129,7 +134,8 @@ def slows_cycle(growth: Growth) -> bool:
 def computes_more(growth: Growth) -> bool:
     """Return whether the cycle's CPU time grew more than a slower processor explains, and the stage grew with it."""
     has_more_work = growth.after[Sum.CPU_MS] > PROCESSOR_RATIO_MAX * growth.before[Sum.CPU_MS]
-    return bool(has_more_work and min(growth.of(Sum.OWN_MS), growth.of(Sum.OWN_WALL_MS)) >= growth.of(Sum.CPU_MS) / 2)
+    grown_ms = min(growth.of(Sum.OWN_MS), growth.of(Sum.OWN_WALL_MS))
+    return bool(has_more_work and growth.is_measured and grown_ms >= growth.of(Sum.CPU_MS) / 2)
 
 
 def is_beyond_doubt(growth: Growth) -> bool:
@@ -145,6 +151,8 @@ def may_hide_in_queueing(growth: Growth) -> bool:
 
 def may_be_machine(growth: Growth) -> bool:
     """Return whether a slower processor, competition for processors, or throttling could explain the growth."""
+    if not growth.is_measured:
+        return True
     grown_ms = growth.of(Sum.OWN_MS)
     computed_ms = min(max(growth.of(Sum.CPU_MS), 0.0), grown_ms)
     processor_ms = _processor_ms(growth)

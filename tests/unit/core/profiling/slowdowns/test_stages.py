@@ -9,6 +9,7 @@ import pytest
 from core.model.loop import Span, SpanTree
 from core.model.records import program_cycle
 from core.profiling.cycles import toggles_of
+from core.profiling.slowdowns.growth import Growth, computes_more, may_be_machine
 from core.profiling.slowdowns.history import BLOCKS_MAX, Sum
 from core.profiling.slowdowns.stages import SlowdownWatch
 from tests.support.profiling.simulated_run import SimulatedRun, ramp, step
@@ -109,6 +110,14 @@ def test_growth_that_the_machine_may_explain_is_kept_as_unclear(name, stage):
     watch = SlowdownWatch()
     STEADY[name].slowdowns(watch)
     assert (watch.unclear and watch.unclear.stage) == stage
+
+
+def test_a_stage_is_not_named_if_only_its_estimated_time_grew():
+    levels = np.zeros((2, len(Sum)))
+    levels[:, [Sum.OWN_MS, Sum.OWN_WALL_MS, Sum.CPU_MS]] = [[5, 11, 1], [9, 13.5, 5]]
+    growth = Growth(*levels, stopped_share=0.0)
+    assert may_be_machine(growth)
+    assert not computes_more(growth)
 
 
 def test_two_stages_that_grow_are_both_named():
