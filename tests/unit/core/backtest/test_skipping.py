@@ -73,7 +73,10 @@ def compare(file: Path, seed: int) -> None:
 
     expected = told(run(strategy_of(signals, needs=("book",)), file, **flags))  # `needs` turns skipping off
     calls = len(seen)
-    assert calls >= ROWS - 30, seed  # a late listing adds trial calls
+    if np.isnan(walks).any():  # A late listing may add trial calls.
+        assert calls >= ROWS - 30, seed
+    else:
+        assert calls == ROWS - 30, seed
     assert told(run(strategy_of(signals), file, **flags)) == expected, seed
     assert seen[:calls] == seen[calls:], seed
     assert told(run(Vectorised, file, **flags)) == expected, seed
