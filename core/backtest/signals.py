@@ -144,7 +144,8 @@ class Signals:
         `due_row(stop)` gives the first row that must be planned even if the result stays the same."""
         assert self.simple is not None
         data, call, bars_at, courses = self.data, self.simple.call, self._bars.at, self._courses
-        origin, times = data.layout.first_trading_row, self._times
+        origin = data.layout.first_trading_row
+        times = self._times
         length = max(length, self.simple.history)
         row, due, shared = held.row, None, self._shared
         if held.lots != self._lots:

@@ -253,7 +253,8 @@ class Observation:
             self.samples.add(samples)
 
     def _take_span(self, span: messages.Span) -> None:
-        name, first_cycle = span_name(span.name), self._earlier_cycles + span.first_cycle
+        name = span_name(span.name)
+        first_cycle = self._earlier_cycles + span.first_cycle
         if span.state == State.TIMED and span.role in (Role.FOUND, Role.NAMED):
             self.slowdowns.watch.note_timed(name, first_cycle)
         elif span.state in (State.REMOVED, State.REFUSED):
