@@ -336,7 +336,7 @@ SCREENS: Final[dict[str, Rows]] = {
     ),
     "orders": (
         ("Profit", "The chart shows the profit since the session's start: gains above the zero line, losses below. • "
-         "is buy-and-hold: equal amounts of every instrument, bought at the first close without fees, and again with "
+         "is buy-and-hold: equal amounts of all that is listed, bought at the first close without fees, and again with "
          "each pass through recorded prices. If it moves over four times as far as the profit, it gets the upper "
          "chart, with its own scale. The strip below is the drawdown, "
          "the fall from an earlier high. ≈ marks a drawdown from a node that missed steps, or from an earlier release; "
