@@ -8,6 +8,7 @@ from collections import deque
 from time import thread_time_ns
 
 from .hooking.atomic import CALL, LEN, as_subscript, atomic
+from .hooking.monitoring import MONITOR
 from .hooks import Hook
 from .points import Chain, Points
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
@@ -31,6 +32,7 @@ DETAIL_INTERVAL_NS = 500_000_000
 INTERVALS_MAX = 10_000
 """Most calls per cycle whose start and end are recorded. Further calls are only summed."""
 QUEUE_CYCLES_MAX = 20_000
+OPEN_CALLS_MAX = 20_000
 SPANS_MAX = 400
 NODES_MAX = 5_000
 SWITCHES_MAX = 4
@@ -222,6 +224,15 @@ class Recorder:
             began_inside = start < cycle.end  # If so, the cycle has already counted the first part.
             span.background_count += not began_inside
             span.background_ns += end - (cycle.end if began_inside else start)
+
+    def limit_open_calls(self) -> None:
+        """Forget the oldest of too many open calls. `sys.monitoring` may report no end for an abandoned coroutine."""
+        has_forgotten = MONITOR.limit_coroutines(OPEN_CALLS_MAX, {cycle.frame_id for cycle in list(self.open)})
+        running = OUTSIDE.cycle.running
+        if len(running) > OPEN_CALLS_MAX:
+            running.difference_update(sorted(running, key=lambda call: call.start)[: -OPEN_CALLS_MAX // 2])
+        if has_forgotten:
+            self.notice(f"over {OPEN_CALLS_MAX:,} coroutines have not been seen to end; the oldest are no longer timed")
 
     def _node_below(self, above: Node, span: Span) -> Node | None:
         for call in (get_call(), *_open_calls()):

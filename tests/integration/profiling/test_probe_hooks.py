@@ -188,6 +188,25 @@ def test_bursts_do_not_use_up_the_changes_of_global_events(tmp_path: Path) -> No
     assert run(tmp_path, source, "bot:stage").stdout == "True 0\n0\n"
 
 
+def test_coroutines_that_never_end_are_forgotten_but_their_cycle_is_not(tmp_path: Path) -> None:
+    if python_version() < (3, 12):
+        pytest.skip("this Python has no sys.monitoring")
+    source = """
+        import asyncio, contextvars, sys, time
+        recording = sys.modules["_tradetui_probe.recording"]
+        recording.OPEN_CALLS_MAX = 100
+        async def stage(): await asyncio.sleep(0)
+        async def step():
+            suspended = [stage() for _ in range(300)]
+            for each in suspended: contextvars.Context().run(each.send, None)
+            while len(recording.MONITOR._calls) > 110 or len(recording.OUTSIDE.cycle.running) > 100: time.sleep(0.01)
+        asyncio.run(step())
+    """
+    probed = run(tmp_path, source, "bot:stage")
+    assert len(probed.cycles) == 1
+    assert any("the oldest are no longer timed" in notice.text for notice in probed.of(Notice))
+
+
 # The handler makes its signal due again, so it runs at every possible place. Each pass times out at a later one.
 TIMEOUTS = """
     import _thread, itertools, os, signal, sys

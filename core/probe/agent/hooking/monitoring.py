@@ -22,6 +22,8 @@ DEBUGGER_CALLS = frozenset(("breakpoint", "set_trace"))
 _API: Any = getattr(sys, "monitoring", None)
 _TOOL_IDS = (4, 3)
 """The ids that Python does not reserve for debuggers, coverage, `cProfile` and optimisers."""
+_COROUTINE = 0x80
+_SITE = 1
 _LINE = 2
 _OFFSETS = 3
 
@@ -48,6 +50,7 @@ class _Site:
         self.is_muted = True
         """Whether line events are off, at least in part."""
         self.open_calls = 0
+        self.is_coroutine = bool(code.co_flags & _COROUTINE)
         if sys.version_info[:2] == (3, 13) and DEBUGGER_CALLS.intersection(code.co_names):
             _prepare_for_breakpoint(tool, code)
         events = _API.events
@@ -145,6 +148,18 @@ class Monitor:
         """Drop the reference to `code`, unless it still has events."""
         if self._sites.get(id(code)) not in self._active:
             self._sites.pop(id(code), None)
+
+    def limit_coroutines(self, count_max: int, kept_frame_ids: set[int]) -> bool:
+        """If over `count_max` coroutines are open, forget all but the newest half of that, and return True."""
+        if len(self._calls) <= count_max:
+            return False
+        keys = [key for key, call in self._calls.copy().items() if call[_SITE].is_coroutine]
+        if len(keys) <= count_max:
+            return False
+        for key in set(keys[: -count_max // 2]) - kept_frame_ids:
+            if call := self._calls.pop(key, None):
+                call[_SITE].open_calls -= 1
+        return True
 
     @atomic
     def _update(self, site: _Site) -> None:
