@@ -25,6 +25,9 @@ FIRST_CYCLES = 3_000
 """Number of initial cycles that are all timed. After them, a loop faster than `TIMED_PER_S` is timed in bursts."""
 TIMED_PER_S = 500
 BURST_CYCLES = 32
+BURST_CYCLES_MIN = 8
+BURST_CALLS = 160
+"""A burst of cycles with many timed calls is shortened to about this many calls. Bursts remain equally frequent."""
 READING_AGE_NS = 200_000
 """A cycle reuses a reading of its thread's counters that is younger than this."""
 DETAIL_INTERVAL_NS = 500_000_000
@@ -368,7 +371,7 @@ class Recorder:
             self.dropped += 1
         self._burst -= 1
         if self._burst <= 0:
-            self._plan_rest(end)
+            self._plan_rest(end, calls=len(cycle.intervals) // 3)
         if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
             self.set_timing(False)
 
@@ -400,12 +403,16 @@ class Recorder:
         self.watch.thread().read_for_cycle()
         self.watched.rows.append((number, thread_id(), start, end, switches, False, False))
 
-    def _plan_rest(self, now: int) -> None:
+    def _plan_rest(self, now: int, calls: int) -> None:
         # The pause between bursts is a number of cycles, not a time. A timed pause would most often end during a slow
         # cycle, so the bursts would miss exactly the slow cycles.
         per_s = (self.begun - self.clock.period_first) * 1e9 / max(now - self.clock.period_ns, 1)
-        self.rest = int(BURST_CYCLES * (per_s / TIMED_PER_S - 1) * self.points.jitter())
-        self._burst, self.clock.period_first, self.clock.period_ns = BURST_CYCLES, self.begun, now
+        self._burst = BURST_CYCLES
+        if per_s > TIMED_PER_S and calls * BURST_CYCLES > BURST_CALLS:
+            self._burst = max(BURST_CALLS // calls, BURST_CYCLES_MIN)
+        self.rest = int((BURST_CYCLES * per_s / TIMED_PER_S - self._burst) * self.points.jitter())
+        self.clock.period_first = self.begun
+        self.clock.period_ns = now
 
     def end_overdue_rest(self, now: int) -> None:
         """Resume timing early if the loop has slowed down. A fast loop is timed in bursts, with a rest between them."""
