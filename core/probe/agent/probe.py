@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from typing import Any
 
 SEND_NS = 50_000_000
-BUSY_SEND_NS = 250_000_000
-"""The interval for cycles that only compute: each system call of the probe's thread costs them an interruption."""
+BUSY_SEND_NS = 400_000_000
+"""The longest interval for cycles that only compute. After half of it, a wake for a sample is also used to send."""
 RETRY_NS = 500_000_000
 """How often the probe retries the socket, and looks again for functions that it has not found."""
 FORK_WARNING = r"This process \(pid=\d+\) is multi-threaded"
@@ -303,7 +303,7 @@ class Probe:
                     recorder.guarded(self.installer.resolve_waiting if recorder.active else self.connect)
                     recorder.guarded(recorder.limit_open_calls)
                 is_busy = self.wakes.is_costly
-                if now - sent_at >= (BUSY_SEND_NS if is_busy and now > self.sampler.fine_until else SEND_NS):
+                if now - sent_at >= (BUSY_SEND_NS // 2 if is_busy and now > self.sampler.fine_until else SEND_NS):
                     sent_at = now
                     if not recorder.begun:
                         recorder.guarded(self.installer.time_cycle_overrides)

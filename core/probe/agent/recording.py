@@ -53,7 +53,8 @@ class WatchedCycles:
         """The native id of the thread that watches them."""
         self.detail_due_ns = 0
         self.computed_ns = 0
-        """The duration of the last cycle if it hardly waited, and otherwise 0."""
+        """The duration of the last cycle if it hardly waited, and otherwise 0. A single brief wait is ignored."""
+        self.has_waited = False
 
 
 class RunClock:
@@ -348,11 +349,16 @@ class Recorder:
         # Across an `await`, the thread's CPU time includes other tasks.
         cycle.cpu_ns = -1 if cycle.is_async else max(cycle.cpu_ns + own_cpu_ns, 0)
         off_core_ns = wall_ns - own_cpu_ns
-        self.watched.computed_ns = wall_ns if 10 * off_core_ns < wall_ns else 0
+        watched = self.watched
+        computed_ns = wall_ns if 10 * off_core_ns < wall_ns else 0
+        # One brief wait is usually for the probe's own thread, which must not react to it by waking more often.
+        if computed_ns or watched.has_waited or off_core_ns > 2 * NOTABLE_NS:
+            watched.computed_ns = computed_ns
+        watched.has_waited = not computed_ns
         if off_core_ns >= OFF_CORE_MIN_NS or wall_ns > READING_AGE_NS:
             # The probe's own thread takes a computing cycle off its core briefly, which is not worth a file's reading.
             log = self.watch.threads.get(thread_id()) or self.watch.thread()
-            log.tolerance_ns = min(OFF_CORE_MIN_NS + self.watched.computed_ns // 10, NOTABLE_NS)
+            log.tolerance_ns = min(OFF_CORE_MIN_NS + computed_ns // 10, NOTABLE_NS)
             waited_ns = log.read_for_cycle() - cycle.run_queue_ns
         else:
             waited_ns = 0
@@ -360,7 +366,7 @@ class Recorder:
             cycle.run_queue_ns = max(min(waited_ns, off_core_ns), 0)
         if not cycle.is_paused:
             row = (cycle.number, cycle.thread, cycle.start, end, cycle.switches, True, cycle.is_detailed)
-            self.watched.rows.append(row)
+            watched.rows.append(row)
         for running in list(cycle.running):
             for node, start in running.unfinished():
                 cycle.intervals += (node.index, start, end)

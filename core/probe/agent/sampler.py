@@ -34,6 +34,8 @@ PAUSE_MAX_S = 0.05
 BUSY_COST_SHARE = 0.003
 """The share of a busy program's time that samples may take after the search for stages."""
 BUSY_PERIOD_MAX_S = 1.0
+WAKE_COST_S = 0.0002
+"""About what a computing program loses by handing the interpreter lock to this thread and taking it back."""
 FIRST_FINE_NS = 2_000_000_000
 FRAMES_MAX = 20_000
 STACK_DEPTH_MAX = 150
@@ -113,6 +115,8 @@ class Sampler:
             self._costs_ns.append(cost_ns)
         if is_busy and not is_fine:
             usual_cost_s = sorted(self._costs_ns)[len(self._costs_ns) // 2] / 1e9
+            if is_computing:
+                usual_cost_s += WAKE_COST_S
             period_s = min(max(period_s, usual_cost_s / BUSY_COST_SHARE), BUSY_PERIOD_MAX_S)
         points.period_ns = int(1e9 * period_s * points.jitter())
         points.next_ns = now if points.next_ns == NEVER_NS else points.next_ns

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 
 from ..overdue import ON_TIME_MAX_NS, OverdueSampler
+from ..points import NEVER_NS
 from ..recording import Recorder
 from ..spans import now_ns
 from ..watch import TICK_S
@@ -43,6 +44,12 @@ class Wakes:
         """Whether the last wake interrupted cycles that only compute and are on time."""
         return self._forced > 0 and self._overdue.is_calm
 
+    @property
+    def _sample_due_ns(self) -> int:
+        """When a stack sample is worth a costly wake: never while the program's threads take the samples."""
+        points = self._recorder.points
+        return points.next_ns if points.due_ns == NEVER_NS else NEVER_NS
+
     def sleep(self, seconds: float, may_put_off_until_ns: int) -> None:
         """Sleep for `seconds`, but wake about every `TICK_S` to sample the cycles in progress.
 
@@ -60,7 +67,7 @@ class Wakes:
             tick_s = CALM_TICK_S if self._overdue.is_calm else TICK_S
             left_s = max(end_ns - now, 0) / 1e9
             is_put_off = self.is_costly and now < may_put_off_until_ns
-            latest_ns = min(recorder.points.next_ns, may_put_off_until_ns)
+            latest_ns = min(self._sample_due_ns, may_put_off_until_ns)
             if is_put_off and latest_ns > now + DELAY_NS and self._alarm.arm(latest_ns):
                 is_late = recorder.watch.tick(DELAY_NS / 1e9, self._overdue.sample, self._alarm.wait)
                 self._count_wake(self._alarm.due_ns)
@@ -73,7 +80,7 @@ class Wakes:
                 self._count_wake(now + int(tick_s * 1e9))
             now = now_ns()
             if self.is_costly and may_put_off_until_ns:
-                is_due = now >= min(recorder.points.next_ns, may_put_off_until_ns)
+                is_due = now >= min(self._sample_due_ns, may_put_off_until_ns)
             else:
                 is_due = end_ns - now < 0.3e9 * TICK_S
             if is_due or is_late:
