@@ -8,6 +8,7 @@ from functools import partial
 from operator import getitem
 
 from .candidates import Candidate, Loop
+from .hooking.atomic import Entered
 from .hooking.files import hide_frames
 from .hooks import ASYNC_GENERATOR, COROUTINE, Hook, original_of
 from .installer import Installer
@@ -95,7 +96,7 @@ class _LoopBlock(StageBlock):
         super().__init__(hook, recorder)
         self._passes, self._is_beat, self._is_own = passes, is_beat, is_own
 
-    def enter(self, depth: int = 2) -> Exit:
+    def enter(self, depth: int = 2) -> Entered:
         passes, recorder, caller = self._passes, self._recorder, sys._getframe(depth - 1).f_back
         while caller and caller.f_code.co_flags & ASYNC_GENERATOR:
             caller = caller.f_back

@@ -58,7 +58,8 @@ class Mark:
                 end = now_ns()
                 call.top = node.parent
                 cycle = call.cycle
-                if len(cycle.intervals) < cycle.room:
+                if cycle.calls < cycle.room:
+                    cycle.calls += 1
                     cycle.intervals += (node.index, call.starts.pop(), end)
                 else:
                     recorder.add_up(cycle, node, call.starts.pop(), end)

@@ -7,7 +7,7 @@ from _thread import get_ident as thread_id
 from collections import deque
 from time import thread_time_ns
 
-from .hooking.atomic import CALL, LEN, as_subscript, atomic
+from .hooking.atomic import CALL, as_subscript, atomic
 from .hooking.monitoring import MONITOR
 from .hooks import Hook
 from .points import Chain, Points
@@ -206,7 +206,8 @@ class Recorder:
         cycle.running -= {call}
         if end - call.start > call.node.span.longest_ns:
             call.node.span.longest_ns = end - call.start
-        if LEN[cycle.intervals] < cycle.room:
+        if cycle.calls < cycle.room:
+            cycle.calls += 1
             cycle.intervals += (call.node.index, call.start, end)
         else:
             self.add_up(cycle, call.node, call.start, end)
@@ -303,7 +304,7 @@ class Recorder:
         if self.rest > 0 or not self.active:
             self.rest -= 1
         else:
-            cycle.is_timed, cycle.room = True, 3 * INTERVALS_MAX
+            cycle.is_timed, cycle.room = True, INTERVALS_MAX
             if not self.timing and cycle.span.role is Role.CYCLE:
                 self.set_timing(True)
             log, watched, now = self.watch.thread(), self.watched, now_ns()
@@ -377,7 +378,7 @@ class Recorder:
             self.dropped += 1
         self._burst -= 1
         if self._burst <= 0:
-            self._plan_rest(end, calls=len(cycle.intervals) // 3)
+            self._plan_rest(end, cycle.calls)
         if self.rest > 0 and not any(each.is_timed for each in list(self.open)):
             self.set_timing(False)
 

@@ -116,7 +116,7 @@ class Call:
 class Cycle:
     """One pass of the program's loop.
 
-    `room` is the maximum length of `intervals`. It is 0 unless the cycle is open and being timed.
+    `calls` counts the finished calls in `intervals`, up to `room`, which is 0 unless the cycle is open and being timed.
     """
 
     number = 0
@@ -124,7 +124,6 @@ class Cycle:
     thread = 0
     start = 0
     end = 0
-    room = 0
     cpu_start_ns = -1
     cpu_ns = 0
     run_queue_ns = -1
@@ -132,8 +131,6 @@ class Cycle:
     is_open = False
     is_timed = False
     is_async = False
-    is_detailed = False
-    """Whether the thread's counters are also read between stages; `read_ns` is when that was last done."""
     read_ns = 0
     is_paused = False
     """Whether `--try` has forked the program during the cycle."""
@@ -153,6 +150,10 @@ class Cycle:
         self.span = span
         self.running: set[Call] = set()
         self.intervals: list[int] = []
+        self.calls = 0
+        self.room = 0
+        self.is_detailed = False
+        """Whether the thread's counters are also read between stages; `read_ns` is when that was last done."""
         self.folded: dict[Node, list[int]] = {}
 
 

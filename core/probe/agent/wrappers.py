@@ -9,14 +9,15 @@ from __future__ import annotations
 import sys
 from _thread import get_ident as thread_id
 from contextvars import ContextVar
+from itertools import repeat, starmap
 from time import thread_time_ns
 
 from .carriers import CARRIERS
-from .hooking.atomic import CALL, LEN, Entered, as_property, as_subscript, atomic
+from .hooking.atomic import CALL, Entered, as_property, as_subscript, atomic
 from .hooks import COROUTINE, VARARGS, Hook
 from .points import NEVER_NS, SKIPPED
 from .recording import Recorder
-from .spans import Role, get_call, now_ns
+from .spans import Call, Cycle, Node, Role, get_call, now_ns
 from .watch import NOTABLE_NS
 
 TYPE_CHECKING = False
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 LONGEST_DECAY = 16
 """`Span.longest_ns` shrinks by one part in this many at each call that checks its lines."""
+_TIMES_NS = starmap(now_ns.func, repeat(()))
 
 
 def wrapper_for(hook: Hook, recorder: Recorder) -> Function:
@@ -58,25 +60,26 @@ class StageBlock:
         self.skips_lines = True
         """Whether no sample is expected to fall due during the current call, so that `passed` is not needed."""
 
-    def enter(self, depth: int = 2) -> Exit:
+    def enter(self, depth: int = 2) -> Entered:
         """Begin a call. `depth` is the number of frames from this one to the function's caller."""
-        recorder, inside = self._recorder, get_call()
-        self._span.calls += 1
-        now = now_ns()
-        self.skips_lines = now + 2 * self._span.longest_ns < self._points.due_ns
-        if not self.skips_lines:
-            self._span.longest_ns -= self._span.longest_ns // LONGEST_DECAY
-            if now >= self._points.due_ns:
-                self._points.take(depth)
-        node = inside.top.children.get(self._span)
+        recorder = self._recorder
+        span = self._span
+        span.calls += 1
+        inside = get_call()
+        node = inside.top.children.get(span)
         cycle = inside.cycle
-        if cycle.is_detailed:
-            recorder.read_between_stages(cycle)
-        if cycle.folded and node is not None and node in cycle.folded:
-            self._untime_if_brief(*cycle.folded[node])
-        if node is not None and self._is_plain and inside.thread == thread_id():
-            entered = _PlainExit((recorder, inside, node))
-            inside.starts += (now_ns(),)
+        is_plain = self._is_plain and inside.thread == thread_id()
+        entered = _PlainExit()  # Created first, so that this does not count as the stage's time.
+        now = now_ns()
+        self.skips_lines = now + 2 * span.longest_ns < self._points.due_ns
+        if not self.skips_lines or cycle.is_detailed or cycle.folded:
+            self._before_call(cycle, node, depth + 1)
+            now = now_ns()
+        if node is not None and is_plain:
+            entered.recorder = recorder
+            entered.inside = inside
+            entered.node = node
+            inside.starts += (now,)
             inside.top = node
             return entered
         call = recorder.enter(self._span)
@@ -86,6 +89,17 @@ class StageBlock:
             return untimed_exit(recorder)
         _begin_recursion(self._hook, recorder)
         return Exit((recorder, _end_recursion, self._hook))
+
+    def _before_call(self, cycle: Cycle, node: Node | None, depth: int) -> None:
+        """Do the work that only a few calls need."""
+        if not self.skips_lines:
+            self._span.longest_ns -= self._span.longest_ns // LONGEST_DECAY
+            if now_ns() >= self._points.due_ns:
+                self._points.take(depth)
+        if cycle.is_detailed:
+            self._recorder.read_between_stages(cycle)
+        if node is not None and node in cycle.folded:
+            self._untime_if_brief(*cycle.folded[node])
 
     def _untime_if_brief(self, count: int, total_ns: int) -> None:
         if count == 1_000 and total_ns < count * 5_000:
@@ -101,7 +115,7 @@ class StageBlock:
 class CycleBlock(StageBlock):
     """The block of a function whose call is a cycle."""
 
-    def enter(self, depth: int = 2) -> Exit:
+    def enter(self, depth: int = 2) -> Entered:
         recorder = self._recorder
         span = self._span
         if span.role is not Role.CYCLE:
@@ -149,21 +163,29 @@ class Exit(Entered, tuple):  # type: ignore[type-arg]
             recorder.points.take(2)
 
 
-class _PlainExit(Exit):
-    """Ends a call that has no `Call` of its own: the recorder, the enclosing call, and the node."""
+class _PlainExit(Entered):
+    """Ends a call that has no `Call` of its own. It has no constructor, which would slow every timed call."""
 
-    __slots__ = ()
+    __slots__ = ("inside", "node", "recorder")
+    inside: Call
+    node: Node
+    recorder: Recorder
 
     @atomic
     def finish(self, has_failed: bool) -> None:
-        end = CALL[now_ns]
-        recorder, inside, node = self
-        inside.top, cycle = node.parent, inside.cycle
+        for end in _TIMES_NS:  # noqa: B007
+            break
+        recorder = self.recorder
+        inside = self.inside
+        node = self.node
+        cycle = inside.cycle
+        inside.top = node.parent
         start = inside.starts[-1]
         del inside.starts[-1]
         if end - start > node.span.longest_ns:
             node.span.longest_ns = end - start
-        if LEN[cycle.intervals] < cycle.room:
+        if cycle.calls < cycle.room:
+            cycle.calls += 1
             cycle.intervals += (node.index, start, end)
         else:
             recorder.add_up(cycle, node, start, end)

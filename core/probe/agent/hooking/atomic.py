@@ -4,8 +4,8 @@ Python 3.11 and later do both only when a function starts, after a call of C cod
 without locks may rely on that, so a hook at a return or between two statements must do none of the three:
 
 - It is decorated with `atomic`, and calls only functions that are decorated too.
-- It reaches C functions through operators, as in `LEN[items]`, `CALL[now_ns]` or `items += (item,)`.
-- It has no loop and no comprehension.
+- It reaches C functions through operators, as in `ID[code]`, `CALL[now_ns]` or `items += (item,)`.
+- It has no comprehension, and no loop that repeats. `for item in iterator: break` is the fastest atomic `next`.
 
 The end of a cycle follows these rules only until the cycle is closed.
 """
@@ -57,7 +57,6 @@ def as_property(function: Callable[[], Any]) -> Any:
 CALL = as_subscript(_call)
 FRAME = as_subscript(sys._getframe)
 ID = as_subscript(id)
-LEN = as_subscript(len)
 
 
 @atomic
@@ -78,6 +77,9 @@ class Entered:
 
     __slots__ = ()
     __enter__ = int
+
+    def finish(self, has_failed: bool) -> None:
+        raise NotImplementedError
 
     @property
     @atomic

@@ -26,6 +26,9 @@ _COROUTINE = 0x80
 _SITE = 1
 _LINE = 2
 _OFFSETS = 3
+_get_frame = sys._getframe
+_CALLER_IDS = map(id, map(_get_frame, repeat(1)))
+"""Yields the id of the frame above the callback that reads it."""
 
 
 def _prepare_for_breakpoint(tool: int, code: CodeType) -> None:
@@ -63,9 +66,6 @@ class _Site:
 
 class Monitor:
     """Owns one tool id of `sys.monitoring`, and pairs the start of each call with its end."""
-
-    _caller_id: Any = property(partial(next, map(id, map(sys._getframe, repeat(1)))))
-    """The id of the frame above the callback that reads this."""
 
     def __init__(self) -> None:
         self.is_on = False
@@ -186,16 +186,16 @@ class Monitor:
     @atomic
     def _on_start(self, code: CodeType, offset: int) -> None:
         """Enter the block. Threads may switch once the call is counted, as at the start of any function."""
-        key = ID[code]
-        if key not in self._sites:
+        try:
+            site = self._sites[ID[code]]
+        except KeyError:
             return
-        site = self._sites[key]
         block = site.block
         if block is None:
             return
         site.open_calls += 1
         try:
-            key = self._caller_id
+            key = id(_get_frame(1))
             self._calls[key] = [block.enter(3), site, 0, None]
         except BaseException:  # A signal handler has raised, as for Ctrl+C.
             site.open_calls -= 1
@@ -229,7 +229,10 @@ class Monitor:
 
     @atomic
     def _on_return(self, code: CodeType, offset: int, value: object, unwound_id: int = 0) -> None:
-        key = unwound_id or self._caller_id
+        key = unwound_id
+        if not key:
+            for key in _CALLER_IDS:  # noqa: B007
+                break
         if key not in self._calls:
             return
         entered, site, line, _ = self._calls[key]
@@ -248,7 +251,7 @@ class Monitor:
     @atomic
     def _on_unwind(self, code: CodeType, offset: int, error: BaseException) -> None:
         if ID[code] in self._sites:
-            self._on_return(code, offset, None, unwound_id=self._caller_id)
+            self._on_return(code, offset, None, unwound_id=ID[FRAME[1]])
 
 
 MONITOR = Monitor()
