@@ -28,6 +28,8 @@ BURST_CYCLES = 32
 BURST_CYCLES_MIN = 8
 BURST_CALLS = 160
 """A burst of cycles with many timed calls is shortened to about this many calls. Bursts remain equally frequent."""
+SLOW_MIN_NS = 2_000_000
+"""No shorter cycle can be slow; see `core.tracing.causes.selection.EXCESS_MIN_MS`."""
 READING_AGE_NS = 200_000
 """A cycle reuses a reading of its thread's counters that is younger than this."""
 DETAIL_INTERVAL_NS = 500_000_000
@@ -407,6 +409,8 @@ class Recorder:
 
     def watch_skipped(self, number: int, start: int, end: int, switches: int) -> None:
         """Report a long cycle between two bursts. Its stages were not timed, but its cause can still be found."""
+        if self.watched.computed_ns and end - start < SLOW_MIN_NS:
+            return  # A cycle that waits still needs its reading, or a later slow cycle would be blamed for the wait.
         self.watch.thread().read_for_cycle()
         self.watched.rows.append((number, thread_id(), start, end, switches, False, False))
 
