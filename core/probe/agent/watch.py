@@ -349,7 +349,10 @@ class Watch:
         rival = self._busiest_thread(log.id) if has_rival else ("", "")
         row = [now, log.id, cpu_ns, last[3], last[4], process_ns, wait, self.places.name(frames), *rival]
         row += (log.is_in_kernel(cpu_ns), *details)
-        if cpu_ns >= 0 and now - last[0] - (cpu_ns - last[2]) < NOTABLE_NS:
+        # Beside a computing thread, reading the files takes six switch intervals, in which no stack is sampled. A
+        # program's samples are far enough apart for the probe's own interruptions to exceed `NOTABLE_NS`.
+        tolerance_ns = min(max((now - last[0]) // 8, NOTABLE_NS), OVERDUE_NS) if self.alarm else NOTABLE_NS
+        if cpu_ns >= 0 and now - last[0] - (cpu_ns - last[2]) < tolerance_ns:
             row[6] = wait or Wait.RUNNING
         elif wait is None and awaits_worker(frames):
             row[4], row[6] = -1, Wait.WORKER
