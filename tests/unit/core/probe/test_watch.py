@@ -88,3 +88,16 @@ def test_a_watchdog_that_queues_while_it_reads_its_counters_is_not_frozen(monkey
     for _ in range(30):
         watchdog.tick(watch.TICK_S, bool, sleep)
     assert (delays_ms, len(watchdog.intervals)) == ([], freezes)
+
+
+@pytest.mark.parametrize(("off_core_ms", "needs_files"), [(2, False), (4, True)])
+def test_a_sample_of_a_program_that_mostly_ran_reads_no_files(monkeypatch, off_core_ms, needs_files):
+    machine = Machine(monkeypatch)
+    monkeypatch.setattr(watch, "_cpu_ns", lambda *_: machine.cpu_ns)
+    watcher = watch.Watch(watch.Places(lambda frame: (-1, "")), keeps_files=False)
+    watcher.alarm = object()
+    machine.log.read()
+    machine.now_ns += 25 * MS
+    machine.cpu_ns += (25 - off_core_ms) * MS
+    watcher.sample(machine.log, [])
+    assert bool(watcher._unfinished) is needs_files
