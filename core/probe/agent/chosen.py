@@ -97,7 +97,9 @@ class _LoopBlock(StageBlock):
         self._passes, self._is_beat, self._is_own = passes, is_beat, is_own
 
     def enter(self, depth: int = 2) -> Entered:
-        passes, recorder, caller = self._passes, self._recorder, sys._getframe(depth - 1).f_back
+        passes = self._passes
+        recorder = self._recorder
+        caller = sys._getframe(depth - 1).f_back
         while caller and caller.f_code.co_flags & ASYNC_GENERATOR:
             caller = caller.f_back
         line = passes.line_of(caller)

@@ -24,7 +24,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-COROUTINE, GENERATOR, ASYNC_GENERATOR, VARARGS, _VARKEYWORDS = 0x80, 0x20, 0x200, 0x04, 0x08
+COROUTINE = 0x80
+GENERATOR = 0x20
+ASYNC_GENERATOR = 0x200
+VARARGS = 0x04
+_VARKEYWORDS = 0x08
 GENERATORS = GENERATOR | ASYNC_GENERATOR
 FOLDER = os.path.dirname(os.path.dirname(__file__))
 """The private folder that holds this package and `sitecustomize.py`."""

@@ -306,7 +306,8 @@ class Recorder:
         if self.rest > 0 or not self.active:
             self.rest -= 1
         else:
-            cycle.is_timed, cycle.room = True, INTERVALS_MAX
+            cycle.is_timed = True
+            cycle.room = INTERVALS_MAX
             if not self.timing and cycle.span.role is Role.CYCLE:
                 self.set_timing(True)
             log, watched, now = self.watch.thread(), self.watched, now_ns()
