@@ -64,6 +64,7 @@ from core.node.parts.components import (
     NodeTrader,
 )
 from core.node.parts.market import open_exchange, open_prices
+from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
 from core.node.results import NodeResults
@@ -479,6 +480,7 @@ class Node(FormerNodeMethods):
             if self._compiles:
                 spawn(compile_kernels(self._event))
         spawn(self._gossip.run_with_rests(lambda: self._replica.leader))
+        spawn(report_round_trips_forever(self._endpoint, self._replica))
         spawn(self._backfill.serve_forever())
         spawn(self._backfill.fetch_forever())
         fitness_watch = resign_when_unfit(

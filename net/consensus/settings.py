@@ -23,10 +23,11 @@ class ConsensusSettings:
     """Raft: maximum number of entries per follower that are sent but not yet acknowledged."""
     message_entries: int = 256
     relay_votes: bool = True
-    """Byzantine: votes go to the view's leader, which distributes the resulting certificate; they are broadcast only if
-    that takes too long. The leader commits four message delays after its proposal, and the others after five. Swarms
-    always run this way. False: every vote is broadcast at once, so all nodes commit after three delays, but the number
-    of messages grows with the square of the number of nodes."""
+    """Byzantine: votes go to the view's leader, which distributes the resulting certificate. The leader commits four
+    message delays after its proposal, and the others after five. A node also broadcasts its votes if the certificate is
+    late, or if it has measured slow links (`net.consensus.simplex.route`). Swarms always run this way. False: every
+    vote is broadcast at once and no certificate is relayed, so all nodes commit after three delays, but the number of
+    messages grows with the square of the number of nodes."""
     fast_path: bool = False
     """Byzantine: decide in one round of votes instead of two (`net.consensus.simplex.fast_path`), with 4 or 5 voters
     only. All nodes must agree on it: it is part of what every signature of the log covers."""

@@ -21,6 +21,7 @@ from net.consensus.replica.warrant import warrant_for
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.core import BftCore
 from net.consensus.simplex.fast_path import FastBftCore
+from net.consensus.simplex.route import VoteRoute
 from net.messages import ENDS_EPOCH, Certificate, Committed, Entry, EntryKind, Mode
 from net.storage.records import (
     CheckpointRecord,
@@ -86,6 +87,7 @@ class ReplicaLog:
         """The operator-signed list of the current members; None while they are the session's initial members."""
         self.nodes: tuple[int, ...] = ()
         self.removed = False
+        self.route = VoteRoute()
         self.enter_epoch(first_epoch(mode, leader_hint, membership, settings.first_rules))
 
     @property
@@ -183,6 +185,7 @@ class ReplicaLog:
                 # payload.
                 *(() if witness else (self._matters,)),
             )
+            self.bft.set_broadcasting(self.route.broadcasts)
             if witness:
                 self.auto = AutoQueue(epoch.witness_context, self.verifier, self._settings, self.may_pass)
 

@@ -171,6 +171,14 @@ class BftCore:
         if peer == self.state.leader:
             self._views.heard_leader(now)
 
+    def set_broadcasting(self, is_on: bool) -> None:
+        """Set whether this node's next votes go to all peers (`net.consensus.simplex.route`)."""
+        self._voting.broadcasts = is_on
+
+    def take_blocks_in_flight(self) -> int:
+        """Return the largest number of uncommitted blocks at any of this node's votes since the last call."""
+        return self._voting.take_blocks_in_flight()
+
     # -- the interface of a core --------------------------------------------------------------------------------------
 
     def start(self, now: float) -> list[Effect]:

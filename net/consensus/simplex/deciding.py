@@ -54,6 +54,7 @@ class BftDeciding:
 
     def on_certificate(self, slot: Slot, certificate: Certificate, now: float) -> None:
         """Process a certificate that has been verified or was built by this node."""
+        self._voting.relay(certificate, now)
         if certificate.phase is Phase.NOTARIZE:
             self._on_notarization(slot, certificate, now)
         else:
@@ -67,6 +68,8 @@ class BftDeciding:
             # A quorum voted in that view, which proves that it was entered legitimately.
             self._views.enter(slot.view, now)
         if slot.view == state.view and not state.nullified:
+            if slot.height == state.committed_height + 1:
+                self._views.postpone_resend(now)
             self._voting.finalize(slot, certificate.digest, now)
             self._voting.vote_where_possible(now)
         self._voting.propose_where_possible(now)
@@ -194,6 +197,8 @@ class BftDeciding:
         This lets pending votes be sent first: the leader is waiting for them, but nobody waits for the verification.
         """
         state = self._state
+        if certificate.index <= state.committed_height:
+            return  # This is usual when votes are broadcast, and must not cost a timer.
         if certificate.phase in DECIDING and sender == state.leader and len(self._unchecked) < _UNCHECKED_MAX:
             self._unchecked.append((sender, certificate))
             self.check_at = now

@@ -293,7 +293,6 @@ class FastBftVoting(BftVoting):
         """Build and process a certificate if `slot` has a quorum of FAST or FINALIZE votes (F3)."""
         for phase in (Phase.FAST, Phase.FINALIZE):
             if slot.finalization is None and (made := self._state.certificate(slot, phase, slot.tally(phase))):
-                self._relay(made, now)
                 self._on_certificate(slot, made, now)
 
 

@@ -111,6 +111,10 @@ class BftViews:
         self._waiting_since = None
         self._resend_at = None
 
+    def postpone_resend(self, now: float) -> None:
+        """Restart the resend timer because the oldest block has advanced. The leader's deadlines stay as they are."""
+        self._resend_at = now + self._settings.resend_interval_s
+
     def watch(self, now: float) -> None:
         """Start the progress and resend timers if work is pending; otherwise stop them."""
         if self._state.is_waiting or self._state.nullified:

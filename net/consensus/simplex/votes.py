@@ -61,6 +61,9 @@ class Slot:
             return self.notarize
         return self.finalize if phase is Phase.FINALIZE else self.fast
 
+    def has_vote(self, phase: Phase, voter: int) -> bool:
+        return voter in self.tally(phase).digest_of or (phase, voter) in self.late
+
     def other_vote(self, vote: Vote) -> Vote | None:
         """Return a stored vote with the same voter and phase as `vote` but a different digest, or None."""
         tally = self.tally(vote.phase)

@@ -52,6 +52,15 @@ class BftVoting:
         self._leads_on_disk = -1
         self.relay_at: float | None = None
         """When to broadcast the delayed certificates, unless a proposal has taken them along by then."""
+        self.broadcasts = False
+        """Whether this node sends its votes to all peers although the leader relays the certificates."""
+        self._blocks_in_flight_max = 0
+
+    def take_blocks_in_flight(self) -> int:
+        """Return the largest number of uncommitted blocks at any of this node's votes since the last call."""
+        blocks = self._blocks_in_flight_max
+        self._blocks_in_flight_max = 0
+        return blocks
 
     def go_on(self, now: float) -> None:
         self.vote_where_possible(now)
@@ -205,24 +214,25 @@ class BftVoting:
             block.persisted = True
             self._out.persist(state.block_record(block))
         state.bind(slot, phase, digest)
+        self._blocks_in_flight_max = max(self._blocks_in_flight_max, slot.height - state.committed_height)
         vote = VoteRecord(state.epoch.number, state.witness, phase, slot.view, slot.height, digest, signature)
         self._out.persist(vote, sync)
 
     def _tell_vote(self, phase: Phase, view: int, height: int, digest: bytes, signature: bytes) -> None:
-        """Send a vote to the leader, which builds the certificate, or to all peers if votes are not relayed.
+        """Send a vote to the leader, which builds the certificate, or to all peers (`net.consensus.simplex.route`).
 
         The choice affects only liveness. A certificate is self-verifying, and if the leader withholds it, every node
         rebroadcasts its vote (`for_everybody`) before the view times out.
         """
         state = self._state
         vote = Vote(state.epoch.number, phase, view, height, digest, state.node, signature)
-        if not self._settings.relay_votes or view != state.view:
+        if self.broadcasts or not self._settings.relay_votes or view != state.view:
             self._out.send_all([vote])
         elif state.leader != state.node:
             self._out.send(state.leader, vote)
 
-    def _relay(self, certificate: Certificate, now: float) -> None:
-        """Leader only: broadcast a certificate built from the replicas' votes.
+    def relay(self, certificate: Certificate, now: float) -> None:
+        """Leader only: broadcast a new certificate, because any replica may have sent its vote only to the leader.
 
         A notarization is sent at once. A finalization is sent with the next proposal, or alone after a short delay.
         """
@@ -252,8 +262,11 @@ class BftVoting:
             return
         if vote.phase not in (state.vote_phase, Phase.FINALIZE):
             return
-        if not self._views.in_range(sender, vote.view, vote.height, now):
-            self._keep_late(state.past_slots.get((vote.view, vote.height)), sender, vote)
+        past = state.past_slots.get((vote.view, vote.height))
+        # Some votes of every round arrive after the commit. Only a repeated one shows that its sender needs help.
+        is_merely_late = past is not None and vote.view == state.view and not past.has_vote(vote.phase, vote.voter)
+        if is_merely_late or not self._views.in_range(sender, vote.view, vote.height, now):
+            self._keep_late(past, sender, vote)
             return
         known = state.slots.get((vote.view, vote.height), NO_SLOT)
         done = known.notarization if vote.phase is Phase.NOTARIZE else known.finalization
@@ -322,8 +335,6 @@ class BftVoting:
         itself must have arrived too, because a certificate names the block's parent."""
         state = self._state
         if slot.notarization is None and (made := state.certificate(slot, Phase.NOTARIZE, slot.notarize)):
-            self._relay(made, now)
             self._on_certificate(slot, made, now)
         if slot.finalization is None and (made := state.certificate(slot, Phase.FINALIZE, slot.finalize)):
-            self._relay(made, now)
             self._on_certificate(slot, made, now)
