@@ -33,6 +33,7 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
 from net.bounded import KIB, LimitError, parse_toml, read_bytes, read_text, shorten, size_text
+from net.known_signatures import KNOWN_SIGNATURES
 from net.storage.files import create_synced, replace_shared_file, sync_folder
 
 ROLES: Final = ("node", "gateway", "operator", "observer")
@@ -91,7 +92,9 @@ class Identity:
         return bytes(self.signing_key.verify_key)
 
     def sign(self, data: bytes) -> bytes:
-        return quick_signature(bytes(self.signing_key), data) or self.signing_key.sign(data).signature
+        signature = quick_signature(bytes(self.signing_key), data) or self.signing_key.sign(data).signature
+        KNOWN_SIGNATURES.add(self.public_key, data, signature)
+        return signature
 
     def __repr__(self) -> str:
         return f"Identity(id={self.id}, public_key={self.public_key.hex()})"
@@ -104,8 +107,15 @@ def verify_signature(public_key: bytes, data: bytes, signature: bytes) -> bool:
     """
     if len(public_key) != PUBLIC_KEY_BYTES or len(signature) != SIGNATURE_BYTES:
         return False
-    if is_surely_signed(public_key, data, signature):
+    if KNOWN_SIGNATURES.has(public_key, data, signature):
         return True
+    is_valid = is_surely_signed(public_key, data, signature) or _libsodium_verifies(public_key, data, signature)
+    if is_valid:
+        KNOWN_SIGNATURES.add(public_key, data, signature)
+    return is_valid
+
+
+def _libsodium_verifies(public_key: bytes, data: bytes, signature: bytes) -> bool:
     try:
         VerifyKey(public_key).verify(data, signature)
     except BadSignatureError:

@@ -36,6 +36,7 @@ from core.runtime.session.use import in_use
 from core.runtime.settings import ConfigError
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.identity import IdentityError
+from net.known_signatures import KNOWN_SIGNATURES
 from net.storage.files import DamageError
 
 Ready = Callable[[], None]
@@ -65,7 +66,7 @@ def run_process(
     write_plain_errors()
     if name != "recorder":
         FLIGHT_RECORDER.start()
-    with in_use(session.directory):
+    with in_use(session.directory), KNOWN_SIGNATURES.remembering():
         if name.startswith("gateway") and not owned:
             register_or_warn(session, name)
         uvloop.run(_run(name, session, owned, listen, recording_mb_max, health))

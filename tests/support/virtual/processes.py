@@ -14,6 +14,7 @@ from typing import Any, TextIO
 
 from core.market.live.quiet_period import QUIET, QuietPeriod
 from core.runtime.hosts.health import HEALTH, Health
+from net.known_signatures import KNOWN_SIGNATURES, KnownSignatures
 
 
 @dataclass
@@ -28,6 +29,7 @@ class Globals:
     temporary_folder: str | None = None
     quiet_period: dict[str, Any] = field(default_factory=lambda: vars(QuietPeriod()))
     health: dict[str, Any] = field(default_factory=lambda: vars(Health()))
+    known_signatures: dict[str, Any] = field(default_factory=lambda: vars(KnownSignatures()))
 
     @classmethod
     def current(cls) -> Globals:
@@ -40,6 +42,7 @@ class Globals:
             temporary_folder=tempfile.gettempdir(),
             quiet_period=vars(QUIET),
             health=vars(HEALTH),
+            known_signatures=vars(KNOWN_SIGNATURES),
         )
 
     def install(self) -> None:
@@ -51,6 +54,7 @@ class Globals:
         tempfile.tempdir = self.temporary_folder
         QUIET.__dict__ = self.quiet_period
         HEALTH.__dict__ = self.health
+        KNOWN_SIGNATURES.__dict__ = self.known_signatures
 
 
 class VirtualProcess:
