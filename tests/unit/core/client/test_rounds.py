@@ -230,6 +230,27 @@ def test_a_vote_that_is_resent_to_all_counts_as_repeats(hosts: Hosts) -> None:
     assert purposes == [Purpose.OWN] * 3 + [Purpose.REPEAT] * 3
 
 
+def test_broadcast_votes_are_the_rounds_own_until_they_are_resent(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    hosts.send(0, 1, Propose(1, 0, 5, b"", 0, b"", 0, b""))
+    hosts.send(0, 1, Vote(1, Phase.FINALIZE, 0, 5, b"one", 0, b""))
+    for _ in range(2):
+        for receiver in (0, 2, 3):
+            hosts.send(1, receiver, Vote(1, Phase.NOTARIZE, 0, 5, b"one", 1, b""), delay_ms=0)
+        hosts.now_ns += 250 * MS
+    purposes = Counter(each.purpose for each in hosts.read_an_hour_later().latest.messages)
+    assert purposes == {Purpose.OWN: 6, Purpose.REPEAT: 3}
+
+
+def test_a_leaders_vote_that_leaves_with_a_resent_proposal_is_a_repeat(hosts: Hosts) -> None:
+    hosts.send(0, 1, request())
+    for delay_ms in (250, 0):
+        hosts.send(0, 1, Propose(1, 0, 5, b"", 0, b"", 0, b""), delay_ms)
+    hosts.send(0, 1, Vote(1, Phase.FINALIZE, 0, 5, b"one", 0, b""))
+    purposes = [each.purpose for each in hosts.read_an_hour_later().latest.messages]
+    assert purposes == [Purpose.OWN] * 2 + [Purpose.REPEAT] * 2
+
+
 def ordering_request(step: int, second: int = 1) -> Application:
     proposals = np.zeros(1, PROPOSAL_DTYPE)
     proposals["side"] = 1
