@@ -15,6 +15,8 @@ from net.messages import Entry, EntryKind
 PAYLOADS_MAX: Final = 4_096
 BATCH_BYTES_MAX: Final = 256 * 1024
 """Limit on the payload bytes in one batch; well below the size limit of a network message."""
+PIPELINED_BATCH_BYTES: Final = 4_096
+"""Size limit of a batch in pipelined mode. It is small because the proof of one payload includes the whole batch."""
 _COUNT: Final = struct.Struct("<I")
 
 

@@ -379,8 +379,8 @@ class Replica:
     def set_pipelined(self, is_on: bool, now: float) -> list[Effect]:
         """Set whether this node's application submits its next proposal right after each commit.
 
-        If so, a Raft leader sends the commit index with the next entry, and packs small payloads that are proposed
-        together into one entry.
+        If so, a Raft leader sends the commit index with the next entry. In every mode, the leader packs small payloads
+        that are proposed together into one entry.
         """
         self._cores.is_pipelined = is_on
         if self.log.raft is not None:

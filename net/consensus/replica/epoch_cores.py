@@ -6,14 +6,11 @@ from collections.abc import Iterator, Sequence
 
 from net.consensus.effects import Commit, Effect, EpochStarted, LeaderChanged, Refused, Send, TakeCheckpoint
 from net.consensus.epoch import Epoch
-from net.consensus.payload_batch import PAYLOADS_MAX, contents_of, pack
+from net.consensus.payload_batch import PAYLOADS_MAX, PIPELINED_BATCH_BYTES, contents_of, pack
 from net.consensus.replica.log import ReplicaLog
 from net.consensus.settings import ConsensusSettings
 from net.consensus.submissions import Content, Submissions
 from net.messages import ENDS_EPOCH, Committed, ConsensusMessage, Forward
-
-PIPELINED_BATCH_BYTES = 4_096
-"""Size limit of a batch in pipelined mode. It is small because the proof of one payload includes the whole batch."""
 
 
 class EarlyMessages:
@@ -77,6 +74,7 @@ class EpochCores:
         """Propose `contents` for the log. Call this only on the leader."""
         log = self._log
         if log.raft is None:
+            log.byzantine.set_pipelined(self.is_pipelined)
             self.absorb_byzantine(log.byzantine.propose_contents(contents, now), now)
         elif log.auto is None:
             self.absorb(log.raft.propose_entries(self._packed(contents), now), now)

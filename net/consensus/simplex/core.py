@@ -175,6 +175,10 @@ class BftCore:
         """Set whether this node's next votes go to all peers (`net.consensus.simplex.route`)."""
         self._voting.broadcasts = is_on
 
+    def set_pipelined(self, is_on: bool) -> None:
+        """Set whether small payloads that are proposed together share a block, and so its votes."""
+        self._voting.is_pipelined = is_on
+
     def take_blocks_in_flight(self) -> int:
         """Return the largest number of uncommitted blocks at any of this node's votes since the last call."""
         return self._voting.take_blocks_in_flight()

@@ -112,8 +112,10 @@ class BftViews:
         self._resend_at = None
 
     def postpone_resend(self, now: float) -> None:
-        """Restart the resend timer because the oldest block has advanced. The leader's deadlines stay as they are."""
-        self._resend_at = now + self._settings.resend_interval_s
+        """Restart the resend timer if the oldest block has advanced in time. The leader's deadlines do not move."""
+        interval_s = self._settings.resend_interval_s
+        if self._waiting_since is not None and now < self._waiting_since + interval_s:
+            self._resend_at = now + interval_s
 
     def watch(self, now: float) -> None:
         """Start the progress and resend timers if work is pending; otherwise stop them."""

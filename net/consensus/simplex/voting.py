@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from net.consensus.certificate import Verifier, entry_digest, signed_bytes
 from net.consensus.outbox import Outbox
-from net.consensus.payload_batch import contents_of, pack
+from net.consensus.payload_batch import BATCH_BYTES_MAX, PIPELINED_BATCH_BYTES, contents_of, pack
 from net.consensus.settings import ConsensusSettings
 from net.consensus.simplex.proofs import Proofs
 from net.consensus.simplex.state import BftState
@@ -23,6 +23,8 @@ from net.messages import (
     Vote,
 )
 from net.storage.records import CertificateRecord, ViewRecord, VoteRecord
+
+_PIPELINED_PAYLOADS_MAX = 64
 
 
 class BftVoting:
@@ -54,6 +56,7 @@ class BftVoting:
         """When to broadcast the delayed certificates, unless a proposal has taken them along by then."""
         self.broadcasts = False
         """Whether this node sends its votes to all peers although the leader relays the certificates."""
+        self.is_pipelined = False
         self._blocks_in_flight_max = 0
 
     def take_blocks_in_flight(self) -> int:
@@ -92,8 +95,12 @@ class BftVoting:
         certifies entries for AUTO mode, each block holds a single payload."""
         state = self._state
         most = 1 if state.witness else self._settings.batch_payloads
+        bytes_max = BATCH_BYTES_MAX
+        if self.is_pipelined:
+            most = _PIPELINED_PAYLOADS_MAX
+            bytes_max = PIPELINED_BATCH_BYTES
         waiting = [state.queue[at] for at in range(min(most, len(state.queue)))]
-        content = pack(waiting, most)[0]
+        content = pack(waiting, most, bytes_max)[0]
         for _ in contents_of(*content):
             state.queue.popleft()
         return content
