@@ -34,6 +34,7 @@ from net.consensus.membership import Membership, MembershipError
 from net.consensus.replica.core import Replica, accept_everything
 from net.consensus.replica.log import Validate
 from net.consensus.settings import ConsensusSettings
+from net.consensus.simplex.route import SAMPLES_KEPT
 from net.messages import ConsensusMessage, Mode, Phase, Vote
 from net.simulation.byzantine import Adversary
 from net.simulation.invariants import Critical, Disk, InvariantBroken, SimulatedNode, Truth
@@ -234,6 +235,19 @@ class Cluster(Truth):
         self.counts["pause"] += 1
         self.nodes[node_id].paused_until = self.now + seconds
         self.note(f"node {node_id} stands still for {seconds:.2f} s")
+
+    def measure_links(self, slow: Iterable[int]) -> None:
+        """Report slow links to the replicas in `slow`, which then broadcast their votes, and fast links to the others.
+
+        The second replicas of twins are numbered from `n` on, so that the two can choose differently.
+        """
+        slow = tuple(slow)
+        for number, node in enumerate(self._everybody()):
+            if node.replica is None:
+                continue
+            unit_s = 1.0 if number in slow else 1e-6
+            for sample in range(1, SAMPLES_KEPT + 1):
+                node.replica.observe_round_trips(dict.fromkeys(node.replica.peers, sample * unit_s))
 
     def transfer(self, to: int) -> None:
         """Make the Raft leader, if there is one, transfer leadership to `to`. A refusal is ignored."""

@@ -39,6 +39,9 @@ READ_STEPS = 16
 DEPOSED_BY = ("isolated", "mute", "pair", "transfer")
 """Ways to depose a leader without its knowledge: cut all its links, cut only its outgoing links, cut its link to one
 node, or start a leadership transfer and then cut all its links."""
+BROADCASTING_SHARES = (0.0, 0.3, 0.7, 1.0)
+"""The probabilities with which a replica chooses to broadcast its votes; each round of faults uses one of them."""
+ROUTE_CHANGE_S = 0.01
 STALE_READS = 75
 STALE_READ_INTERVAL_S = 0.02
 
@@ -139,6 +142,18 @@ def random_steps(random: Random, kind: Kind, first_s: float, number: int) -> lis
     return sorted(steps, key=lambda step: step.at)
 
 
+def with_route_changes(steps: Sequence[Step], random: Random, kind: Kind) -> list[Step]:
+    """Return `steps` with changes of the replicas that broadcast their votes, timed to fall into rounds of votes."""
+    share = random.choice(BROADCASTING_SHARES)
+    changes = []
+    if share and (kind.mode is not Mode.RAFT or kind.switching):
+        for step in steps:
+            if step.action in ("propose", "batch", "boot"):
+                chosen = tuple(each for each in range(kind.nodes + kind.twins) if random.random() < share)
+                changes.append(Step(step.at + random.uniform(0, ROUTE_CHANGE_S), "broadcast", step.node, chosen))
+    return sorted((*steps, *changes), key=lambda step: step.at)
+
+
 def _values(random: Random, kind: Kind, action: str, name: str) -> tuple[Any, ...]:
     if action in ("propose", "batch"):
         return ("critical" if random.random() < 0.3 else "plain", name, 1 if action == "propose" else 12)
@@ -182,6 +197,7 @@ class Scenario:
         self.seed = seed
         self.kind = kind
         self.random = Random(seed * 7919 + kind.nodes)
+        self._route_random = Random(f"routes {seed}")
         chosen = self.random.sample(range(kind.nodes), kind.liars + kind.twins)
         liars, twins = tuple(chosen[: kind.liars]), tuple(chosen[kind.liars :])
         self.cluster = Cluster(
@@ -214,7 +230,8 @@ class Scenario:
             self._schedule(steps)
             cluster.run(max((step.at for step in steps), default=0.0) + 1.0)
         while steps is None and (not number or cluster.events < events):
-            self._schedule(random_steps(self.random, self.kind, cluster.now, number))
+            faults = random_steps(self.random, self.kind, cluster.now, number)
+            self._schedule(with_route_changes(faults, self._route_random, self.kind))
             cluster.run(cluster.now + ROUND_S)
             number += 1
         cluster.note("faults stop")
@@ -297,6 +314,8 @@ class Scenario:
             case "wipe" if cluster.all_know_all_disks:
                 # Losing several disks at once could erase entries that a majority had acknowledged.
                 cluster.wipe(node)
+            case "broadcast":
+                cluster.measure_links(values)
             case "shuffle twins":
                 cluster.shuffle_twins()
 

@@ -5,12 +5,14 @@ A failing seed prints the end of its trace; `run_scenario(seed, ...)` replays it
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from net.messages import Mode
 from net.simulation.cluster import Cluster
 from net.simulation.invariants import InvariantBroken
-from net.simulation.scenario import Kind, Scenario, run_scenario
+from net.simulation.scenario import Kind, Scenario, Step, run_scenario, with_route_changes
 from tests.support.simulation.mutations import PLANTED
 
 KINDS: dict[str, tuple[Kind, int, int]] = {
@@ -103,6 +105,18 @@ def test_twins_run_with_and_without_the_relay_of_votes() -> None:
     ]
     assert all(True in each for each in relays)
     assert any(False in each for each in relays)
+
+
+@pytest.mark.slow
+def test_the_two_replicas_of_a_twin_can_choose_different_routes() -> None:
+    kind = KINDS["bft-4-twins"][0]
+    scenario = Scenario(0, kind)
+    (twin,) = scenario.cluster.byzantine
+    cluster = scenario.run(steps=[Step(0.1, "broadcast", 0, (4,)), Step(0.2, "broadcast", 0, (twin,))])
+    assert [node.replica.log.route.broadcasts for node in cluster._everybody()] == [at == twin for at in range(5)]
+    proposals = [Step(float(at), "propose", 0) for at in range(10)]
+    steps = [step for seed in range(15) for step in with_route_changes(proposals, Random(seed), kind)]
+    assert {len(step.values) for step in steps if step.action == "broadcast"} == set(range(6))
 
 
 def first_seed_that_finds(bug: str, limit: int, patch: pytest.MonkeyPatch) -> int | None:

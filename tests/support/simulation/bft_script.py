@@ -1,6 +1,7 @@
 """Byzantine scenarios as text, in the words of `script` and these. View 4 is the first, led by S1; S2 leads view 5.
 
     > cluster 4 [relay_votes=0]   votes go through the leader, as in a swarm, or else to everybody; fast_path=1
+    > broadcast S1,S2 | relay S1  from now on these nodes send their votes to everybody, or only to the leader
     > liar S1                     its own messages never leave; it says only what follows
     > says S1->S2,S3 propose 4 a [after b]    S1 proposes, in view 4, a block of payload `a` behind `b` or the root
     > says S1->S2 notarize 4 a    or `finalize`: a vote for the block of payload `a`, whoever proposed it
@@ -67,6 +68,13 @@ class BftWorld(ScriptedWorld):
         for node in self.membership.voters:
             self.disks[node] = []
             self.boot(node)
+
+    def do_broadcast(self, names: str) -> None:
+        for name in names.split(","):
+            self.cores[node_of(name)].set_broadcasting(True)
+
+    def do_relay(self, name: str) -> None:
+        self.cores[node_of(name)].set_broadcasting(False)
 
     def do_liar(self, name: str) -> None:
         self.liars.add(node_of(name))
