@@ -221,8 +221,9 @@ class OrderDesk:
         vetoed: dict[str, str] = {}
         is_between_bars = isinstance(batch, ExitBatch)
         if not batch.opinions and not is_between_bars:
+            electorates = self._guard.verifiers(committed.epoch)
             try:
-                vetoed = veto_denials(batch, fresh, asked.opinions, self._guard.verifiers(committed.epoch))
+                vetoed = veto_denials(batch, fresh, asked.opinions, electorates, is_byzantine=is_by_quorum(committed))
             except ValueError:  # The opinions may be signed by the voters of the leader's later epoch.
                 self._guard.refuse_unknown_epoch(asked.epoch)
                 raise

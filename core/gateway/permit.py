@@ -27,14 +27,19 @@ def refuse_other_generation(batch: DecisionBatch, generation: int) -> None:
 
 
 def veto_denials(
-    batch: DecisionBatch, requests: Iterable[OrderRequest], opinions: bytes, electorates: Sequence[Verifier]
+    batch: DecisionBatch,
+    requests: Iterable[OrderRequest],
+    opinions: bytes,
+    electorates: Sequence[Verifier],
+    *,
+    is_byzantine: bool = False,
 ) -> dict[str, str]:
     """Return {client order id: reason} for the requests that the nodes have vetoed in their signed `opinions`.
 
     This is for single-round execution, where the opinions arrive after the commit. Raises ValueError if they are
     missing or forged; no order of the entry may then be sent.
     """
-    vetoes = late_vetoes(batch, opinions, electorates)
+    vetoes = late_vetoes(batch, opinions, electorates, is_byzantine=is_byzantine)
     return {
         each.client_order_id: LATE_VETO_REASONS[vetoes[each.position]] for each in requests if vetoes[each.position]
     }

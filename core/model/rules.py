@@ -46,6 +46,8 @@ RULES_OF_PROCEEDS: Final = 5
 """The first version whose gateways all hold a purchase back until sales have paid for it."""
 RULES_OF_WEIGHTS: Final = 5
 """The first version that replicates the weights of a strategy's last rebalance."""
+RULES_OF_BYZANTINE_SINGLE_ROUND: Final = 5
+"""The first version whose nodes cast Byzantine votes for decisions without opinions, and only for their leader's."""
 NEWEST_RULES: Final = 5
 """The newest version that this release supports; new sessions start with it."""
 

@@ -11,6 +11,7 @@ from typing import Any
 from core.market.live.quiet_period import QUIET
 from core.model.records import Fault
 from core.node.faults import FaultyWire
+from core.node.optimistic.vote_gate import VoteGate
 from core.runtime.endpoints import timer_scale
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -20,6 +21,7 @@ from core.state.signed_changes import MODE_OF
 from core.state.vote_check import ContentVerdict, judge_entry, still_matters
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
 from net.consensus.effects import Effect
+from net.consensus.epoch import Epoch
 from net.consensus.membership import Membership
 from net.consensus.replica.core import Replica
 from net.consensus.replica.shell import Observer, ReplicaShell, Wire
@@ -75,6 +77,9 @@ class PendingCommits:
             for payload, future in zip(payloads, futures, strict=True):
                 if others := [each for each in self._futures.pop(payload, ()) if each is not future]:
                     self._futures[payload] = others
+
+    def __contains__(self, payload: bytes) -> bool:
+        return payload in self._futures
 
     def committed(self, payload: bytes, decided: Decided) -> None:
         for future in self._futures.pop(payload, ()):
@@ -187,6 +192,22 @@ class Agreement:
         ((_, applied),) = await self.agree([payload], None)
         return applied
 
+    def is_pending(self, payload: bytes) -> bool:
+        """Return whether this node has proposed the payload, and still waits for its commit."""
+        return payload in self.pending
+
+    def validate_again(self) -> None:
+        """Make the replica check the blocks on which it has abstained."""
+        self.shell.tick_soon()
+
+    @property
+    def epoch(self) -> Epoch:
+        return self._replica.running_epoch
+
+    @property
+    def leader(self) -> int | None:
+        return self._replica.leader
+
     def leads(self) -> bool:
         return self._replica.leader == self._node
 
@@ -199,6 +220,11 @@ class Agreement:
         return Traffic(self._replica.rounds, *self._endpoint.traffic(GATEWAY_ID))
 
 
+def progress_timeout_s(settings: Settings) -> float:
+    """Return how long a Byzantine proposal may stay uncommitted before the nodes give up its leader."""
+    return 1.0 * timer_scale(settings)
+
+
 def recover_replica(
     node: int,
     settings: Settings,
@@ -207,25 +233,38 @@ def recover_replica(
     identity: Identity,
     roster: Roster,
     faults: FaultyWire,
+    gate: VoteGate | None = None,
 ) -> Replica:
     """Rebuild this node's replica from its log.
 
     The replica validates proposed entries against `state`. With the injected `Fault.OVERLIMIT`, it accepts them all.
+    Without a `gate`, it casts no Byzantine vote for decisions that lack opinions.
     """
     keys = state.membership.voter_keys
     timeout_s = settings.election_timeout_ms / 1e3
 
-    def validate(kind: EntryKind, payload: bytes, members: Membership, index: int | None) -> bool:
+    def validate(kind: EntryKind, payload: bytes, members: Membership, index: int | None) -> bool | None:
         if faults.fault is Fault.OVERLIMIT:
             return True
+        admission = ContentVerdict.ACCEPT if gate is None else gate.check(kind, payload)
+        if admission is ContentVerdict.WAIT:
+            return None
+        if admission is ContentVerdict.REFUSE:
+            return False
+        is_vouched = gate is not None and gate.is_active
         leads = replica.leader == node
         # The fast path requires all replicas to reach the same verdict, whenever they validate
         # (`net.consensus.simplex.fast_path`, F5).
         limits = not settings.fast_path
-        verdict = judge_entry(state, kind, payload, members, leads=leads, limits=limits, index=index)
+        verdict = judge_entry(
+            state, kind, payload, members, leads=leads, limits=limits, index=index, is_vouched=is_vouched
+        )
         # A replica may vote before it has applied the entries that the leader's limit check was based on. That is safe,
         # because the limits are checked again when the entry is applied.
         return verdict is not ContentVerdict.REFUSE
+
+    def matters(payload: bytes) -> bool:
+        return still_matters(state, payload) and (gate is None or gate.may_be_forwarded(payload))
 
     replica = Replica.recover(
         log.read_all(),
@@ -239,14 +278,14 @@ def recover_replica(
             heartbeat_interval_s=0.1 * timer_scale(settings),
             election_timeout_min_s=timeout_s,
             election_timeout_max_s=2 * timeout_s,
-            progress_timeout_s=1.0 * timer_scale(settings),
+            progress_timeout_s=progress_timeout_s(settings),
             progress_timeout_max_s=8.0 * timer_scale(settings),
             checkpoint_interval_entries=settings.checkpoint_interval_entries,
             fast_path=settings.fast_path,
             first_rules=settings.rules,
         ),
         validate=validate,
-        matters=lambda payload: still_matters(state, payload),
+        matters=matters,
         critical=state.payload_is_critical,
         joining=node not in keys,
         authorities={entry.id: entry.public_key for entry in roster.of_role("operator")},

@@ -119,6 +119,8 @@ class CycleRunner:
         """The rules that reduced the current step's orders, as a bit mask per instrument. They go into the log."""
         self._last_end_ns = 0
         """When the previous cycle ended, or 0 after a pause or a failure."""
+        self._strategy_s = 0.0
+        """How long the user's strategy took for the current step."""
         self._last_yield_s = 0.0
         self._processor = ProcessorClock()
 
@@ -130,7 +132,7 @@ class CycleRunner:
         """
         start = self._begin(step, toggles)
         await self._analyse_market(step, toggles)
-        await self._trader.consult(self._tracer)
+        await self._consult_strategy()
         proposals = await self._propose(step)
         if self._prices.is_live:
             proposals = self._hold_entries_if_backlogged(proposals)
@@ -147,7 +149,7 @@ class CycleRunner:
         start = self._begin(step, toggles)
         await self._analyse_market(step, toggles)  # needs no fills, so it runs before the wait
         await self._wait_for_fills(step, settlement)
-        await self._trader.consult(self._tracer)
+        await self._consult_strategy()
         if self._trader.weighs_by_memory:
             self._trader.query_memory(self._tracer)  # again, with the trades that closed during the wait
         proposals = await self._propose(step)
@@ -201,6 +203,11 @@ class CycleRunner:
         await self._yield_if_due()
         trader.query_memory(tracer)
         await self._yield_if_due()
+
+    async def _consult_strategy(self) -> None:
+        start_s = time.monotonic()
+        await self._trader.consult(self._tracer)
+        self._strategy_s = time.monotonic() - start_s
 
     async def _wait_for_fills(self, step: int, settlement: Settlement) -> None:
         """Wait until the previous step's fills are in the log, and make the peers wait for them before they judge."""
@@ -353,7 +360,7 @@ class CycleRunner:
             return None
         batch = self._build_batch(draft, opinions=())
         payload = encode_decisions(batch, toggles.serialization)
-        if toggles.consensus is not Consensus.RAFT and self._state.payload_is_critical(payload):
+        if not single_round.suits(batch, payload, toggles, strategy_s=self._strategy_s):
             return None
         prepare = None
         # On a recording the gateway is still busy with the last cycle, so preparing would only add work.

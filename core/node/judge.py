@@ -11,6 +11,7 @@ from typing import Any
 from core.model.records import Severity
 from core.node.lockstep.log_progress import LogProgress
 from core.node.opinions import ASK_AGAIN_S, OpinionKind, Opinions, bars_in, unwrapped
+from core.node.optimistic.vote_gate import VoteGate
 from core.node.prices import Prices
 from core.node.rounds.sampler import RoundSampler
 from core.strategy.trader import Trader
@@ -33,8 +34,11 @@ class Judge:
     has_strategy: bool
     spawn: Callable[[Coroutine[Any, Any, None]], None]
     event: Callable[[Severity, str], None]
+    gate: VoteGate | None = None
 
     def deliver(self, sender: int, message: Application) -> None:
+        if self.gate is not None and not self.gate.admits(sender, message):
+            return
         if message.kind in _ABOUT_BARS:
             self.prices.deliver(sender, message)
         elif message.kind == OpinionKind.REQUEST_AFTER:
@@ -54,7 +58,12 @@ class Judge:
         start_ns = time.perf_counter_ns()
         asked = bars_in(request)
         self.opinions.deliver(sender, request, None if asked is None else self.prices.bars_at_hand(asked, request.step))
+        self._judged(start_ns, request)
+
+    def _judged(self, start_ns: int, request: Application) -> None:
         self.rounds.checked(start_ns, request)
+        if self.gate is not None:
+            self.gate.judged()
 
     def _answer_or_report(self, sender: int, request: Application) -> None:
         """Judge a request, and log any error: this may run while a log entry is applied, which must not fail."""
@@ -79,4 +88,4 @@ class Judge:
             await self.trader.foresee(request.step)
             self.trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), request.step))
         self.opinions.deliver(sender, request, own)
-        self.rounds.checked(start_ns, request)
+        self._judged(start_ns, request)

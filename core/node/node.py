@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -43,7 +42,9 @@ from core.node.members.backfill import HistoryBackfill
 from core.node.members.first_start import DiskRegister
 from core.node.members.following import NodeMembers, claim_log
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
-from core.node.optimistic.single_round import SingleRound
+from core.node.optimistic.byzantine_round import ByzantineRound
+from core.node.optimistic.foresight import prepare_forever
+from core.node.optimistic.vote_gate import VoteGate
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.parts.background import ALONE_INTERVALS as ALONE_INTERVALS
 from core.node.parts.background import LEARN_INTERVAL_S as LEARN_INTERVAL_S
@@ -122,6 +123,7 @@ class Node(FormerNodeMethods):
         self._build_transport(chain.roster, listen)
         self._background = BackgroundTasks(self._event)
         self._build_market(data)
+        self._build_opinions()
         self._build_consensus(chain)
         self._build_trading()
         self._build_followers()
@@ -189,6 +191,20 @@ class Node(FormerNodeMethods):
             data, self._state, step=lambda: self._trader.step, closes=lambda: self._results.closes
         )
 
+    def _build_opinions(self) -> None:
+        """Build the exchange of opinions, and the gate that makes this node's votes wait for its own opinions."""
+        self._is_lockstep = needs_lockstep(self._settings, self._prices)
+        self._opinions = NodeOpinions(
+            identity=self._identity,
+            settings=self._settings,
+            state=self._state,
+            wire=self._faults,
+            judge=self._trace.timed(Work.JUDGING, self._opinions_on, names_step=True),
+            clock_ns=self._trader.clock_ns,
+            is_lockstep=self._is_lockstep,
+        )
+        self._gate: VoteGate = VoteGate(self._state, self._opinions, voter=lambda: self._agreement)
+
     def _build_consensus(self, chain: RosterChain) -> None:
         """Open the log on disk, and recover the replica from it."""
         is_durable = self._settings.durability != "none"
@@ -205,6 +221,7 @@ class Node(FormerNodeMethods):
             identity=self._identity,
             roster=chain.first,
             faults=self._faults,
+            gate=self._gate,
         )
         self._claims = ControlClaims(chain.roster)
         self._members = NodeMembers(
@@ -221,18 +238,15 @@ class Node(FormerNodeMethods):
         self._checkpoint = NodeCheckpoint(self._state, self._folder / "proofs", durable=is_durable)
 
     def _build_trading(self) -> None:
-        """Build the components that gather opinions, run cycles and send orders."""
-        is_lockstep = needs_lockstep(self._settings, self._prices)
-        self._opinions = NodeOpinions(
-            identity=self._identity,
+        """Build the components that run cycles and send orders."""
+        self._single_round = ByzantineRound(
+            self._state,
+            self._opinions,
+            log=self._agreement,
+            tracer=self._tracer,
+            gate=self._gate,
             settings=self._settings,
-            state=self._state,
-            wire=self._faults,
-            judge=self._trace.timed(Work.JUDGING, self._opinions_on, names_step=True),
-            clock_ns=self._trader.clock_ns,
-            is_lockstep=is_lockstep,
         )
-        self._single_round = SingleRound(self._state, self._opinions, log=self._agreement, tracer=self._tracer)
         self._orders = NodeOrders(
             endpoint=self._endpoint,
             tracer=self._tracer,
@@ -243,7 +257,7 @@ class Node(FormerNodeMethods):
             lifetime_ms=deadlines_of(self._settings, len(self._state.spec.instruments)).lifetime_ms,
         )
         self._condition = ConditionCheck(self._state, self._endpoint)
-        parts = TradingParts(
+        self._parts = TradingParts(
             settings=self._settings,
             state=self._state,
             orders=self._orders,
@@ -254,7 +268,7 @@ class Node(FormerNodeMethods):
         )
         cycle = CycleRunner(
             node=self._node,
-            parts=parts,
+            parts=self._parts,
             trader=self._trader,
             opinions=self._opinions,
             tracer=self._tracer,
@@ -262,12 +276,12 @@ class Node(FormerNodeMethods):
             record_activity=self._trace.activity.append,
         )
         self._leader = LeaderLoop(
-            parts=parts,
+            parts=self._parts,
             cycle=cycle,
             checkpoint=self._checkpoint,
             event=self._event,
             on_cycle=self._on_cycle,
-            is_lockstep=is_lockstep,
+            is_lockstep=self._is_lockstep,
             slowdown=Slowdown(Attendance(self._session), self._event),
         )
 
@@ -338,6 +352,7 @@ class Node(FormerNodeMethods):
             prices=self._prices,
             opinions=self._opinions,
             progress=self._observer.progress,
+            gate=self._gate,
             rounds=self._rounds,
             trace=self._trace,
             has_strategy=bool(self._settings.strategy),
@@ -504,7 +519,7 @@ class Node(FormerNodeMethods):
             spawn(strategy_watch)
         if isinstance(self._prices, LivePrices):
             spawn(self._prices.run())
-            spawn(self._prepare_forever(self._prices))
+            spawn(prepare_forever(self._parts, self._trader, wire=self._faults, trace=self._trace))
             if self._trader.needs_books:
                 spawn(self._prices.follow_books(Pause(self._session.pause_file)))
 
@@ -531,24 +546,6 @@ class Node(FormerNodeMethods):
         portfolio = portfolio_before(self._state, step, proposals)
         opinions = self._trader.judge(step, proposals, proposed_ns, portfolio=portfolio)
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
-
-    async def _prepare_forever(self, prices: LivePrices) -> None:
-        """On a follower, evaluate each live step as soon as its bars arrive, in parallel with the leader."""
-        state = self._state
-        trader = self._trader
-        async for step in prices.arrivals():
-            leader = self._replica.leader
-            if leader is None or leader == self._node:
-                continue
-            if self._single_round.is_on(state.toggles):
-                self._faults.send(leader, prices.bar_check.message(step))
-                self._faults.flush()
-            # The feed cannot go back, so it stays at a step until that step is decided.
-            if state.is_decided(trader.step) and not trader.needs_books:
-                start_ns = time.perf_counter_ns()
-                prices.prepare(step)
-                await trader.foresee(step)
-                self._trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))
 
     def _on_cycle(self, record: CycleRecord) -> None:
         """Add a cycle to the trace, and send its record to the monitors unless statistics must exclude it."""

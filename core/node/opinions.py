@@ -19,6 +19,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -79,11 +80,30 @@ def bars_of(proposals: NDArray[np.void], bars: NDArray[np.void]) -> NDArray[np.v
         ) from None
 
 
+class Responses(NamedTuple):
+    """The opinions that completed a request, and how long they took."""
+
+    opinions: tuple[SignedOpinions, ...] = ()
+    wait_s: float = 0.0
+
+
 class Request:
-    __slots__ = ("accepts", "after_index", "answers", "awaited", "done", "message", "other_bars", "rows", "timer")
+    __slots__ = (
+        "accepts",
+        "after_index",
+        "answers",
+        "awaited",
+        "done",
+        "message",
+        "other_bars",
+        "rows",
+        "start_s",
+        "timer",
+    )
 
     def __init__(self, rows: int, message: Application, after_index: int) -> None:
         self.rows = rows
+        self.start_s = time.monotonic()
         self.message = message
         self.after_index = after_index
         self.answers: dict[int, SignedOpinions] = {}
@@ -128,6 +148,8 @@ class Opinions:
         self._given: dict[bytes, tuple[bytes, bytes]] = {}
         """Records and body of this node's responses, keyed by `_key` of the request, oldest first."""
         self._given_bytes = 0
+        self.latest = Responses()
+        """The responses to this node's last completed request."""
         self.judges_again = False
         """Whether judging a step again gives the same opinions, so that a peer need not remember them."""
         self.after_index = 0
@@ -301,6 +323,13 @@ class Opinions:
         opinions["veto"] = Veto.STALE_DATA
         return opinions.tobytes(), self._sign(opinion_bytes(self._node, proposals, opinions, bars, deadline_ms))
 
+    def given_on(self, batch: DecisionBatch) -> NDArray[np.void] | None:
+        """Return this node's opinions on exactly this batch, OPINION_DTYPE[k], or None if it remembers none."""
+        answer = self._given.get(_key(batch.proposals.tobytes(), batch.bars, batch.deadline_ms))
+        if answer is None or len(answer[0]) != batch.proposals.size * OPINION_DTYPE.itemsize:
+            return None
+        return np.frombuffer(answer[0], OPINION_DTYPE)
+
     def _remember(self, key: bytes, answer: tuple[bytes, bytes]) -> None:
         self._given[key] = answer
         self._given_bytes += sum(map(len, answer))
@@ -323,7 +352,8 @@ class Opinions:
 
     def _end_where_enough(self, request: Request) -> None:
         if len(request.answers) >= max(self._quorum - 1, request.awaited) and not request.done.done():
-            request.done.set_result(tuple(request.answers.values()))
+            self.latest = Responses(tuple(request.answers.values()), time.monotonic() - request.start_s)
+            request.done.set_result(self.latest.opinions)
 
 
 def _key(records: bytes, bars: NDArray[np.void] | None, deadline_ms: int) -> bytes:

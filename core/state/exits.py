@@ -18,10 +18,11 @@ from typing import Any, Final, NamedTuple
 from core.model.proposals import STOP_REASONS, Reason, Veto
 from core.state.entries import Applied, DecisionBatch
 from core.state.portfolio import Portfolio
+from net.messages import Mode
 
 LONG_BAR_MS: Final = 60_000
 """With shorter bars the strategy soon decides again, so only its stops are repeated between bars."""
-_DISPUTED: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
+PRICE_VETOES: Final = frozenset({Veto.BAR_DIFFERS, Veto.PRICE_BAND, Veto.STALE_DATA})
 """Vetoes which show that the other nodes doubt the prices behind an exit."""
 
 
@@ -68,7 +69,7 @@ class UnfinishedExits:
         closes = batch.bars["close"].tolist()
         for row, close, veto, peer_veto in zip(batch.proposals.tolist(), closes, vetoes, by_peers, strict=True):
             _, lots, price, target, _, at, side, reason = row
-            is_disputed = veto in _DISPUTED or peer_veto in _DISPUTED
+            is_disputed = veto in PRICE_VETOES or peer_veto in PRICE_VETOES
             if not close or veto == Veto.DUPLICATE or is_disputed:
                 continue
             if reason in STOP_REASONS and not side:  # the stop's earlier order is still open, and may fail
@@ -92,7 +93,8 @@ class UnfinishedExits:
     def booked(self, reports: Applied, portfolio: Portfolio) -> None:
         """Shrink the exits after execution reports were booked. A deposit never enlarges an exit."""
         for decision, veto in reports.vetoed:
-            if veto in _DISPUTED:
+            # Byzantine votes have already confirmed the prices, and a late veto may only mean that a node restarted.
+            if veto in PRICE_VETOES and decision.committed.certificate.mode is not Mode.BFT:
                 self._exits.pop(decision.instrument, None)
         for at, (order, kept_lots) in list(self._exits.items()):
             held = -order.side * portfolio.positions.item(at)

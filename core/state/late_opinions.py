@@ -37,20 +37,26 @@ def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier)
     return signed.peer != batch.proposer and is_whole and verifier.verifies(signed.peer, covered, signed.signature)
 
 
-def late_vetoes(batch: DecisionBatch, payload: bytes, electorates: Sequence[Verifier]) -> list[int]:
+def late_vetoes(
+    batch: DecisionBatch, payload: bytes, electorates: Sequence[Verifier], *, is_byzantine: bool = False
+) -> list[int]:
     """Return a `Veto` code for each row of `batch`, from the encoded `LateOpinions` in `payload`.
 
-    Raises ValueError unless a quorum of one of the voter sets in `electorates` signed the opinions.
+    Raises ValueError unless a quorum of one of the voter sets in `electorates` signed the opinions. `is_byzantine`
+    means that the batch was committed in Byzantine mode, where no unsigned claim of the sender counts.
     """
     late = decode(payload) if payload else None
     if not isinstance(late, LateOpinions):
         raise ValueError("the entry holds no opinions of other nodes, and none came with it")  # noqa: TRY004 - bad data
     for verifier in electorates:
         by_peer = {each.peer: each.opinions for each in late.opinions if is_genuine(each, batch, verifier)}
-        if len(by_peer) + 1 >= verifier.quorum:
-            voters = verifier.nodes
+        voters = verifier.nodes
+        needed = verifier.quorum
+        if is_byzantine and batch.proposer not in voters:
+            needed += 1  # a removed proposer is no part of this quorum
+        if len(by_peer) + 1 >= needed:
             # A previous leader may have received the veto of a node that is silent now.
-            silent = len(set(voters) - {batch.proposer, *by_peer}) if late.is_recalled else 0
+            silent = len(set(voters) - {batch.proposer, *by_peer}) if late.is_recalled and not is_byzantine else 0
             codes: list[int] = tally(batch.proposals, by_peer, len(voters), silent).tolist()
             return codes
     raise ValueError("too few of the opinions that came with the entry are signed by voting nodes")

@@ -73,7 +73,7 @@ def decisions_are_valid(
     if batch.missed and (not spec.is_live or max(batch.missed) >= PRICE_MAX):
         return False
     if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
-        return True  # single-round execution, which is never put to a Byzantine vote
+        return True  # single-round execution
     peers = {signed.peer for signed in batch.opinions}
     if len(peers) != len(batch.opinions) or batch.proposer in peers or len(peers) + 1 < byzantine_quorum(len(voters)):
         return False

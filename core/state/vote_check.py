@@ -35,6 +35,7 @@ def judge_entry(
     leads: bool,
     limits: bool = True,
     index: int | None = None,
+    is_vouched: bool = False,
 ) -> ContentVerdict:
     """Check all payloads of an entry with `judge_content`, and return the worst verdict: REFUSE, WAIT or ACCEPT.
 
@@ -52,7 +53,7 @@ def judge_entry(
         return ContentVerdict.ACCEPT
     waits = False
     for each in payloads:
-        verdict = judge_content(state, each, members, leads=leads, limits=limits, index=index)
+        verdict = judge_content(state, each, members, leads=leads, limits=limits, index=index, is_vouched=is_vouched)
         if verdict is ContentVerdict.REFUSE:
             return verdict
         waits |= verdict is ContentVerdict.WAIT
@@ -67,6 +68,7 @@ def judge_content(
     leads: bool,
     limits: bool = True,
     index: int | None = None,
+    is_vouched: bool = False,
 ) -> ContentVerdict:
     """Check a payload before a Byzantine vote.
 
@@ -80,13 +82,14 @@ def judge_content(
     `index` is the entry's own index, if known; `judged_index` must be lower. `leads` is set for a leader that checks
     another node's payload before proposing it. The leader then checks older states too, because a lagging voter would
     still check them. `members` are the nodes whose opinions count; the default, the state's own membership, may be
-    outdated.
+    outdated. With `is_vouched`, a batch may lack opinions, because `core.node.optimistic.vote_gate` has passed it.
     """
     try:
         value = decode(payload)
     except PayloadError:
         return ContentVerdict.REFUSE
-    if not state.value_is_valid(value, members or state.membership, signatures=True):
+    is_single_round = is_vouched and isinstance(value, DecisionBatch) and not value.opinions
+    if not state.value_is_valid(value, members or state.membership, signatures=not is_single_round):
         return ContentVerdict.REFUSE
     if not isinstance(value, DecisionBatch):
         return ContentVerdict.ACCEPT

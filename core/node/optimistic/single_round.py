@@ -23,6 +23,7 @@ from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import Verifier
 from net.consensus.membership import Membership
 from net.consensus.payload_batch import payloads_of
+from net.messages import Mode
 
 KEPT_MAX: Final = 4_096
 """Maximum number of batches whose opinions are kept. Dropped opinions are gathered again when needed."""
@@ -64,7 +65,7 @@ class SingleRound:
         self._vetoed = 0
 
     def applies(self, toggles: Toggles, deadline_ms: int) -> bool:
-        """Return whether the next batch may take a single round, provided that it needs no Byzantine vote."""
+        """Return whether the next batch may take a single round, provided that it `suits` one."""
         return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
 
     def is_approved(self, deadline_ms: int) -> bool:
@@ -82,7 +83,17 @@ class SingleRound:
     def is_on(self, toggles: Toggles) -> bool:
         """Return whether single-round execution is enabled: the toggles allow it, and a gateway is appointed."""
         has_generation = self._state.generations.current.number > 0
-        return toggles.optimistic_execution and toggles.consensus is not Consensus.BFT and has_generation
+        return toggles.optimistic_execution and self._supports(toggles.consensus) and has_generation
+
+    def _supports(self, consensus: Consensus) -> bool:
+        return consensus is not Consensus.BFT
+
+    def suits(self, batch: DecisionBatch, payload: bytes, toggles: Toggles, *, strategy_s: float) -> bool:
+        """Return whether `batch`, encoded as `payload`, can be committed without opinions.
+
+        `strategy_s` is how long this node's strategy took for the step; the peers may need as long.
+        """
+        return toggles.consensus is Consensus.RAFT or not self._state.payload_is_critical(payload)
 
     async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
         """Commit `payloads`, the last of which encodes `batch`, while the peers judge it. Raises like `Log.agree`."""
@@ -168,8 +179,10 @@ class SingleRound:
     def _drop_if_invalid(self, place: tuple[int, int], decision: OpenDecision) -> None:
         """Forget the opinions on a batch unless a quorum of the current voters signed them."""
         if (payload := self.opinions_on(*place)) is not None:
+            electorates = [Verifier(self._state.membership.voter_keys)]
+            is_byzantine = decision.committed.certificate.mode is Mode.BFT
             try:
-                late_vetoes(decision.batch(), payload, [Verifier(self._state.membership.voter_keys)])
+                late_vetoes(decision.batch(), payload, electorates, is_byzantine=is_byzantine)
             except ValueError:
                 del self._gathered[place]
 

@@ -23,8 +23,8 @@ from core.node.leadership.resignation import ResignationPolicy
 from core.node.live_prices import LivePrices
 from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
-from core.node.opinions import Opinions
 from core.node.optimistic.single_round import SingleRound
+from core.node.optimistic.verified_opinions import VerifiedOpinions
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.node.parts.lasting_risk import LastingRisk
@@ -137,7 +137,7 @@ class NodeTrader(ExplainingTrader):
         return proposals
 
 
-class NodeOpinions(Opinions):
+class NodeOpinions(VerifiedOpinions):
     """Opinions of the log's voters. In lockstep a peer can judge a step again, with the same result."""
 
     def __init__(
@@ -153,8 +153,7 @@ class NodeOpinions(Opinions):
     ) -> None:
         super().__init__(
             node=identity.id,
-            peers=state.membership.voters,
-            quorum=state.opinion_quorum,
+            state=state,
             wire=wire,
             sign=identity.sign,
             judge=judge,

@@ -127,7 +127,7 @@ class Replica:
 
         - `roster` maps node ids to 32-byte Ed25519 public keys; `sign` signs with this node's key.
         - `validate` is called before a Byzantine vote with the content, the epoch's members and the entry's index, if
-          known. It must be pure and return the same result on every node at any time.
+          known. It must not refuse what an honest leader proposes, but may return None to abstain (`Validate`).
         - `critical` returns whether, in the current state, an AUTO leader needs a witness to order a payload.
         - `incarnation` identifies this node's disk if it is not the original one.
         - `authorities` holds the keys of the operators, who may change the mode and the membership.

@@ -34,8 +34,11 @@ from net.storage.records import (
 
 _SINGLE = (EntryKind.DATA, EntryKind.SWITCH)
 
-Validate = Callable[[EntryKind, bytes, Membership, int | None], bool]
-"""Checks whether an honest leader may propose an entry. Arguments: kind, payload, members, and index if known."""
+Validate = Callable[[EntryKind, bytes, Membership, int | None], bool | None]
+"""Checks whether an honest leader may propose an entry. Arguments: kind, payload, members, and index if known.
+
+None means that this node cannot tell yet: it abstains, and checks again at its next tick. The fast path forbids None.
+"""
 
 
 class ReplicaLog:
@@ -179,7 +182,7 @@ class ReplicaLog:
                 self._sign,
                 self.verifier,
                 self._settings,
-                self.judges,
+                self._verdict,
                 self.voting,
                 # `matters` does not apply to witnesses: AUTO's log is blocked until one arrives, even for a stale
                 # payload.
@@ -201,7 +204,11 @@ class ReplicaLog:
         return kind is not EntryKind.MEMBERSHIP and self._critical(payload)
 
     def judges(self, kind: EntryKind, payload: bytes, index: int | None = None) -> bool:
-        """Return whether this node may cast a Byzantine vote for the payload.
+        """Return whether this node may cast a Byzantine vote for the payload."""
+        return bool(self._verdict(kind, payload, index))
+
+    def _verdict(self, kind: EntryKind, payload: bytes, index: int | None) -> bool | None:
+        """Check a payload, with the result of `Validate`.
 
         Entries that end the epoch are checked here, all others by the application's `validate`. That function is passed
         the epoch's members, because the application may not have applied the entry that began the epoch yet.

@@ -168,6 +168,15 @@ class ReplicaShell:
     def set_pipelined(self, is_on: bool) -> None:
         self._ask(lambda: self._core.set_pipelined(is_on, self._clock()))
 
+    def tick_soon(self) -> None:
+        """Tick the core at the end of this turn of the event loop. An observer's callback may call this."""
+        self._loop.call_soon(self._tick_early)
+
+    def _tick_early(self) -> None:
+        self._drain()
+        self._ask(lambda: self._core.tick(self._clock()))
+        self._wire.flush()
+
     def switch_mode(self, order: SwitchOrder) -> None:
         """Submit a mode switch; raise `SwitchError` if `order` is not valid for the running epoch."""
         self._ask(lambda: self._core.switch_mode(order, self._clock()), SwitchError)

@@ -105,7 +105,7 @@ class BftCore:
         sign: Callable[[bytes], bytes],
         verifier: Verifier,
         settings: ConsensusSettings,
-        validate: Callable[[EntryKind, bytes, int | None], bool],
+        validate: Callable[[EntryKind, bytes, int | None], bool | None],
         voting: bool = True,
         matters: Callable[[bytes], bool] = lambda payload: True,
     ) -> None:
@@ -290,6 +290,9 @@ class BftCore:
     def tick(self, now: float) -> list[Effect]:
         if self.state.sealed:
             return []
+        if self.state.has_abstained:
+            self.state.has_abstained = False
+            self._voting.vote_where_possible(now)
         self._views.tick(now)
         self._renewal.check(now)
         if self._deciding.check_at is not None and now >= self._deciding.check_at:

@@ -49,7 +49,7 @@ class BftState:
         witness: bool,
         verifier: Verifier,
         settings: ConsensusSettings,
-        validate: Callable[[EntryKind, bytes, int | None], bool],
+        validate: Callable[[EntryKind, bytes, int | None], bool | None],
         voting: bool,
     ) -> None:
         self.node = node
@@ -86,6 +86,8 @@ class BftState:
         self.led_before_restart: int | None = None
         self.queue: deque[Content] = deque()
         """The contents that this node, as the leader, has yet to propose."""
+        self.has_abstained = False
+        """Whether a vote is waiting for the application's verdict on its block."""
         self.wanted: dict[Content, None] = {}
         """The contents that must be committed in time, or this node gives up the leader's view."""
         self._verifier = verifier
@@ -147,6 +149,10 @@ class BftState:
 
         The height is ignored in AUTO mode, where block heights are not log indices.
         """
+        return bool(self.verdict(kind, payload, height))
+
+    def verdict(self, kind: EntryKind, payload: bytes, height: int | None) -> bool | None:
+        """Check a payload like `accepts`, but return None if the application cannot tell yet."""
         if kind is EntryKind.NOOP:
             return payload == b""
         if kind in (EntryKind.BATCH, EntryKind.MEMBERSHIP) and self.witness:

@@ -187,7 +187,11 @@ class BftVoting:
 
     def _notarize(self, slot: Slot, block: Block, now: float) -> None:
         state = self._state
-        if not state.accepts(block.entry.kind, block.entry.payload, block.entry.index):
+        is_valid = state.verdict(block.entry.kind, block.entry.payload, block.entry.index)
+        if is_valid is None:
+            state.has_abstained = True
+            return
+        if not is_valid:
             self._out.suspect(state.leader, f"proposed {block.entry.kind.name} content that this node refuses")
             self._views.nullify(now)
             return

@@ -1,0 +1,31 @@
+"""Lets a follower evaluate each live step as soon as its bars arrive, in parallel with the leader."""
+
+from __future__ import annotations
+
+import time
+
+from core.node.faults import FaultyWire
+from core.node.leadership.trading_parts import TradingParts
+from core.node.live_prices import LivePrices
+from core.strategy.trader import Trader
+from core.tracing.cycle_trace import TraceBuffer, Work
+
+
+async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWire, trace: TraceBuffer) -> None:
+    """Confirm each step's bars to the leader, and prepare to judge the step. The market must be live."""
+    state = parts.state
+    prices = parts.prices
+    assert isinstance(prices, LivePrices)
+    async for step in prices.arrivals():
+        leader = parts.agreement.leader
+        if leader is None or parts.agreement.leads():
+            continue
+        if parts.single_round is not None and parts.single_round.is_on(state.toggles):
+            wire.send(leader, prices.bar_check.message(step))
+            wire.flush()
+        # The feed cannot go back, so it stays at a step until that step is decided.
+        if state.is_decided(trader.step) and not trader.needs_books:
+            start_ns = time.perf_counter_ns()
+            prices.prepare(step)
+            await trader.foresee(step)
+            trace.work.append((int(Work.JUDGING), start_ns, time.perf_counter_ns(), step))

@@ -1,0 +1,132 @@
+"""A voter's side of the single round in Byzantine mode: rules S1 to S4 of docs/single-round.md.
+
+A batch without opinions changes prices, steps and exits as soon as it is committed. A node therefore votes for one only
+after it has judged the batch itself, and found nothing to dispute.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from core.model.proposals import PROPOSAL_DTYPE, Veto
+from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND
+from core.node.opinions import OpinionKind, Opinions
+from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
+from core.state.exits import PRICE_VETOES
+from core.state.machine import SwarmState
+from core.state.vote_check import ContentVerdict
+from net.consensus.epoch import Epoch
+from net.consensus.payload_batch import contents_of
+from net.messages import Application, EntryKind, Mode
+
+_RECORDED_DISPUTES: Final = frozenset({Veto.BAR_DIFFERS, Veto.CLOCK_SKEW})
+_LIVE_DISPUTES: Final = _RECORDED_DISPUTES | PRICE_VETOES
+_REQUESTS: Final = frozenset({OpinionKind.REQUEST, OpinionKind.REQUEST_AFTER, OpinionKind.RECALL})
+
+
+def is_dispute(opinions: NDArray[np.void], *, is_live: bool) -> bool:
+    """Return whether a node's opinions, OPINION_DTYPE[k], hold a veto that must act before the batch is applied."""
+    disputes = _LIVE_DISPUTES if is_live else _RECORDED_DISPUTES
+    return not disputes.isdisjoint(opinions["veto"].tolist())
+
+
+class Voter(Protocol):
+    """The node's part in consensus (`core.node.agreement.Agreement`)."""
+
+    @property
+    def epoch(self) -> Epoch: ...
+
+    @property
+    def leader(self) -> int | None: ...
+
+    def leads(self) -> bool: ...
+
+    def is_pending(self, payload: bytes) -> bool: ...
+
+    def validate_again(self) -> None: ...
+
+
+class VoteGate:
+    """Decides which batches of decisions a node may propose, judge and vote for."""
+
+    def __init__(self, state: SwarmState, opinions: Opinions, voter: Callable[[], Voter]) -> None:
+        """`voter` is a function because the replica is built with this gate."""
+        self._state = state
+        self._opinions = opinions
+        self._voter = voter
+        self._has_abstained = False
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the running epoch allows single rounds with a Byzantine vote. S1 to S4 apply only then."""
+        epoch = self._voter().epoch
+        return epoch.mode is Mode.BFT and epoch.rules >= RULES_OF_BYZANTINE_SINGLE_ROUND and not epoch.fast_path
+
+    def check(self, kind: EntryKind, payload: bytes) -> ContentVerdict:
+        """Return whether an entry may go on to the checks of its form and limits. WAIT means to abstain for now."""
+        if not self.is_active:
+            return ContentVerdict.ACCEPT
+        for _, content in contents_of(kind, payload):
+            verdict = self._check_content(content)
+            if verdict is not ContentVerdict.ACCEPT:
+                return verdict
+        return ContentVerdict.ACCEPT
+
+    def _check_content(self, content: bytes) -> ContentVerdict:
+        batch = _batch_in(content)
+        if batch is None:
+            return ContentVerdict.ACCEPT
+        voter = self._voter()
+        if voter.leads():
+            return ContentVerdict.ACCEPT if voter.is_pending(content) else ContentVerdict.REFUSE
+        if isinstance(batch, ExitBatch):
+            return ContentVerdict.ACCEPT
+        if batch.proposer != voter.leader:
+            return ContentVerdict.REFUSE
+        if batch.opinions or self._vouches_for(batch):
+            return ContentVerdict.ACCEPT
+        self._has_abstained = True
+        return ContentVerdict.WAIT
+
+    def _vouches_for(self, batch: DecisionBatch) -> bool:
+        state = self._state
+        if not state.toggles.optimistic_execution or state.applied_index < batch.judged_index:
+            return False
+        own = self._opinions.given_on(batch)
+        return own is not None and not is_dispute(own, is_live=state.spec.is_live)
+
+    def may_be_forwarded(self, payload: bytes) -> bool:
+        """Return whether a leader can be expected to propose this payload for another node."""
+        return not self.is_active or _batch_in(payload) is None
+
+    def admits(self, sender: int, message: Application) -> bool:
+        """Return whether to handle a message on `Channel.OPINION`. A leader repeats a request that is dropped."""
+        if message.kind not in _REQUESTS or self._voter().epoch.mode is not Mode.BFT:
+            return True
+        if self.is_active and sender != self._voter().leader:
+            return False
+        # A recall is signed without judging, so it must be useless for deciding a step.
+        return message.kind != OpinionKind.RECALL or self._is_decided(message)
+
+    def _is_decided(self, request: Application) -> bool:
+        decided = self._state.decided_step.tolist()
+        rows = np.frombuffer(request.records, PROPOSAL_DTYPE)[["step", "instrument"]].tolist()
+        return all(instrument < len(decided) and step <= decided[instrument] for step, instrument in rows)
+
+    def judged(self) -> None:
+        """Cast any vote that was waiting for the opinions that this node has just given."""
+        if self._has_abstained:
+            self._has_abstained = False
+            self._voter().validate_again()
+
+
+def _batch_in(payload: bytes) -> DecisionBatch | None:
+    try:
+        value = decode(payload)
+    except PayloadError:
+        return None  # `judge_entry` refuses it
+    return value if isinstance(value, DecisionBatch) else None
