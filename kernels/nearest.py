@@ -5,7 +5,7 @@ Nearly all candidates are worse than the k found so far, so most vectors of them
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,9 +13,11 @@ from numpy.typing import NDArray
 from kernels.checks import shaped
 from kernels.compiled import BORROWING, njit
 from kernels.readiness import is_compiled
-from kernels.simd import LANES, aligned_zeros, load, maximum, multiply_add, smallest_lane, splat, store, subtract
+from kernels.simd import LANES, aligned_zeros, first_lane, lanes_below, load, multiply_add, splat, store
 
 Found = tuple[NDArray[np.int64], NDArray[np.float32]]
+
+_ALL_LANES: Final = -1
 
 
 def nearest(distances: NDArray[np.float32], k: int) -> Found:
@@ -71,28 +73,29 @@ def _room(rows: int, k: int, candidates: int) -> Found:
     return np.empty((rows, k), np.int64), np.empty((rows, k), np.float32)
 
 
-@njit(inline="always")
-def _all_above(vector: Any, bound: Any) -> Any:
-    return smallest_lane(maximum(subtract(vector, splat(bound)), splat(np.float32(0.0)))) > 0.0
-
-
 @njit(cache=True, **BORROWING)
-def _keep_smallest(candidates: Any, first: int, indices: Any, values: Any) -> None:
-    """Update the k smallest `values` seen so far (sorted) and their `indices` with a batch of `candidates`.
+def _keep_smallest(candidates: Any, lanes: int, first: int, indices: Any, values: Any) -> None:
+    """Update the k smallest `values` seen so far (sorted) and their `indices` with the `candidates` in a mask of lanes.
 
-    Candidate i has the index `first` + i.
+    Candidate i has the index `first` + i. The mask must include the first k candidates of a search.
     """
     k = values.size
-    for lane in range(candidates.size):
-        value, place = candidates[lane], min(first + lane, k)
-        if place == k and value >= values[k - 1]:
-            continue
-        while place > 0 and not (value >= values[place - 1] or value != value):
-            if place < k:
-                indices[place], values[place] = indices[place - 1], values[place - 1]
+    lanes &= (1 << candidates.size) - 1
+    while lanes:
+        lane = first_lane(lanes)
+        lanes &= lanes - 1
+        value = candidates[lane]
+        place = min(first + lane, k)
+        if place == k:
+            if value >= values[k - 1] or value != value:
+                continue
             place -= 1
-        if place < k:
-            indices[place], values[place] = first + lane, value
+        while place > 0 and not (value >= values[place - 1] or value != value):
+            indices[place] = indices[place - 1]
+            values[place] = values[place - 1]
+            place -= 1
+        indices[place] = first + lane
+        values[place] = value
 
 
 @njit(cache=True, nogil=True, **BORROWING)
@@ -101,8 +104,11 @@ def _nearest(distances: Any, indices: Any, values: Any) -> None:
     for n in range(rows):
         row = distances[n]
         for first in range(0, row.size, LANES):
-            if first < k or first + LANES > row.size or not _all_above(load(row, first), values[n, k - 1]):
-                _keep_smallest(row[first : first + LANES], first, indices[n], values[n])
+            lanes = _ALL_LANES
+            if k <= first <= row.size - LANES:
+                lanes = lanes_below(load(row, first), splat(values[n, k - 1]))
+            if lanes:
+                _keep_smallest(row[first : first + LANES], lanes, first, indices[n], values[n])
 
 
 @njit(cache=True, nogil=True, **BORROWING)
@@ -122,7 +128,8 @@ def _smallest_products(queries: Any, blocks: Any, count: int, products: Any, ind
                 total = multiply_add(splat(queries[n, d]), column, total)
                 other_total = multiply_add(splat(queries[other, d]), column, other_total)
             for row in range(n, other + 1):
-                if first < k or not _all_above(total, values[row, k - 1]):
+                lanes = _ALL_LANES if first < k else lanes_below(total, splat(values[row, k - 1]))
+                if lanes:
                     store(products, 0, total)
-                    _keep_smallest(products[: count - first], first, indices[row], values[row])
+                    _keep_smallest(products[: count - first], lanes, first, indices[row], values[row])
                 total = other_total

@@ -66,6 +66,16 @@ def smallest_lane(a: Any) -> Any:
 
 
 @njit(cache=True)
+def lanes_below(a: Any, bound: Any) -> Any:
+    return 0 if a >= bound else 1
+
+
+@njit(cache=True)
+def first_lane(mask: Any) -> Any:
+    return 0
+
+
+@njit(cache=True)
 def pack(values: Any, index: Any, least: Any, out: Any, at: Any) -> Any:
     out[at] = values[index]
     return 1 if values[index] >= least else 0

@@ -176,6 +176,27 @@ def smallest_lane(typing_context: Any, a: Any) -> Any:
     return types.float32(a), codegen
 
 
+@intrinsic
+def lanes_below(typing_context: Any, a: Any, bound: Any) -> Any:
+    """Return a mask with a bit for each lane that is below that of `bound`, or where either is NaN."""
+
+    def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        is_below = builder.fcmp_unordered("<", arguments[0], arguments[1])
+        return builder.zext(builder.bitcast(is_below, ir.IntType(LANES)), ir.IntType(64))
+
+    return types.int64(a, bound), codegen
+
+
+@intrinsic
+def first_lane(typing_context: Any, mask: Any) -> Any:
+    """Return the lowest lane in a mask from `lanes_below`, which must not be empty."""
+
+    def codegen(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        return builder.cttz(arguments[0], cgutils.true_bit)
+
+    return types.int64(types.int64), codegen
+
+
 _TRANSPOSING: Final = (
     (1, (0, 8, 2, 10, 4, 12, 6, 14), (1, 9, 3, 11, 5, 13, 7, 15)),
     (2, (0, 1, 8, 9, 4, 5, 12, 13), (2, 3, 10, 11, 6, 7, 14, 15)),
