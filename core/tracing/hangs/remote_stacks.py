@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 THREADS_MAX: Final = 500
 DEPTH_MAX: Final = 200
-"""Of a deeper stack, only this many inner frames are read."""
+"""Maximum number of frames read from one stack, starting with the innermost."""
 READS_MAX: Final = 30_000
 BYTES_MAX: Final = 1 << 20
 """Limits for all stacks together, because the caller's event loop waits meanwhile."""
