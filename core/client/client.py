@@ -333,8 +333,18 @@ class SwarmClient(SwarmLink):
         await self._hear_dates()
         signed_ns = self._news.dates.for_change(self.identity.id)
         change = sign(signed_ns, self.identity.id, self.identity.sign)
-        reply = await self._ask_leader_until_taken(kind, {"change": encode_change(change)})
+        values = {"change": encode_change(change)}
+        if kind is Control.TRADING:
+            self._copy_to_followers(values)
+        reply = await self._ask_leader_until_taken(kind, values)
         return str(obeyed(reply)["text"])
+
+    def _copy_to_followers(self, values: dict[str, Any]) -> None:
+        """Send a `flatten` to the followers too, so that a Byzantine leader cannot drop it. Other modes ignore it."""
+        leader = self.snapshot().leader
+        for node in sorted(self._news.connected):
+            if node < GATEWAY_ID and node != leader:
+                self._send(node, application(Channel.CONTROL, Control.TRADING, values | {"is_copy": True}))
 
     # Orders in doubt
 

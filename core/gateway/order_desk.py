@@ -6,6 +6,7 @@ Every failure is logged and gets a response, because the leader would otherwise 
 from __future__ import annotations
 
 import asyncio
+import math
 import sqlite3
 import time
 from collections import OrderedDict, deque
@@ -104,6 +105,10 @@ class OrderDesk:
         self._round_trip_ms: float | None = None
         self._next_deadline_check_s = 0.0
         self._next_warning_s = 0.0
+        self.trouble_s = -math.inf
+        """The monotonic time at which orders were last refused through this gateway's own fault."""
+        self.exits_received: dict[int, tuple[float, int]] = {}
+        """By instrument, the monotonic time and the deadline of the latest valid exit between two bars."""
 
     def prepare(self, sender: int, values: dict[str, Any]) -> None:
         """Build, sign and encode orders ahead of their commit. `values` is an unpacked `Prepare`. Nothing is sent."""
@@ -184,6 +189,8 @@ class OrderDesk:
     def _refuse(self, sender: int, names: list[str], error: Exception) -> None:
         self._feed.event(Severity.ERROR, f"refused orders of node {sender}: {_said(error)}")
         is_trouble = isinstance(error, sqlite3.Error | OSError)
+        if is_trouble:
+            self.trouble_s = time.monotonic()
         self._wire.send(sender, Refused(names, _said(error), is_trouble).message())
 
     def epoch_known(self) -> None:
@@ -232,7 +239,10 @@ class OrderDesk:
         if self._guard.generation:
             denials = doubt_denials(fresh, self._gateway.open_orders()) | denials
         if self._paper_rules is not None:
-            denials = self._paper_rules.denials(fresh) | denials
+            broken = self._paper_rules.denials(fresh)
+            denials = broken | denials
+            if is_between_bars:  # These denials stand for the venue's rejections.
+                self._note_exits([request for request in fresh if request.client_order_id in broken])
         if is_between_bars:  # priced at this gateway's own quotes, whose age the deadline limits
             self._exit_entries.append(committed.entry.index)
         elif self._quotes is not None:
@@ -261,6 +271,12 @@ class OrderDesk:
         for request in sendable:
             self._feed.sent(request)
         self._gateway.expedite(exits)
+        if is_between_bars:
+            self._note_exits(sendable)
+
+    def _note_exits(self, requests: list[OrderRequest]) -> None:
+        for request in requests:
+            self.exits_received[request.instrument] = (time.monotonic(), request.deadline_ms)
 
     def _remember(self, sender: int, names: list[str]) -> None:
         for name in names:

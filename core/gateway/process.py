@@ -12,6 +12,7 @@ from typing import Any
 from core.gateway.adapters.factory import make_connector, own_venue_urls
 from core.gateway.exits.desk import ExitDesk
 from core.gateway.generations.active import REPORTS_MAX as REPORTS_MAX
+from core.gateway.generations.audit import audit_result
 from core.gateway.generations.condition import GatewayCondition
 from core.gateway.generations.failover import Failover
 from core.gateway.generations.journals import JOURNAL_LOST, JournalCheck
@@ -55,6 +56,7 @@ from core.state.cash import USUAL_FEE_PPM, reserved_fee_ppm
 from core.state.deadlines import deadlines_of
 from core.state.order_messages import (
     Appointed,
+    Audit,
     ConditionReport,
     ExitsDue,
     Members,
@@ -325,6 +327,8 @@ class GatewayProcess:
             self._exits.reported(sender, ExitsDue.decode(body))
         elif kind == OrderKind.EXIT_PRICES:
             self._exits.requested(sender, PriceExits.decode(body))
+        elif kind == OrderKind.AUDIT and active is not None:
+            self._endpoint.send(sender, audit_result(Audit.decode(body), active, self._exits).message())
         elif kind == OrderKind.GENERATION:
             self._failover.hear(sender, Appointed.decode(body))
         elif kind == OrderKind.TOGGLES:

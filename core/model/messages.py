@@ -167,6 +167,7 @@ class OrderKind(IntEnum):
     CONDITION = 25
     EXITS_DUE = 26
     EXIT_PRICES = 27
+    AUDIT = 28
 
 
 @dataclass(frozen=True, slots=True)

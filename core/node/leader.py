@@ -16,7 +16,7 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import PAUSED, Duty, WaitingExit, done
 from core.model.records import CycleRecord, Severity, VenueState
-from core.model.toggles import Toggles
+from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle, CycleRunner
@@ -402,6 +402,8 @@ class LeaderLoop:
             self.activity = unattended.ACTIVITY
             self._cycle.forget_last()
             self._pacer.pause()
+            if self._state.open_decisions and self._state.toggles.consensus is Consensus.BFT:
+                await self._reports.poll()  # The followers replace a leader that leaves reports waiting.
             await asyncio.sleep(unattended.CHECK_INTERVAL_S)
         self._slowdown.plan_next_pause()
         if self._slowdown.is_active:

@@ -34,7 +34,7 @@ from core.node.gossip import NodeGossip
 from core.node.judge import Judge
 from core.node.leader import LeaderLoop
 from core.node.leadership.condition_check import ConditionCheck
-from core.node.leadership.resignation import ResignationPolicy, resign_when_unfit, resign_without_strategy
+from core.node.leadership.resignation import ResignationPolicy, resignation_checks
 from core.node.leadership.trading_parts import TradingParts, needs_lockstep
 from core.node.leadership.unattended import Slowdown
 from core.node.live_prices import LivePrices
@@ -72,6 +72,7 @@ from core.node.results import NodeResults
 from core.node.rounds.sampler import RoundSampler
 from core.node.rounds.sources import SampledAgreement
 from core.node.telemetry import NodeReporter, NodeTelemetry
+from core.node.watch.watcher import LeaderWatch
 from core.runtime.endpoints import listen_address
 from core.runtime.hosts.health import HEALTH
 from core.runtime.hosts.own_keys import load_identity
@@ -318,9 +319,17 @@ class Node(FormerNodeMethods):
             on_trading=lambda change: self._background.spawn(self._operators.commit_trading(change)),
             event=self._event,
         )
+        self._watch = LeaderWatch(
+            self._parts,
+            self._replica,
+            gateways=self._gateways,
+            own_budget=self._single_round.veto_budget,
+            event=self._event,
+        )
         self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
         self._observer = NodeObserver(
             boundary=self._boundary,
+            watch=self._watch,
             signals=self._trader.signals,
             rounds=self._rounds,
             members=self._members,
@@ -498,25 +507,16 @@ class Node(FormerNodeMethods):
         spawn(report_round_trips_forever(self._endpoint, self._replica))
         spawn(self._backfill.serve_forever())
         spawn(self._backfill.fetch_forever())
-        fitness_watch = resign_when_unfit(
+        spawn(self._watch.run())
+        for check in resignation_checks(
             policy=self._resignation,
-            state=self._state,
-            agreement=self._agreement,
+            parts=self._parts,
             gossip=self._gossip,
             gateways=self._gateways,
+            strategies=lambda: self._trader.strategies,
             event=self._event,
-        )
-        spawn(fitness_watch)
-        if self._trader.strategies:
-            strategy_watch = resign_without_strategy(
-                policy=self._resignation,
-                state=self._state,
-                agreement=self._agreement,
-                gossip=self._gossip,
-                strategies=lambda: self._trader.strategies,
-                event=self._event,
-            )
-            spawn(strategy_watch)
+        ):
+            spawn(check)
         if isinstance(self._prices, LivePrices):
             spawn(self._prices.run())
             spawn(prepare_forever(self._parts, self._trader, wire=self._faults, trace=self._trace))

@@ -24,12 +24,14 @@ from core.model.messages import Claim, Control, application, epoch_to_dict, unpa
 from core.model.node_status import StrategyStatus
 from core.model.records import CAPTIONS, INJECTED_FAULT, CycleRecord, Fault, InControl, ProcessUse, Severity
 from core.model.rules import RULES_OF_CONDITIONS, RULES_OF_EXITS, RULES_OF_OWN_UNITS
+from core.model.toggles import Consensus
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.chart import ChartHistory
 from core.node.decisions import DeniedDecisions, decision_of
 from core.node.faults import FaultyWire
 from core.node.gossip import NodeGossip
 from core.node.leader import LeaderLoop, NotLeadingError
+from core.runtime.endpoints import timer_scale
 from core.runtime.process_care import resident_bytes
 from core.runtime.settings import Settings
 from core.state.entries import encode_limits_change, encode_parameters_change, encode_trading_change
@@ -37,6 +39,7 @@ from core.state.machine import SwarmState
 from core.state.signed_changes import (
     FLATTEN_NEEDS_RULES,
     STRICTNESS,
+    TradingChange,
     TradingState,
     decode_condition,
     decode_limits,
@@ -55,6 +58,9 @@ from net.transport.endpoint import Endpoint
 
 AHEAD_MAX_S: Final = 60.0
 """A claim to control whose timestamp is further in the future is refused, because it would block later claims."""
+
+RELAY_AFTER_S: Final = 3.0
+"""How long a follower waits for a Byzantine leader to commit a `flatten`, before it submits its own copy."""
 
 FREE_TO_READ: Final = frozenset(
     {
@@ -232,6 +238,8 @@ class OperatorCommands:
             return await self._change_toggles(bytes(values["change"]))
         if kind == Control.CONDITION:
             return await self._change_condition(bytes(values["change"]))
+        if kind == Control.TRADING and values.get("is_copy"):
+            return await self._relay_trading(bytes(values["change"]))
         if kind == Control.TRADING:
             return await self.commit_trading(bytes(values["change"]))
         if kind == Control.LIMITS:
@@ -325,6 +333,16 @@ class OperatorCommands:
 
     async def commit_trading(self, data: bytes) -> dict[str, object]:
         """Commit a signed change of the trading state immediately, even in the middle of a cycle."""
+        change = self._checked_trading(data)
+        if (refusal := await self._commit(encode_trading_change(change), "press the key again")) is not None:
+            return refusal
+        if self.state.trading_pressed_ns != change.pressed_ns:
+            text = f"superseded by a newer change: trading is {self.state.trading}"
+            return {"text": text, "overtaken": STRICTNESS[self.state.trading] < STRICTNESS[change.state]}
+        return {"text": f"committed: trading is {self.state.trading}"}
+
+    def _checked_trading(self, data: bytes) -> TradingChange:
+        """Decode a change of the trading state. Raises ValueError if it may not be committed now."""
         change = decode_trading(data)
         if not change.is_signed(self.state.trading_signers):
             raise ValueError("the trading state change is not signed by an authorised member")
@@ -332,12 +350,20 @@ class OperatorCommands:
             raise ValueError(FLATTEN_NEEDS_RULES)
         if change.closing and self.state.trading is TradingState.HALTED:
             raise ValueError("trading is halted, and flatten does not lift a halt; run `tradetui reduce` first")
-        if (refusal := await self._commit(encode_trading_change(change), "press the key again")) is not None:
-            return refusal
-        if self.state.trading_pressed_ns != change.pressed_ns:
-            text = f"superseded by a newer change: trading is {self.state.trading}"
-            return {"text": text, "overtaken": STRICTNESS[self.state.trading] < STRICTNESS[change.state]}
-        return {"text": f"committed: trading is {self.state.trading}"}
+        return change
+
+    async def _relay_trading(self, data: bytes) -> dict[str, object]:
+        """Submit a change that the leader has not committed. Consensus replaces a leader that omits a submission."""
+        change = self._checked_trading(data)
+        if self.state.toggles.consensus is not Consensus.BFT:
+            return {"text": "left to the leader"}
+        await asyncio.sleep(RELAY_AFTER_S * timer_scale(self.settings))
+        if change.pressed_ns <= self.state.trading_pressed_ns:
+            return {"text": "committed or superseded"}
+        self._checked_trading(data)  # Trading may have been halted meanwhile.
+        self.event(Severity.WARNING, "the leader has not committed an operator's flatten, so this node submits it")
+        self.agreement.shell.propose([encode_trading_change(change)])
+        return {"text": "submitted"}
 
     async def _commit_limits(self, data: bytes) -> dict[str, object]:
         change = decode_limits(data)

@@ -7,7 +7,7 @@ keep its name, a new field needs a default, and unknown keys are ignored.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar, Protocol, Self
+from typing import ClassVar, Final, Protocol, Self
 
 import msgspec
 
@@ -20,6 +20,9 @@ from core.state.exits import DueExit
 from core.tracing.order_latency import Acknowledgement
 from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
+
+AUDITED_MAX: Final = 256
+"""Most orders in one `Audit`."""
 
 
 class Wire(Protocol):
@@ -149,7 +152,29 @@ class PriceExits(OrderBody):
     """Whether an earlier order closed nothing, perhaps because a part of the holding is locked."""
 
 
+class Audit(OrderBody):
+    """A follower's request for an `AuditResult`. `ids` names the oldest orders that are open in its log."""
+
+    kind = OrderKind.AUDIT
+    ids: list[str]
+
+
 # Gateway to node
+
+
+class AuditResult(OrderBody):
+    """What the gateway knows of the leader's work. It is sent only on request, so older nodes never receive it."""
+
+    kind = OrderKind.AUDIT
+    is_ready: bool
+    """Whether the gateway could take orders. If not, the other fields are unset."""
+    last_report: int = 0
+    missing: list[str] = msgspec.field(default_factory=list)
+    """The requested orders that the gateway has neither sent nor denied."""
+    working: list[int] = msgspec.field(default_factory=list)
+    """The instruments with an order that is queued or at the venue."""
+    attempted: list[int] = msgspec.field(default_factory=list)
+    """The instruments whose exit needs no further attempt yet."""
 
 
 class ExitsPriced(OrderBody):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -17,6 +18,7 @@ from core.gateway.generations.active import ActiveGateway
 from core.gateway.generations.parts import GatewayParts
 from core.market.live.source import Book
 from core.model.node_status import ExitObstacle
+from core.model.orders.exit_pauses import PAUSE_MAX_S, longest_pause_s
 from core.model.orders.rules import OrderGrid, grid_of
 from core.model.proposals import PROPOSAL_DTYPE, veto_quorum
 from core.model.records import Severity
@@ -24,6 +26,7 @@ from core.state.deadlines import Deadlines
 from core.state.entries import ExitBatch, encode_exits, exit_bytes
 from core.state.exits import DueExit
 from core.state.order_messages import ExitsDue, ExitsPriced, PriceExits
+from core.state.signed_changes import TradingState
 
 BALANCES_TIMEOUT_S: Final = 2.0
 READING_PAUSE_S: Final = 0.5
@@ -41,6 +44,8 @@ class ExitDesk:
         """The latest report of each node."""
         self._requests: dict[int, PriceExits] = {}
         """The latest unanswered request of each node."""
+        self._obstructed_until_s: dict[int, float] = {}
+        """By instrument, the monotonic time until which a leader may pause because the exit could not be priced."""
         self._task: asyncio.Task[None] | None = None
         self._quotes: ExitQuotes | None = None
         if parts.quotes is not None:
@@ -53,6 +58,20 @@ class ExitDesk:
         self._requests[node] = request
         if self._task is None or self._task.done():
             self._task = asyncio.create_task(self._serve())
+
+    def attempted(self, active: ActiveGateway) -> list[int]:
+        """Return the instruments whose exit met an obstacle, or was handed in on time, within the leader's pause."""
+        parts = self._parts
+        if parts.guard.trading is TradingState.HALTED:  # The log may not have the halt yet.
+            return list(range(len(parts.spec.symbols)))
+        now_s = time.monotonic()
+        found = {at for at, until_s in self._obstructed_until_s.items() if now_s < until_s}
+        for at, (received_s, deadline_ms) in active.desk.exits_received.items():
+            age_s = now_s - received_s
+            received_ms = parts.settings.now_ms() - round(1e3 * age_s)
+            if age_s < PAUSE_MAX_S and not self._deadlines.is_half_over(deadline_ms, received_ms):
+                found.add(at)
+        return sorted(found)
 
     async def close(self) -> None:
         if self._task is not None:
@@ -85,12 +104,20 @@ class ExitDesk:
             result = self._price(due, active, books.get(at))
             if isinstance(result, ExitObstacle):
                 obstacles[at] = result
+                self._note_obstacle(at, result)
             else:
                 priced[due] = result
         payload = self._offer(node, request.applied_index, priced) if priced else b""
         self._parts.swarm.wire.send(node, ExitsPriced(request.number, payload, obstacles).message())
         if may_be_locked or books:
             await asyncio.sleep(READING_PAUSE_S)
+
+    def _note_obstacle(self, instrument: int, obstacle: ExitObstacle) -> None:
+        if obstacle is ExitObstacle.UNCONFIRMED:  # A leader can cause this one at will.
+            return
+        until_s = time.monotonic() + longest_pause_s(obstacle)
+        # Another node's request must not shorten the leader's pause.
+        self._obstructed_until_s[instrument] = max(until_s, self._obstructed_until_s.get(instrument, until_s))
 
     async def _read_free_lots(self, active: ActiveGateway) -> None:
         with contextlib.suppress(ConnectorError, TimeoutError):  # the last known amounts then apply

@@ -23,7 +23,16 @@ from core.state.exits import DueExit, without_open_orders
 from core.state.generations import Candidacy, decode_candidacy
 from core.state.handover import encode_handover, handover_bytes
 from core.state.machine import SwarmState
-from core.state.order_messages import Appointed, ExitsDue, ExitsPriced, UncommittedChange, VenueStatus, Wire
+from core.state.order_messages import (
+    Appointed,
+    Audit,
+    AuditResult,
+    ExitsDue,
+    ExitsPriced,
+    UncommittedChange,
+    VenueStatus,
+    Wire,
+)
 from core.state.signed_changes import decode_trading
 from net.messages import Application, Committed
 
@@ -71,6 +80,7 @@ class GatewayLinks(LogFollower):
         self._offered = asyncio.Event()
         self._wants_standby = False
         self._due_exits: list[DueExit] = []
+        self._audit: AuditResult | None = None
 
     @property
     def active(self) -> int:
@@ -80,6 +90,21 @@ class GatewayLinks(LogFollower):
     def reaches_gateway(self) -> bool:
         """Return whether this node could trade as leader: it reaches the appointed gateway or a possible successor."""
         return self._appointer.reaches_gateway(self._known, time.monotonic())
+
+    def awaits_appointment(self) -> bool:
+        """Return whether this node would appoint a gateway now if it were the leader."""
+        has_generations = self._state.rules >= RULES_OF_GENERATIONS
+        return has_generations and self._appointer.choose(self._known, time.monotonic()) is not None
+
+    def request_audit(self, request: Audit) -> None:
+        if self._known.number and self._appointer.venue(self._known) is VenueState.CONNECTED:
+            self._wire.send(self.active, request.message())
+
+    def take_audit(self) -> AuditResult | None:
+        """Return the latest response to `request_audit`, once."""
+        audit = self._audit
+        self._audit = None
+        return audit
 
     def must_watch(self, peer: int) -> bool:
         """Return whether a failover would wait for this node to notice the loss of `peer`."""
@@ -164,6 +189,8 @@ class GatewayLinks(LogFollower):
             self._rules.offered(sender, message.body)
         elif sender == self.active and message.kind == OrderKind.EXIT_PRICES:
             self._leader.exits_priced(ExitsPriced.decode(message.body))
+        elif sender == self.active and message.kind == OrderKind.AUDIT:
+            self._audit = AuditResult.decode(message.body)
         elif sender == self.active:
             self._orders.deliver(message)
 

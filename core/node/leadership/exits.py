@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from core.model.node_status import ExitObstacle, WaitingExit
+from core.model.orders.exit_pauses import QUOTE_PAUSE_MAX_S, longest_pause_s
 from core.model.proposals import Reason
 from core.node.execution import Fence
 from core.node.leadership.trading_parts import TradingParts
@@ -15,24 +16,11 @@ from core.state.exits import DueExit, without_open_orders
 from core.state.order_messages import ExitsPriced, PriceExits
 
 FIRST_PAUSE_S: Final = 0.25
-PAUSE_MAX_S: Final = 30.0
-"""The pause doubles up to this while attempts close nothing, to spare the venue's rate limit."""
-QUOTE_PAUSE_MAX_S: Final = 2.0
-"""The longest pause while only a quote or the nodes' reports are missing. Such an attempt sends no order."""
 AFTER_CYCLE_S: Final = 1.0
 """Delay before a cycle's exit is repeated. After an outage, a newer bar is decided first."""
 RESPONSE_TIMEOUT_S: Final = 3.0
 NOTABLE_S: Final = 5.0
 """An exit that has made no progress for this long raises an alert."""
-_PASSING: Final = frozenset(
-    {
-        ExitObstacle.UNCONFIRMED,
-        ExitObstacle.NO_QUOTE,
-        ExitObstacle.WIDE_SPREAD,
-        ExitObstacle.EMPTIED_BOOK,
-        ExitObstacle.LIMIT_PRICE,
-    }
-)
 
 
 @dataclass(slots=True)
@@ -49,7 +37,7 @@ class _Attempts:
             self.pause_s = min(self.pause_s, QUOTE_PAUSE_MAX_S / 2)
         self.obstacle = obstacle
         self.next_s = time.monotonic() + self.pause_s
-        self.pause_s = min(2 * self.pause_s, QUOTE_PAUSE_MAX_S if obstacle in _PASSING else PAUSE_MAX_S)
+        self.pause_s = min(2 * self.pause_s, longest_pause_s(obstacle))
 
 
 class ExitSender:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -26,6 +26,7 @@ from core.node.agreement import Agreement
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.gossip import NodeGossip
+from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import Applied, DecisionBatch, ExitBatch
 from core.state.machine import SwarmState
 from core.state.signed_changes import TradingChange, TradingState
@@ -205,6 +206,23 @@ class ResignationPolicy(LogFollower):
         self._attempts += 1
         self._again_s = now_s + PATIENCE_S
         return Resignation(successor, reason)
+
+
+def resignation_checks(
+    *,
+    policy: ResignationPolicy,
+    parts: TradingParts,
+    gossip: NodeGossip,
+    gateways: GatewayLinks,
+    strategies: Callable[[], Sequence[StrategyStatus]],
+    event: Callable[[Severity, str], None],
+) -> Iterator[Coroutine[object, object, None]]:
+    """Yield the background tasks that apply `policy`."""
+    yield resign_when_unfit(policy, parts.state, parts.agreement, gossip=gossip, gateways=gateways, event=event)
+    if strategies():
+        yield resign_without_strategy(
+            policy, parts.state, parts.agreement, gossip=gossip, strategies=strategies, event=event
+        )
 
 
 async def resign_when_unfit(

@@ -16,6 +16,7 @@ from core.node.agreement import Decided, progress_timeout_s
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import Log, Prepare, SingleRound
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
+from core.node.watch.vetoes import VetoBudget
 from core.runtime.settings import Settings
 from core.state.entries import DecisionBatch
 from core.state.machine import SwarmState
@@ -42,6 +43,8 @@ class ByzantineRound(SingleRound):
         self._gate = gate
         self._judging_max_s = progress_timeout_s(settings) / 2
         self._retry_at_s = -math.inf
+        self.veto_budget = VetoBudget()
+        """`core.node.watch.watcher` feeds it. It outlasts changes of leader, so it is spent before a follower's."""
 
     def _supports(self, consensus: Consensus) -> bool:
         return super()._supports(consensus) or self._gate.is_active
@@ -49,6 +52,8 @@ class ByzantineRound(SingleRound):
     def suits(self, batch: DecisionBatch, payload: bytes, toggles: Toggles, *, strategy_s: float) -> bool:
         if toggles.consensus is not Consensus.BFT:
             return super().suits(batch, payload, toggles, strategy_s=strategy_s)
+        if self.veto_budget.is_spent:
+            return False
         is_live = self._state.spec.is_live
         latest = self._opinions.latest
         if time.monotonic() < self._retry_at_s or strategy_s + latest.wait_s > self._judging_max_s:

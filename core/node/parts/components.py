@@ -34,6 +34,7 @@ from core.node.rounds.sampler import RoundSampler
 from core.node.rounds.sources import SampledEndpoint
 from core.node.signals.keeper import SignalKeeper
 from core.node.telemetry import NodeReporter, NodeTelemetry
+from core.node.watch.watcher import LeaderWatch
 from core.runtime.endpoints import transport_settings
 from core.runtime.session import GATEWAY_ID, Session
 from core.runtime.session.takeover import read_opening
@@ -206,13 +207,14 @@ class NodeObserver(ConsensusObserver):
         members: NodeMembers,
         resignation: ResignationPolicy,
         boundary: ConditionBoundary,
+        watch: LeaderWatch,
         rounds: RoundSampler,
         signals: SignalKeeper,
         **observer_arguments: Any,
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [resignation, boundary, rounds, signals]
+        self.followers += [resignation, watch, boundary, rounds, signals]
 
 
 class NodePages(ControlPages):

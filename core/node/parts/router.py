@@ -102,7 +102,7 @@ class MessageRouter:
                 self.endpoint.send(sender, response)
 
     def _from_gateway(self, sender: int, message: Application) -> None:
-        if message.kind not in (OrderKind.REPORTS, OrderKind.EXIT_PRICES):  # Both are polled; a commit rouses.
+        if message.kind not in (OrderKind.REPORTS, OrderKind.EXIT_PRICES, OrderKind.AUDIT):  # polled; a commit rouses
             QUIET.rouse()
         if message.kind == OrderKind.CONDITION:
             self.condition.receive(sender, ConditionApplied.decode(message.body))

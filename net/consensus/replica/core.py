@@ -448,6 +448,12 @@ class Replica:
         self._cores.absorb_byzantine(self.log.byzantine.resign(now), now)
         return self._finish(now)
 
+    def give_up_view(self, now: float) -> list[Effect]:
+        """Vote to replace the leader of a Byzantine epoch. Under Raft, do nothing."""
+        if self.log.raft is None:
+            self._cores.absorb_byzantine(self.log.byzantine.give_up_view(now), now)
+        return self._finish(now)
+
     def read_index(self, request_id: int, now: float) -> list[Effect]:
         """Request the index from which a read is linearizable. The result is a `ReadReady` effect with `request_id`.
 

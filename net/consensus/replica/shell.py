@@ -80,6 +80,8 @@ class Core(Protocol):
 
     def resign(self, successor: int, now: float) -> list[Effect]: ...
 
+    def give_up_view(self, now: float) -> list[Effect]: ...
+
     def read_index(self, request_id: int, now: float) -> list[Effect]: ...
 
     def change_membership(self, change: bytes, now: float, rules_known: Mapping[int, int] = ...) -> list[Effect]: ...
@@ -188,6 +190,10 @@ class ReplicaShell:
     def resign(self, successor: int) -> None:
         """Give up leadership in any mode. Raises the same errors as `transfer_leadership`."""
         self._ask(lambda: self._core.resign(successor, self._clock()), RuntimeError, ValueError)
+
+    def give_up_view(self) -> None:
+        """Vote to replace the leader of a Byzantine epoch."""
+        self._ask(lambda: self._core.give_up_view(self._clock()))
 
     async def read_index(self) -> int | None:
         """Return the index from which a read is linearizable. None means that no leader confirmed it: retry."""

@@ -287,6 +287,11 @@ class BftCore:
             self._views.nullify(now)
         return self._take(now)
 
+    def give_up_view(self, now: float) -> list[Effect]:
+        """Give up the view as after a timeout, for a fault of the leader that only the application can see."""
+        self._views.nullify(now)
+        return self._take(now)
+
     def tick(self, now: float) -> list[Effect]:
         if self.state.sealed:
             return []
