@@ -60,10 +60,30 @@ def row_of_pairs(
         )
     if min(*ours, *theirs) <= 0.0:
         raise ValueError(f"benchmark {name}: cannot compute a ratio from a value of 0 or less")
-    ratios = [a / b if higher_is_better else b / a for a, b in zip(ours, theirs, strict=True)]
+    ratios = _ratios(ours, theirs, higher_is_better)
     low, high = median_interval(ratios)
     middle = statistics.median
     return Row(name, unit, middle(ours), against, middle(theirs), middle(ratios), low, high)
+
+
+def row_of_any_pairs(
+    name: str,
+    unit: str,
+    ours: Sequence[float],
+    against: str,
+    theirs: Sequence[float],
+    *,
+    higher_is_better: bool = False,
+) -> Row:
+    """Return the row of `row_of_pairs`, but without an interval if there are too few pairs for one."""
+    if len(ours) >= ROUNDS_MIN:
+        return row_of_pairs(name, unit, ours, against, theirs, higher_is_better=higher_is_better)
+    ratio = statistics.median(_ratios(ours, theirs, higher_is_better))
+    return Row(name, unit, statistics.median(ours), against, statistics.median(theirs), ratio)
+
+
+def _ratios(ours: Sequence[float], theirs: Sequence[float], higher_is_better: bool) -> list[float]:
+    return [a / b if higher_is_better else b / a for a, b in zip(ours, theirs, strict=True)]
 
 
 Samples = Sequence[Mapping[str, Any]]

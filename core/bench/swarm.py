@@ -14,7 +14,7 @@ from core.launch.start import start_swarm
 from core.model.phase import RunState
 from core.runtime.process_care import processor_s
 from core.runtime.push_schedule import PUSH_INTERVAL_S
-from core.runtime.session import Session, SessionError, create_session
+from core.runtime.session import Session, SessionError, SupervisorStatus, create_session
 from core.runtime.settings import Settings
 
 START_TIMEOUT_S: Final = 240.0
@@ -52,12 +52,21 @@ async def trading_swarm(
         await started.stop()
 
 
-def process_ids(session: Session) -> dict[str, int]:
-    """Return the id of each of the swarm's processes, keyed by name. Raises SessionError if the swarm has ended."""
+def _status(session: Session) -> SupervisorStatus:
     state = session.running()
     if state is None:
         raise SessionError(f"session {session.directory} is no longer running")
-    return {process.name: process.pid for process in state.processes if process.pid}
+    return state
+
+
+def process_ids(session: Session) -> dict[str, int]:
+    """Return the id of each of the swarm's processes, keyed by name. Raises SessionError if the swarm has ended."""
+    return {process.name: process.pid for process in _status(session).processes if process.pid}
+
+
+def total_cpu_s(session: Session) -> float:
+    """Return the CPU seconds that the swarm's processes and their supervisor have used so far."""
+    return processor_s(_status(session).supervisor_pid) + sum(cpu_by_process(session).values())
 
 
 def cpu_by_process(session: Session) -> dict[str, float]:

@@ -20,9 +20,11 @@ from core.bench.harness import Rows, Run, alternate, scratch
 from core.bench.rows import ROUNDS_MIN, Figure, Row
 from core.bench.speed.cycles import compare_swarms, sized
 from core.bench.speed.installation import Installation, python_of
+from core.bench.speed.simultaneous import efficiency_rows
 from core.bench.speed.start import measure_start
 from core.runtime.session import SessionError
 
+ALL_ON: Final = {"toggles": "optimised", "durability": "strict", "nodes": 4}
 SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
     "20": ("instruments20", 20, {}),
     "500": ("instruments500", 500, {}),
@@ -50,7 +52,7 @@ async def cycle_rows(case: str, other: Installation, rounds: int, seconds: float
     """
     name, instruments, special = SWARMS[case]
     with scratch() as folder:
-        settings = sized({"toggles": "optimised", "durability": "strict", "nodes": 4, **special}, folder, instruments)
+        settings = sized({**ALL_ON, **special}, folder, instruments)
         sides = [(Installation(), settings), (other, settings)]
         found = {row.name: row for row in await compare_swarms(sides, rounds, seconds)}
     period = found["period_ms"]
@@ -77,14 +79,18 @@ async def start_rows(case: str, other: Installation) -> list[Row]:
 
 
 async def bench_against(
-    run: Run, installation: str, name: str, cases: Sequence[str], rounds: int, seconds: float
+    run: Run, installation: str, name: str, cases: Sequence[str], rounds: int, seconds: float, pairs: int
 ) -> Rows:
     other = Installation(name, python_of(installation))
     run.title = f"This installation against {name} (ratio above 1: this one is faster)"
-    run.settings = {"rounds": rounds, "seconds": seconds}
+    run.settings = {"rounds": rounds, "seconds": seconds, "pairs": pairs}
     check_same_python(other)
     for each in (Installation(), other):
         each.compile_kernels()
     for case in dict.fromkeys(cases):
         run.say(f"measuring case {case}")
+        if case == "cpu":
+            rows = await efficiency_rows(run, other, ALL_ON, pairs)
+            yield [replace(row, name=f"against.simultaneous.{row.name}") for row in rows]
+            continue
         yield await (cycle_rows(case, other, rounds, seconds) if case in SWARMS else start_rows(case, other))

@@ -76,11 +76,15 @@ class SteppedSwarm:
             if (now := self.client.snapshot().cycles_total) > total:
                 total, moved_s = now, time.monotonic()
             elif time.monotonic() - moved_s > SILENCE_MAX_S:
-                last = [event.text for event in self.client.snapshot().events[-3:]]
-                raise SessionError(
-                    "; ".join([f"the benchmark stopped: the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last])
-                )
+                raise self.stall_error()
             await asyncio.sleep(POLL_S)
+
+    def stall_error(self) -> SessionError:
+        """Return the error for a swarm that has stalled, with its latest events."""
+        last = [event.text for event in self.client.snapshot().events[-3:]]
+        return SessionError(
+            "; ".join([f"the benchmark stopped: the swarm reported no cycle within {SILENCE_MAX_S:g} s", *last])
+        )
 
     async def block(self, cycles: int) -> list[CycleRecord]:
         """Trade `cycles` more cycles, wait for their orders, and return their records.
