@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -113,3 +113,25 @@ def test_a_retry_on_an_unchanged_stream_is_priced_from_the_venues_book(attempts,
     response, _ = respond((0, 1), attempts=attempts, depth=depth)
     assert response.number == attempts
     assert decode(response.payload).proposals["limit_price"].tolist() == [limit]
+
+
+def test_only_a_recent_exit_that_came_on_time_counts_as_an_attempt() -> None:
+    parts = Mock(guard=make_guard())
+    parts.spec = LIVE
+    parts.settings.now_ms.return_value = 100_000
+    parts.swarm.members.membership.voters = NODES
+    active = Mock(book_source=None)
+    desk = ExitDesk(parts, Deadlines(8_000, 1_000), lambda: active)
+
+    async def request_unconfirmed() -> None:
+        desk.requested(0, PriceExits(1, 0, [SALE]))
+        await asyncio.sleep(1)
+
+    with patch("core.gateway.exits.desk.time", Mock(monotonic=lambda: 100.0)):
+        run_virtually(request_unconfirmed())
+        assert ExitsPriced.decode(parts.swarm.wire.send.call_args.args[1].body).obstacles
+        on_time = (90.0, 97_000)
+        held_back = (90.0, 91_000)
+        long_ago = (60.0, 67_000)
+        active.desk.exits_received = {1: on_time, 2: held_back, 3: long_ago}
+        assert desk.attempted(active) == [1]
