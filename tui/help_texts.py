@@ -30,8 +30,8 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
             " over slow links: `tradetui bench toggles m`",
             "consensus"),
         Key("o", "optimistic",
-            "optimistic execution: in Raft and auto mode, vote on an entry while the nodes judge it; in Byzantine mode,"
-            " build the orders during the vote. No order leaves without the certificate and the opinions. Saves one"
+            "optimistic execution: the nodes judge an entry while they vote on it, in every consensus mode."
+            " No order leaves without the certificate and the opinions. Saves one"
             " round trip per cycle, so it pays most over slow links. To measure it there: `tradetui bench toggles o`",
             "optimistic_execution"),
         Key("x", "multiplexing",

@@ -83,10 +83,10 @@ def shortened_spans(key: str, after: Toggles, spans: Iterable[str]) -> tuple[str
     """Return every span whose exclusive time `key` can shorten, if pressing it leads to the toggles `after`."""
     found = tuple(each for span in acts_on(key, spans) for each in family(span))
     # In a single round, the peers judge during the vote.
-    is_single_round = after.optimistic_execution and after.consensus is not Consensus.BFT
-    if is_single_round and key == "o":
+    if after.optimistic_execution and key == "o":
         return (OPINIONS, "quic_network_send")
-    if is_single_round and key == "m":
+    # Byzantine mode still waits for opinions on the fast path, and under earlier rules.
+    if after.optimistic_execution and after.consensus is not Consensus.BFT and key == "m":
         return (*found, OPINIONS)
     return found
 

@@ -257,9 +257,10 @@ class CycleRunner:
     async def _commit_proposals(self, step: int, proposals: NDArray[np.void], toggles: Toggles) -> list[Decided]:
         """Run and time the coordination stage. On a live market, raise StepMissedError if it takes too long."""
         with self._tracer.coordination():
-            if self._prices.is_live:
-                is_wanted = self._single_round is not None and self._single_round.applies(toggles, self._new_deadline())
-                self._may_take_one_round = is_wanted and await self._prices.is_confirmed(step)
+            if self._prices.is_live and self._single_round is not None:
+                delay_s = self._single_round.link_delay_s
+                is_wanted = self._single_round.applies(toggles, self._new_deadline())
+                self._may_take_one_round = is_wanted and await self._prices.is_confirmed(step, delay_s)
             deciding = with_steps_timed(self._coordinate(step, proposals, toggles), self._record_activity)
             grace_s = self._deadlines.lifetime_ms / 1e3
             return await self._prices.in_time(step, grace_s, deciding)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -16,6 +17,8 @@ from core.model.orders.history import Decision, DeniedDecision, PeerOpinion
 from core.model.orders.weights import WEIGHT_REASONS
 from core.model.proposals import Reason, Side, Veto
 from core.state.entries import DecisionBatch, LateOpinions, OpenDecision, PayloadKind, SignedOpinions, decode
+from core.state.late_opinions import is_genuine
+from net.consensus.certificate import Verifier
 from net.consensus.payload_batch import payloads_of
 from net.consensus.replica.history import History
 
@@ -33,15 +36,26 @@ Place = tuple[int, int]
 """A payload's location: the log index of its entry, and its position within that entry."""
 
 
+@dataclass(slots=True, kw_only=True)
+class _Denial:
+    batch: DecisionBatch
+    position: int
+    veto: int
+    place: Place
+    opinions: tuple[SignedOpinions, ...]
+    unverified: tuple[SignedOpinions, ...] = ()
+    """Opinions from a later entry. Voters do not check them, so they are verified when a monitor first asks."""
+
+
 class DeniedDecisions:
     """Keeps the latest denied decisions as the log is applied."""
 
     def __init__(self, spec: MarketSpec) -> None:
         self._spec = spec
-        self._kept: deque[tuple[int, np.void, list[tuple[int, np.void]], int]] = deque(maxlen=DENIED_KEPT)
+        self._kept: deque[_Denial] = deque(maxlen=DENIED_KEPT)
         self._late: deque[LateOpinions] = deque(maxlen=LATE_OPINIONS_KEPT)
-        self._unexplained: deque[tuple[Place, np.void, list[tuple[int, np.void]]]] = deque(maxlen=DENIED_KEPT)
-        """Denied decisions whose opinions are not in the log yet: location, proposal, and the list to add them to."""
+        self._unexplained: deque[_Denial] = deque(maxlen=DENIED_KEPT)
+        """Denied decisions whose opinions are not in the log yet."""
 
     def applied(self, batch: DecisionBatch, vetoes: Iterable[int], place: Place = (0, 0)) -> None:
         """Keep the denied rows of a batch; `vetoes` has a code for each row."""
@@ -58,22 +72,31 @@ class DeniedDecisions:
         """Attach newly logged opinions to the denied decisions of the earlier entry that they refer to."""
         self._late.append(late)
         for _ in range(len(self._unexplained)):
-            place, row, opinions = waiting = self._unexplained.popleft()
-            if place == (late.index, late.part):
-                opinions += _opinions(late.opinions, row)
-            elif place[0] + ENTRIES_SEARCHED > late.index:
-                self._unexplained.append(waiting)
+            denial = self._unexplained.popleft()
+            if denial.place == (late.index, late.part):
+                denial.unverified = late.opinions
+            elif denial.place[0] + ENTRIES_SEARCHED > late.index:
+                self._unexplained.append(denial)
 
     def _keep(self, batch: DecisionBatch, at: int, veto: int, place: Place) -> None:
-        row = batch.proposals[at].copy()  # a view would keep the whole array alive
-        signed = batch.opinions or next((each.opinions for each in self._late if (each.index, each.part) == place), ())
-        opinions = _opinions(signed, row)
-        self._kept.append((batch.proposer, row, opinions, veto))
-        if not signed:
-            self._unexplained.append((place, row, opinions))
+        denial = _Denial(batch=batch, position=at, veto=veto, place=place, opinions=batch.opinions)
+        self._kept.append(denial)
+        if batch.opinions:
+            return
+        denial.unverified = next((each.opinions for each in self._late if (each.index, each.part) == place), ())
+        if not denial.unverified:
+            self._unexplained.append(denial)
 
-    def latest(self) -> list[DeniedDecision]:
-        return [self._told(*each) for each in reversed(self._kept)]
+    def latest(self, verifier: Verifier | None = None) -> list[DeniedDecision]:
+        """Return the denied decisions, newest first. With a `verifier`, leave out late opinions that it rejects."""
+        found = []
+        for denial in reversed(self._kept):
+            if denial.unverified:
+                denial.opinions = _genuine(denial.unverified, denial.batch, verifier)
+                denial.unverified = ()
+            row = denial.batch.proposals[denial.position]
+            found.append(self._told(denial.batch.proposer, row, _opinions(denial.opinions, row), denial.veto))
+        return found
 
     def _told(self, proposer: int, row: np.void, opinions: Opinions, veto: int) -> DeniedDecision:
         at, spec = int(row["instrument"]), self._spec
@@ -88,9 +111,18 @@ class DeniedDecisions:
         )
 
 
-def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, index: int, position: int) -> Decision:
+def decision_of(
+    history: History,
+    spec: MarketSpec,
+    order: str,
+    epoch: int,
+    index: int,
+    position: int,
+    verifier: Verifier | None = None,
+) -> Decision:
     """Return the decision behind an order, located in the log by `epoch`, `index` and `position`.
 
+    With a `verifier`, leave out late opinions that it rejects.
     Raises ValueError if the entry holds no such decision or has been compacted away.
     """
     found = history.between(index, index)
@@ -103,7 +135,7 @@ def decision_of(history: History, spec: MarketSpec, order: str, epoch: int, inde
             batch = decode(payload)
             assert isinstance(batch, DecisionBatch)
             row = batch.proposals[position]
-            signed = batch.opinions or _late_opinions(history, index, part)
+            signed = batch.opinions or _genuine(_late_opinions(history, index, part), batch, verifier)
             return _decision(batch.proposer, row, _opinions(signed, row), spec)
     raise ValueError(f"cannot show the decision: log entry {index:,} holds no decision for this order")
 
@@ -116,6 +148,13 @@ def _late_opinions(history: History, index: int, part: int) -> tuple[SignedOpini
             if isinstance(late, LateOpinions) and (late.index, late.part) == (index, part):
                 return late.opinions
     return ()
+
+
+def _genuine(
+    opinions: Iterable[SignedOpinions], batch: DecisionBatch, verifier: Verifier | None
+) -> tuple[SignedOpinions, ...]:
+    by_peer = {each.peer: each for each in opinions}
+    return tuple(each for each in by_peer.values() if verifier is None or is_genuine(each, batch, verifier))
 
 
 def _opinions(opinions: Iterable[SignedOpinions], row: np.void) -> list[tuple[int, np.void]]:

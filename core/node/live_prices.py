@@ -290,8 +290,8 @@ class LivePrices(Prices):
             return ()
         return tuple(pick(closes.get(at, [0])) for at in proposals["instrument"].tolist() for pick in (max, min))
 
-    async def is_confirmed(self, step: int) -> bool:
-        return await self.bar_check.is_confirmed(step)
+    async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
+        return await self.bar_check.is_confirmed(step, delay_s)
 
     async def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> _Result:
         """Await the decisions of `step` with a timeout, because a peer that lacks the step's bars never responds."""

@@ -51,9 +51,10 @@ from core.strategy.load import check_parameters
 from core.tracing.cycle_trace import TraceBuffer
 from core.tracing.sampling import profile_loop
 from core.tracing.tracer import CycleTracer
+from net.consensus.certificate import Verifier
 from net.consensus.replica.core import Replica
 from net.identity import Roster, member_id
-from net.messages import Application, Channel
+from net.messages import Application, Channel, Mode
 from net.transport.endpoint import Endpoint
 
 AHEAD_MAX_S: Final = 60.0
@@ -256,10 +257,18 @@ class OperatorCommands:
         if kind == Control.CHART:
             return self.chart.chart(str(values["instrument"]), int(values["steps"])).to_dict()
         if kind == Control.ORDER:
-            place = (int(values[name]) for name in ("epoch", "index", "position"))
-            return asdict(decision_of(self.replica.history, self.state.spec, str(values["order"]), *place))
+            decision = decision_of(
+                history=self.replica.history,
+                spec=self.state.spec,
+                order=str(values["order"]),
+                epoch=int(values["epoch"]),
+                index=int(values["index"]),
+                position=int(values["position"]),
+                verifier=self._opinion_verifier(),
+            )
+            return asdict(decision)
         if kind == Control.DENIED:
-            return {"decisions": [asdict(each) for each in self.denied.latest()]}
+            return {"decisions": [asdict(each) for each in self.denied.latest(self._opinion_verifier())]}
         if kind == Control.PROCESS:
             return asdict(process_use())
         if kind == Control.FAULT:
@@ -277,6 +286,10 @@ class OperatorCommands:
         if kind == Control.CLAIM:
             return {"text": self._claim(sender, Claim.from_dict(values))}
         return {"text": f"unknown command {kind}"}
+
+    def _opinion_verifier(self) -> Verifier | None:
+        """Return the verifier for opinions that a leader logged late, or None in a mode that trusts the leader."""
+        return self.replica.verifier if self.replica.mode is Mode.BFT else None
 
     def _claim(self, sender: int, claim: Claim) -> str:
         before = self.claims.holder

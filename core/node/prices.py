@@ -79,8 +79,8 @@ class Prices:
         """Return `DecisionBatch.missed` for these proposals. A recording misses no step."""
         return ()
 
-    async def is_confirmed(self, step: int) -> bool:
-        """Return whether a quorum is known to have this node's bars of `step`."""
+    async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
+        """Return whether a quorum is known to have this node's bars of `step`, over links that take `delay_s`."""
         return True
 
     def in_time(self, step: int, grace_s: float, deciding: Awaitable[_Result]) -> Awaitable[_Result]:

@@ -21,6 +21,8 @@ from net.messages import Application, Channel
 
 WAIT_S: Final = 0.05
 """How long the leader waits for digests. The wait costs little, because a peer without bars could not judge either."""
+DELAY_MAX_S: Final = 0.25
+"""The longest delay of the links that is added to `WAIT_S`."""
 
 
 class BarCheck:
@@ -43,13 +45,13 @@ class BarCheck:
             self._heard[sender] = message.step, message.body
             self._arrived.set()
 
-    async def is_confirmed(self, step: int) -> bool:
+    async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
         """Return whether a quorum confirms this node's bars of `step`; always False if the step before is undecided."""
         if int(self._state.decided_step.min()) != step - 1:
             return False
         needed, own = self._state.opinion_quorum - 1, (step, self._digest(step))
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(WAIT_S):
+            async with asyncio.timeout(WAIT_S + min(delay_s, DELAY_MAX_S)):
                 while len(heard := [each for each in self._heard.values() if each[0] == step]) < needed:
                     self._arrived.clear()
                     await self._arrived.wait()

@@ -68,6 +68,11 @@ class SingleRound:
         """Return whether the next batch may take a single round, provided that it `suits` one."""
         return self._is_optimistic and self.is_on(toggles) and self.is_approved(deadline_ms)
 
+    @property
+    def link_delay_s(self) -> float:
+        """An upper estimate of the one-way delay to a quorum, from the last request for opinions."""
+        return self._opinions.latest.wait_s / 2
+
     def is_approved(self, deadline_ms: int) -> bool:
         """Return whether a deadline lies no further in the future than the last deadline that the peers accepted.
 

@@ -1,4 +1,4 @@
-"""Swarms of releases 0.2 (spread by hand) and 0.3 (joined hosts) are upgraded under load, one process at a time.
+"""Swarms of releases 0.2 (spread by hand), 0.3 and 0.4 (joined hosts) are upgraded under load, one process at a time.
 
 An old release comes from this repository's history, or from the checkout that its variable names. To see the pauses:
 `pytest -s tests/integration/hosts/test_upgrade.py`
@@ -21,6 +21,7 @@ from core.client.client import running_epoch
 from core.commands.hosts.admitting import admit
 from core.commands.swarm.members import begin_rules
 from core.model.rules import NEWEST_RULES
+from core.report.node_book import replay_node
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, gateway_name
 from tests.support.paths import REPOSITORY
@@ -77,6 +78,11 @@ def old_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return checkout("55b7980c", "RELEASE_0_3", tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def release_0_4(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return checkout("4abec614", "RELEASE_0_4", tmp_path_factory)
 
 
 def python_of(release: Path, code: str) -> tuple[str, ...]:
@@ -152,7 +158,8 @@ def test_a_hand_spread_swarm_is_upgraded_under_load(tmp_path: Path, old_release:
     asyncio.run(upgrade(tmp_path, old_release, toggles))
 
 
-async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str) -> None:
+async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str, rules: int) -> int:
+    """Upgrade a swarm that starts under `rules`, and return the first epoch of the new rules."""
     async with trading_site(folder) as (processes, exchange, settings):
         chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles, "pace": "5/s"})
         await asyncio.to_thread(subprocess.run, [*python_of(release, FOUND), chosen, folder / "operator"], check=True)
@@ -192,10 +199,11 @@ async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str) -> Non
                     await active_gateway()
                 await orders_arrive(exchange, f"after {name} was upgraded")
 
-            assert (await running_epoch(client)).rules == 3
+            assert (await running_epoch(client)).rules == rules
             await begin_rules(operator, PlainConsole(quiet=True))
             await orders_arrive(exchange, "under the new rules")
-            assert (await running_epoch(client)).rules == NEWEST_RULES
+            upgraded = await running_epoch(client)
+            assert upgraded.rules == NEWEST_RULES
 
             processes.kill(await active_gateway())
             await orders_arrive(exchange, "from the standby")
@@ -206,8 +214,19 @@ async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str) -> Non
         events = exchange.events()
         pause_s = longest_pause_s(events, began_s, ended_s)
         print(f"{check_against_exchange(hosts['node-0'], 0, events)}; longest pause {pause_s:.1f} s")
+    return upgraded.number
 
 
 @pytest.mark.timeout(900)
 def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, release_0_3: Path) -> None:
-    asyncio.run(upgrade_joined_hosts(tmp_path, release_0_3, "optimised"))
+    asyncio.run(upgrade_joined_hosts(tmp_path, release_0_3, "optimised", rules=3))
+
+
+@pytest.mark.timeout(900)
+def test_a_byzantine_swarm_of_release_0_4_takes_one_round_once_it_is_upgraded(
+    tmp_path: Path, release_0_4: Path
+) -> None:
+    epoch = asyncio.run(upgrade_joined_hosts(tmp_path, release_0_4, "b,s,o,x,p,c", rules=4))
+    decisions = replay_node(Session(tmp_path / "founder-0"), 0).decisions.values()
+    assert any(each.committed.epoch < epoch for each in decisions)
+    assert {each.committed.epoch for each in decisions if not each.batch().opinions} == {epoch}

@@ -1,0 +1,189 @@
+"""The rules S1 to S5 of docs/single-round.md, and the leader's return to two rounds."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import numpy as np
+import pytest
+
+from core.model.proposals import OPINION_DTYPE, Veto
+from core.model.toggles import Consensus, Serialization, Toggles
+from core.node.agreement import LeadershipLostError
+from core.node.decisions import DeniedDecisions
+from core.node.opinions import OpinionKind, Responses
+from core.node.optimistic.byzantine_round import ByzantineRound
+from core.node.optimistic.verified_opinions import VerifiedOpinions
+from core.node.optimistic.vote_gate import VoteGate, is_dispute
+from core.runtime.settings import Settings
+from core.state.deadlines import Deadlines
+from core.state.entries import LateOpinions, SignedOpinions, decode, encode_late_opinions, opinion_bytes
+from core.state.late_opinions import late_vetoes
+from core.state.vote_check import ContentVerdict
+from core.tracing.tracer import CycleTracer
+from net.consensus.certificate import Verifier
+from net.consensus.payload_batch import encode_payloads
+from net.messages import Application, Channel, EntryKind, Mode
+from tests.support.state.generations import DEADLINE_MS, Log, signer
+from tests.support.state.machine import SPEC, encoded
+
+TOGGLES = Toggles(consensus=Consensus.BFT, optimistic_execution=True)
+
+
+class Node:
+    """A node of a Byzantine swarm that node 0 leads, with the next batch. It judges every row with `veto`."""
+
+    def __init__(self, node: int = 1, veto: Veto = Veto.NONE) -> None:
+        self.log = Log()
+        self.log.appoint()
+        self.state = self.log.state
+        self.state.toggles = TOGGLES
+        self.batch = replace(decode(self.log.decisions(0)), opinions=())
+        self.opinions = VerifiedOpinions(
+            state=self.state,
+            node=node,
+            wire=Mock(),
+            sign=signer(node),
+            judge=lambda *request: self.signed(node, veto).opinions,
+            clock_ns=lambda: (DEADLINE_MS - 1_000) * 1_000_000,
+            deadlines=Deadlines(lifetime_ms=1_000, skew_ms=0),
+        )
+        epoch = SimpleNamespace(mode=Mode.BFT, rules=5, fast_path=False)
+        self.voter = Mock(epoch=epoch, leader=0, leads=lambda: node == 0)
+        self.gate = VoteGate(self.state, self.opinions, lambda: self.voter)
+
+    def signed(self, peer: int, veto: Veto = Veto.NONE) -> SignedOpinions:
+        rows = np.array([(self.batch.step, 1.0, 0, 1, veto)], OPINION_DTYPE)
+        covered = opinion_bytes(peer, self.batch.proposals, rows, None, DEADLINE_MS)
+        return SignedOpinions(peer, rows, signer(peer)(covered))
+
+    def request(self, kind: OpinionKind = OpinionKind.REQUEST) -> Application:
+        body = bytes(8) + self.batch.deadline_ms.to_bytes(8, "little")
+        return Application(Channel.OPINION, kind, 1, self.batch.step, 0, self.batch.proposals.tobytes(), body)
+
+    def judge(self) -> None:
+        self.opinions.deliver(0, self.request())
+        self.gate.judged()
+
+    def verdict(self, **changes: Any) -> ContentVerdict:
+        return self.gate.check(EntryKind.DATA, encoded(replace(self.batch, **changes)))
+
+
+@pytest.mark.parametrize("veto", [Veto.NONE, Veto.MEMORY, Veto.DAILY_LOSS])
+def test_a_node_abstains_until_it_has_judged_the_batch(veto: Veto) -> None:
+    node = Node(veto=veto)
+    node.opinions.deliver(0, node.request(OpinionKind.RECALL))
+    assert node.verdict() is ContentVerdict.WAIT
+    packed = encode_payloads([node.log.appointment(), encoded(node.batch)])
+    assert node.gate.check(EntryKind.BATCH, packed) is ContentVerdict.WAIT
+    node.judge()
+    node.voter.validate_again.assert_called_once()
+    assert node.verdict() is ContentVerdict.ACCEPT
+
+
+def test_a_node_abstains_on_other_bars_and_on_a_far_deadline() -> None:
+    other_bars = Node(veto=Veto.BAR_DIFFERS)
+    far = Node()
+    far.batch = replace(far.batch, deadline_ms=DEADLINE_MS + 1)
+    for node in (other_bars, far):
+        node.judge()
+        assert node.verdict() is ContentVerdict.WAIT
+
+
+@pytest.mark.parametrize("veto", [Veto.PRICE_BAND, Veto.STALE_DATA])
+def test_vetoes_that_prevent_an_exit_are_disputes_on_a_live_market(veto: Veto) -> None:
+    rows = Node().signed(1, veto).opinions
+    assert is_dispute(rows, is_live=True)
+    assert not is_dispute(rows, is_live=False)
+
+
+def test_a_vote_needs_the_judged_batch_the_state_of_its_limits_and_the_toggle() -> None:
+    node = Node()
+    node.judge()
+    larger = node.batch.proposals.copy()
+    larger["quantity"] += 1
+    assert node.verdict(proposals=larger) is ContentVerdict.WAIT
+    assert node.verdict(deadline_ms=DEADLINE_MS + 1) is ContentVerdict.WAIT
+    assert node.verdict(judged_index=node.state.applied_index + 1) is ContentVerdict.WAIT
+    node.state.toggles = replace(TOGGLES, optimistic_execution=False)
+    assert node.verdict() is ContentVerdict.WAIT
+
+
+def test_a_leader_cannot_name_another_proposer_in_one_round_or_two() -> None:
+    node = Node()
+    node.judge()
+    assert node.verdict(proposer=2) is ContentVerdict.REFUSE
+    assert node.verdict(proposer=2, opinions=(node.signed(0), node.signed(1))) is ContentVerdict.REFUSE
+
+
+def test_a_forwarded_batch_is_neither_proposed_nor_expected() -> None:
+    leader = Node(0)
+    leader.voter.is_pending.return_value = False
+    assert leader.verdict() is ContentVerdict.REFUSE
+    assert not Node().gate.may_be_forwarded(encoded(leader.batch))
+    assert Node().gate.may_be_forwarded(leader.log.appointment())
+
+
+def test_only_the_leader_gets_opinions_and_it_recalls_only_decided_steps() -> None:
+    node = Node()
+    assert node.gate.admits(0, node.request())
+    assert not node.gate.admits(2, node.request())
+    assert not node.gate.admits(0, node.request(OpinionKind.RECALL))
+    node.log.apply(encoded(node.batch))
+    assert node.gate.admits(0, node.request(OpinionKind.RECALL))
+
+
+def test_the_gateway_counts_neither_a_silent_node_nor_a_removed_proposer() -> None:
+    node = Node()
+    late = LateOpinions(2, 0, (node.signed(1), node.signed(2, Veto.MEMORY)), is_recalled=True)
+    payload = encode_late_opinions(late, Serialization.CAPNP)
+    voters = [Verifier(node.state.membership.voter_keys)]
+    assert late_vetoes(node.batch, payload, voters) == [Veto.MEMORY]
+    assert late_vetoes(node.batch, payload, voters, is_byzantine=True) == [0]
+    with pytest.raises(ValueError, match="too few"):
+        late_vetoes(replace(node.batch, proposer=9), payload, voters, is_byzantine=True)
+
+
+def test_a_response_with_a_wrong_signature_does_not_complete_the_quorum() -> None:
+    async def gather() -> list[int]:
+        leader = Node(0)
+        request = leader.opinions.begin(leader.batch.step, leader.batch.proposals, None, DEADLINE_MS, 0)
+        for each in (replace(leader.signed(1), signature=bytes(64)), leader.signed(2), leader.signed(3)):
+            response = replace(leader.request(OpinionKind.ANSWER), records=each.opinions.tobytes(), body=each.signature)
+            leader.opinions.deliver(each.peer, response)
+        return [each.peer for each in request.done.result()]
+
+    assert asyncio.run(gather()) == [2, 3]
+
+
+def test_forged_opinions_in_the_log_are_not_shown() -> None:
+    node = Node()
+    denied = DeniedDecisions(SPEC)
+    denied.applied(node.batch, [Veto.MEMORY], place=(2, 0))
+    forged = replace(node.signed(1, Veto.MEMORY), signature=node.signed(1).signature)
+    denied.opinions_logged(LateOpinions(2, 0, (forged, node.signed(2))))
+    (shown,) = denied.latest(Verifier(node.state.membership.voter_keys))
+    assert [each.node for each in shown.decision.opinions] == [2]
+
+
+def test_the_leader_takes_two_rounds_after_a_dispute_a_slow_response_or_a_failure() -> None:
+    leader = Node(0)
+    log = Mock(agree=AsyncMock(side_effect=LeadershipLostError))
+    single = ByzantineRound(
+        leader.state, leader.opinions, log=log, tracer=CycleTracer(), gate=leader.gate, settings=Settings()
+    )
+
+    def suits(latest: Responses, strategy_s: float = 0.0) -> bool:
+        leader.opinions.latest = latest
+        return single.suits(leader.batch, encoded(leader.batch), TOGGLES, strategy_s=strategy_s)
+
+    assert suits(Responses((leader.signed(1, Veto.MEMORY),), wait_s=0.3))
+    assert not suits(Responses((leader.signed(1, Veto.BAR_DIFFERS),)))
+    assert not suits(Responses(wait_s=0.3), strategy_s=0.3)
+    with pytest.raises(LeadershipLostError):
+        asyncio.run(single.decide(leader.batch, [encoded(leader.batch)], None))
+    assert not suits(Responses())
