@@ -62,8 +62,9 @@ class Screen:
     _waiting: list[tuple[bytes, asyncio.Future[float]]] = field(default_factory=list)
     installation: Installation = field(default_factory=Installation)
 
-    def start(self) -> None:
-        command = self.installation.command("tui.entry", "attach", "--session", str(self.session.directory))
+    def start(self, command: list[str] | None = None) -> None:
+        """Run `command`, by default the one that attaches the installation's monitor to the session."""
+        command = command or self.installation.command("tui.entry", "attach", "--session", str(self.session.directory))
         self.pid, self._fd = pty.fork()
         if self.pid == 0:
             os.environ.update({"TERM": "xterm-256color", "COLORTERM": "truecolor"})
@@ -75,8 +76,12 @@ class Screen:
     def _read(self) -> None:
         try:
             data = os.read(self._fd, 1 << 16)
-        except OSError:
-            asyncio.get_running_loop().remove_reader(self._fd)
+        except BlockingIOError:
+            return
+        except OSError:  # Linux reports a closed terminal as an error, and macOS as the end of the file.
+            data = b""
+        if not data:
+            self._note_exit()
             return
         if QUERY in data:
             os.write(self._fd, ANSWER)
@@ -87,16 +92,30 @@ class Screen:
                 future.set_result(time.perf_counter())
         self._tail = seen[-32:]
 
+    def _note_exit(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._fd)
+        message = f"the monitor of {self.installation.name} has exited; run its `tradetui monitor` to see why"
+        for _, future in self._waiting:
+            if not future.done():
+                future.set_exception(SessionError(message))
+
     async def key(self, key: bytes, until: bytes) -> float:
         """Press `key` and return the milliseconds until the monitor writes `until`. Raises TimeoutError."""
+        began_s = time.perf_counter()
+        self.press(key)
+        return (await self.wait_for(until, KEY_TIMEOUT_S) - began_s) * 1e3
+
+    async def wait_for(self, text: bytes, timeout_s: float) -> float:
+        """Return the `time.perf_counter()` at which the monitor next writes `text`.
+
+        Raises TimeoutError, or SessionError if the monitor exits first.
+        """
         future: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-        entry = (until, future)
+        entry = (text, future)
         self._waiting.append(entry)
-        began = time.perf_counter()
-        os.write(self._fd, key)
         try:
-            async with asyncio.timeout(KEY_TIMEOUT_S):
-                return (await future - began) * 1e3
+            async with asyncio.timeout(timeout_s):
+                return await future
         finally:
             self._waiting.remove(entry)
 

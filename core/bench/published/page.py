@@ -48,7 +48,7 @@ _STAGES = {
     "dtw_ms_per_cycle": "pattern matching",
 }
 _DELAYS = {"0ms": "no injected delay", r"([1-9]\d*)ms": "venue latency {} ms", r"link(\d+)ms": "link delay {} ms"}
-_MODES = {"raft": "Raft", "bft": "Byzantine"}
+_MODES = {"raft": "Raft", "auto": "auto mode", "bft": "Byzantine"}
 _UNITS = {
     "ms a cycle": "ms per cycle",
     "decisions/s": "decisions per second",
@@ -64,11 +64,23 @@ _SWARMS = {
     r"instruments(\d+)": "{} instruments",
     r"pruned(\d+)": "{} instruments, pruned DTW search on both sides",
     r"link(\d+)ms": "link delay {} ms",
+    "simultaneous": "both swarms at once",
+    "alone": "one swarm at a time",
+    "bft": "Byzantine",
+    r"bft\.nodes(\d+)": "Byzantine, {} nodes",
+    r"bft\.link(\d+)ms": "Byzantine, link delay {} ms",
 }
 _SWARM_FIGURES = {
     "cycles_per_s": "throughput",
     "cpu_ms": "CPU time of all processes",
+    "cycles_per_cpu_s": "throughput per CPU time",
+    "delays": "whole cycle",
+    r"delays\.low": "whole cycle, low end of the 95 % interval",
+    r"delays\.high": "whole cycle, high end of the 95 % interval",
+    "fill_delays": "time to the fill",
+    "fill_ms": "time to the fill",
     "orders": "orders",
+    "fills": "orders with a fill",
     "leader_changes": "leader changes",
 }
 
@@ -108,16 +120,33 @@ SECTIONS = (
         {r"([a-z]): (.*)": "`{}`: {}"},
     ),
     Section(
+        "Message delays and the time to the fill",
+        "Each consensus mode runs with all other optimisations on, and is compared with optimistic execution (`o`) "
+        "off. [Message delays](measuring.md#counting-message-delays) are the slope of a time between 20 ms and 60 ms "
+        "of link delay. The time to the fill runs from the cycle's start to the trade at the venue. These swarms do "
+        "not alternate: each runs once, alone, and the intervals cover only the variation between blocks of cycles.",
+        {
+            rf"mode\.{mode}{link}\.{figure}": f"{name}: {title}{condition}"
+            for mode, name in _MODES.items()
+            for link, condition in (("", ""), (r"\.link(\d+)ms", ", link delay {} ms"))
+            for figure, title in _SWARM_FIGURES.items()
+        },
+    ),
+    Section(
         "Against another installation",
-        "`tradetui bench against PATH` runs one swarm of each installation, with the same Python, all optimisations on "
-        "and every vote synced to disk. They trade the same market steps in alternating blocks. Throughput counts all "
-        "cycles and the time between them. A cold start has no compiled kernels in its cache.",
+        "`tradetui bench against PATH` runs both installations with the same Python, on the same market steps, and "
+        "with every vote synced to disk. [Measuring](measuring.md#against-another-installation) describes each case. "
+        "Throughput counts all cycles and the time between them. A cold start has no compiled kernels in its cache.",
         {
             **{
                 rf"against\.{swarm}\.{figure}": f"{title}, {condition}"
                 for swarm, condition in _SWARMS.items()
                 for figure, title in _SWARM_FIGURES.items()
             },
+            r"against\.latency\.p(\d+)": "from a closed bar to the order, p{}",
+            r"against\.latency\.bars": "bars with an order",
+            r"against\.start\.monitor\.drawn_cycle": "the monitor, until it draws the first cycle",
+            r"against\.start\.backtest\.command": "all of `tradetui backtest`",
             r"against\.start\.(\w+)\.first_cycle": "{} start, until the end of the first cycle",
             r"against\.start\.(\w+)\.command": "{} start, all of `tradetui run --cycles 1`",
         },

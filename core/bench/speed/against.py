@@ -1,8 +1,8 @@
-"""`tradetui bench against`: the cycles and the start-up time of this installation and another one, in turns.
+"""`tradetui bench against`: this installation compared with another one, case by case.
 
-Each installation runs one swarm with all toggles on, and the two trade the same market steps in alternating blocks. The
-swarm that waits is not suspended, because it would elect a new leader afterwards: it keeps sending heartbeats. A
-swarm's CPU time counts only during its own blocks.
+In the cases of `SWARMS`, each installation runs one swarm, and the two trade the same market steps in alternating
+blocks. The swarm that waits is not suspended, because it would elect a new leader afterwards: it keeps sending
+heartbeats. A swarm's CPU time counts only during its own blocks. All other cases start fresh processes for each pair.
 """
 
 from __future__ import annotations
@@ -17,11 +17,14 @@ from functools import partial
 from typing import Final
 
 from core.bench.harness import Rows, Run, alternate, scratch
-from core.bench.rows import ROUNDS_MIN, Figure, Row
-from core.bench.speed.cycles import compare_swarms, sized
+from core.bench.latency.measure import OpenVenue, measure_block, rows_of, swarm_client
+from core.bench.rows import Row, row_of_any_pairs
+from core.bench.speed.alone import measure_in_turns, speed_rows
+from core.bench.speed.cycles import Settings, compare_swarms, sized
+from core.bench.speed.delays import installation_rows
 from core.bench.speed.installation import Installation, python_of
 from core.bench.speed.simultaneous import efficiency_rows
-from core.bench.speed.start import measure_start
+from core.bench.speed.start import measure_backtest, measure_monitor_start, measure_start
 from core.runtime.session import SessionError
 
 ALL_ON: Final = {"toggles": "optimised", "durability": "strict", "nodes": 4}
@@ -31,7 +34,15 @@ SWARMS: Final[dict[str, tuple[str, int, dict[str, str]]]] = {
     "pruned": ("pruned500", 500, {"toggles": "optimised,d=topk"}),
     "links": ("link4ms", 20, {"link": "delay=4ms"}),
 }
-"""Row name, instruments and special settings of each case that measures cycles."""
+"""Row name, instruments and special settings of each case with alternating blocks."""
+BYZANTINE: Final = ALL_ON | {"toggles": "b,s,o,x,p,c"}
+ALONE: Final[dict[str, tuple[str, Settings, range]]] = {
+    "alone": ("alone", ALL_ON, range(50, 350)),
+    "bft": ("bft.nodes4", BYZANTINE, range(40, 200)),
+    "bft10": ("bft.nodes10", BYZANTINE | {"nodes": 10}, range(40, 100)),
+}
+"""Row name, settings and measured cycles of each case in which one swarm runs at a time, without injected delay."""
+LATENCY_BARS: Final = 10
 
 
 def check_same_python(other: Installation) -> None:
@@ -68,18 +79,55 @@ async def cycle_rows(case: str, other: Installation, rounds: int, seconds: float
     return [replace(row, name=f"against.{name}.{figure}") for figure, row in rows.items()]
 
 
-async def start_rows(case: str, other: Installation) -> list[Row]:
-    """Time `tradetui run --cycles 1` with the kernels cached (`warm`) or not (`cold`). Raises SessionError."""
-    sides = {
-        each: partial(asyncio.to_thread, measure_start, each, "--toggles=optimised", cold=case == "cold")
-        for each in (Installation(), other)
-    }
-    ours, theirs = (await alternate(sides, ROUNDS_MIN, warm_up=False)).values()
-    return [Figure(key, "s").row(f"against.start.{case}.{key}", ours, other.name, theirs) for key in ours[0]]
+async def alone_rows(run: Run, case: str, other: Installation, pairs: int) -> list[Row]:
+    """Compare this installation with `other` on the swarm `ALONE[case]`. Raises SessionError."""
+    name, settings, cycles = ALONE[case]
+    ours, theirs = await measure_in_turns(run, [(Installation(), settings), (other, settings)], cycles, pairs)
+    return speed_rows(f"against.{name}", ours, other.name, theirs)
+
+
+async def latency_rows(other: Installation, open_venue: OpenVenue, pairs: int) -> list[Row]:
+    """Compare the times from a bar's close to the first order, like `tradetui bench latency`. Raises SessionError."""
+    clients = [swarm_client(Installation()), swarm_client(other)]
+    turns = {index: partial(measure_block, client, LATENCY_BARS, open_venue) for index, client in enumerate(clients)}
+    await alternate(turns, pairs, warm_up=False)
+    return [replace(row, name=f"against.{row.name}") for row in rows_of(clients)]
+
+
+async def _time_start(case: str, installation: Installation) -> dict[str, float]:
+    if case == "monitor":
+        return await measure_monitor_start(installation)
+    if case == "backtest":
+        return await asyncio.to_thread(measure_backtest, installation)
+    return await asyncio.to_thread(measure_start, installation, "--toggles=optimised", cold=case == "cold")
+
+
+async def start_rows(case: str, other: Installation, pairs: int) -> list[Row]:
+    """Compare the times of a command, in the case `warm`, `cold`, `monitor` or `backtest`. Raises SessionError."""
+    sides = {each: partial(_time_start, case, each) for each in (Installation(), other)}
+    # A command's first run may have to write bytecode and caches.
+    ours, theirs = (await alternate(sides, pairs, warm_up=case != "cold")).values()
+    return [
+        row_of_any_pairs(
+            name=f"against.start.{case}.{key}",
+            unit="s",
+            ours=[times_s[key] for times_s in ours],
+            against=other.name,
+            theirs=[times_s[key] for times_s in theirs],
+        )
+        for key in ours[0]
+    ]
 
 
 async def bench_against(
-    run: Run, installation: str, name: str, cases: Sequence[str], rounds: int, seconds: float, pairs: int
+    run: Run,
+    installation: str,
+    name: str,
+    cases: Sequence[str],
+    rounds: int,
+    seconds: float,
+    pairs: int,
+    open_venue: OpenVenue,
 ) -> Rows:
     other = Installation(name, python_of(installation))
     run.title = f"This installation against {name} (ratio above 1: this one is faster)"
@@ -89,8 +137,16 @@ async def bench_against(
         each.compile_kernels()
     for case in dict.fromkeys(cases):
         run.say(f"measuring case {case}")
-        if case == "cpu":
+        if case in SWARMS:
+            yield await cycle_rows(case, other, rounds, seconds)
+        elif case in ALONE:
+            yield await alone_rows(run, case, other, pairs)
+        elif case == "cpu":
             rows = await efficiency_rows(run, other, ALL_ON, pairs)
             yield [replace(row, name=f"against.simultaneous.{row.name}") for row in rows]
-            continue
-        yield await (cycle_rows(case, other, rounds, seconds) if case in SWARMS else start_rows(case, other))
+        elif case == "bft-links":
+            yield await installation_rows(run, prefix="against.bft", other=other, settings=BYZANTINE, pairs=pairs)
+        elif case == "latency":
+            yield await latency_rows(other, open_venue, pairs)
+        else:
+            yield await start_rows(case, other, pairs)

@@ -116,7 +116,7 @@ class SteppedSwarm:
         after_s = cpu_by_process(self.session)
         used_ms = {name: (now_s - before_s.get(name, 0.0)) * 1e3 / cycles for name, now_s in after_s.items()}
         found = _by_role(used_ms, records[-1].leader) | {"wall_ms": fmean(each.wall_ms for each in records)}
-        found["period_ms"] = _period_ms(records)
+        found["period_ms"] = period_ms(records)
         # Record the work done too: times are comparable only if both sides did the same work.
         work = {
             "orders": fmean(each.orders_sent for each in records),
@@ -129,7 +129,7 @@ class SteppedSwarm:
         return max((node.replica.term for node in self.client.snapshot().nodes if node.replica), default=0)
 
 
-def _period_ms(records: Sequence[CycleRecord]) -> float:
+def period_ms(records: Sequence[CycleRecord]) -> float:
     """Return the mean time per cycle, including the time between cycles."""
     first, last = records[0], records[-1]
     return ((last.started_ns - first.started_ns) / 1e6 + last.wall_ms) / (last.cycle - first.cycle + 1)
@@ -201,7 +201,7 @@ async def compare_swarms(
         stack.enter_context(busy(load))
         block = WARM_UP_CYCLES
         for _ in range(2):  # the second estimate comes from a whole block, which also warms the swarms up
-            slowest_ms = max([_period_ms(await swarm.block(block)) for swarm in swarms])
+            slowest_ms = max([period_ms(await swarm.block(block)) for swarm in swarms])
             block = max(BLOCK_CYCLES_MIN, round(seconds * 1e3 / slowest_ms))
         turns = {at: partial(swarm.measure, block) for at, swarm in enumerate(swarms)}
         found = list((await alternate(turns, rounds, warm_up=False)).values())

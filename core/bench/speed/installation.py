@@ -32,10 +32,13 @@ class Installation:
 
     def swarm_command(self, directory: Path, settings: Mapping[str, object]) -> list[str]:
         """Return the command that runs a new session in `directory` until its standard input closes."""
-        arguments = (str(directory), json.dumps(settings))
+        return self.script_command("swarm_process", str(directory), json.dumps(settings))
+
+    def script_command(self, name: str, *arguments: str) -> list[str]:
+        """Return the command that runs this folder's module `name` with the installation's packages."""
         if self.python is None:
-            return module_command("core.bench.speed.swarm_process", *arguments)
-        return [self.python, "-P", str(Path(__file__).with_name("swarm_process.py")), *arguments]
+            return module_command(f"core.bench.speed.{name}", *arguments)
+        return [self.python, "-P", str(Path(__file__).with_name(f"{name}.py")), *arguments]
 
     def run(self, module: str, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
         """Run `module` and return its output. Raises SessionError if it fails."""

@@ -1,4 +1,4 @@
-"""Measures the time from the command to the end of the first cycle, with and without cached kernels.
+"""Times commands from their start: the first cycle with and without cached kernels, the monitor, and a backtest.
 
 Without a cache, the first cycles run in numpy while the kernels compile in the background. The row `start.kernels` is
 the compile time that a user would otherwise have waited for.
@@ -12,14 +12,22 @@ import time
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from core.bench.harness import Rows, alternate, scratch
+from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure
 from core.bench.speed.installation import Installation
+from core.bench.swarm import START_TIMEOUT_S
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
-from core.runtime.session import Session
+from core.runtime.registry.stranded import stop_swarm
+from core.runtime.session import Session, SessionError
 from kernels import cache
+
+DRAWN_CYCLE: Final = b"Time per stage"
+"""The title that the monitor's first screen gives its table of stages once that table has a cycle."""
+BACKTEST_STRATEGY: Final = Path(__file__).with_name("crossing.py")
 
 
 def measure_start(installation: Installation, *flags: str, cold: bool, kernels: Path | None = None) -> dict[str, float]:
@@ -35,6 +43,32 @@ def measure_start(installation: Installation, *flags: str, cold: bool, kernels: 
         command_s = (time.time_ns() - began_ns) / 1e9
         with closing(SessionRecording(recording_file(Session(session)), read_only=True)) as recording:
             return {"first_cycle": (recording.end_of_cycle_ns(1) - began_ns) / 1e9, "command": command_s}
+
+
+async def measure_monitor_start(installation: Installation) -> dict[str, float]:
+    """Time `tradetui monitor` with a new swarm, until it draws a cycle (`drawn_cycle`). Raises SessionError."""
+    with scratch() as folder:
+        session = Session(folder / "session")
+        screen = Screen(session, installation=installation)
+        began_s = time.perf_counter()
+        screen.start(installation.script_command("monitor_process", "monitor", f"--session={session.directory}"))
+        try:
+            return {"drawn_cycle": await screen.wait_for(DRAWN_CYCLE, START_TIMEOUT_S) - began_s}
+        except TimeoutError:
+            raise SessionError(
+                f"the monitor of {installation.name} drew no cycle within {START_TIMEOUT_S:g} s; check that its "
+                "`tradetui monitor` works, and that it is of release 0.4 or later"
+            ) from None
+        finally:
+            await screen.stop()
+            await stop_swarm(session)
+
+
+def measure_backtest(installation: Installation) -> dict[str, float]:
+    """Time `tradetui backtest` on the bundled market, until it exits (`command`). Raises SessionError."""
+    began_s = time.perf_counter()
+    installation.run("tui.entry", "backtest", f"--strategy={BACKTEST_STRATEGY}")
+    return {"command": time.perf_counter() - began_s}
 
 
 def _loading_s(kernels: Path) -> float:

@@ -15,7 +15,8 @@ from core.runtime.output_file import add_json_flag
 if TYPE_CHECKING:
     from core.venue.process import Venue
 
-CASES: Final = ("20", "500", "pruned", "links", "cpu", "warm", "cold")
+DEFAULT_CASES: Final = ("20", "500", "pruned", "links", "cpu", "warm")
+CASES: Final = (*DEFAULT_CASES, "cold", "alone", "bft", "bft10", "bft-links", "latency", "monitor", "backtest")
 BLOCK_S_MAX: Final = 10
 """Upper limit of `--seconds`, because a client keeps the records of only a limited number of cycles."""
 BARS_MAX: Final = 300
@@ -126,22 +127,24 @@ def add_against_bench(subjects: Commands) -> None:
         "--cases",
         nargs="+",
         choices=CASES,
-        default=list(CASES[:-1]),
+        default=list(DEFAULT_CASES),
+        metavar="CASE",
         help="what to measure: cycles with `20` or `500` instruments, with 500 and the `pruned` DTW search on "
         "both sides, or over `links` with 4 ms of injected delay; cycles per `cpu` second of swarms that trade at "
-        "the same time; "
-        "start-up with the compiled kernels cached (`warm`) or not (`cold`)",
+        "the same time; start-up with the compiled kernels cached (`warm`) or not (`cold`); "
+        "the cycle rate and the time to the fill of "
+        "one swarm at a time, with all optimisations (`alone`), or in Byzantine mode with four nodes (`bft`), with ten "
+        "(`bft10`), or over 20 ms and 60 ms links (`bft-links`); the `latency` from a bar's close to the order; the "
+        "`monitor` until it draws a cycle; the `backtest` command",
     )
     add_number(against, "--rounds N", 12, "number of blocks of cycles for each installation", low=ROUNDS_MIN)
     add_number(
         against, "--seconds S", 1.5, "length of the slower installation's blocks, in seconds", above=0, high=BLOCK_S_MAX
     )
-    text = (
-        "number of fresh starts of each installation, in cases without blocks; 6 or more give confidence intervals"
-    )
+    text = "number of fresh starts of each installation, in cases without blocks; 6 or more give confidence intervals"
     add_number(against, "--pairs N", ROUNDS_MIN, text, low=1)
     against.add_argument("--name", default="other installation", help=_NAME_HELP)
-    measured_by(against, "speed.against:bench_against")
+    measured_by(against, "speed.against:bench_against", open_venue=lambda given: open_latency_exchange)
 
 
 def add_latency_bench(subjects: Commands) -> None:

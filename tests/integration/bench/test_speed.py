@@ -1,4 +1,4 @@
-"""The benchmarks of calls and order latency, on real processes."""
+"""The benchmarks of calls, order latency, cycles and start-up, on real processes."""
 
 from __future__ import annotations
 
@@ -9,8 +9,12 @@ from functools import partial
 import pytest
 
 from core.bench.latency.measure import measure_block, script_client, swarm_client
+from core.bench.speed.against import ALL_ON, BYZANTINE
+from core.bench.speed.alone import measure_alone
 from core.bench.speed.calls import count_calls
 from core.bench.speed.installation import Installation
+from core.bench.speed.simultaneous import measure_pair
+from core.bench.speed.start import measure_backtest, measure_monitor_start
 from core.commands.bench.swarms import open_latency_exchange
 
 pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
@@ -41,3 +45,24 @@ def test_a_swarm_is_timed_on_a_resampled_market_with_a_monitor_and_a_recorder() 
     asyncio.run(measure_block(client, 4, partial(open_latency_exchange, symbols=24)))
     (latencies_ms,) = client.blocks_ms
     assert 1 <= len(latencies_ms) <= 4
+
+
+def test_the_time_to_the_fill_includes_every_injected_delay() -> None:
+    settings = BYZANTINE | {"link": "delay=20ms"}
+    (speed,) = asyncio.run(measure_alone(Installation(), settings, [range(8, 14)]))
+    assert speed.fills_per_cycle > 0
+    assert speed.fill_ms >= 4 * 20, "a proposal, two votes, and the way to the gateway"
+
+
+def test_a_swarm_that_keeps_trading_reports_its_cycles_per_cpu_second() -> None:
+    (found,) = asyncio.run(measure_pair([Installation()], ALL_ON, range(8, 28))).values()
+    assert found.cycles_per_cpu_s > 0
+    assert found.orders_per_cycle > 0
+
+
+def test_the_monitor_is_timed_until_it_draws_a_cycle() -> None:
+    assert asyncio.run(measure_monitor_start(Installation()))["drawn_cycle"] > 0
+
+
+def test_the_backtest_command_runs_the_strategy_of_the_benchmark() -> None:
+    assert measure_backtest(Installation())["command"] > 0
