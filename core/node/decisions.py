@@ -83,7 +83,8 @@ class DeniedDecisions:
         self._kept.append(denial)
         if batch.opinions:
             return
-        denial.unverified = next((each.opinions for each in self._late if (each.index, each.part) == place), ())
+        logged = (each.opinions for each in reversed(self._late) if each.index == place[0] and each.part == place[1])
+        denial.unverified = next(logged, ())
         if not denial.unverified:
             self._unexplained.append(denial)
 

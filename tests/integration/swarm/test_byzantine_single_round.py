@@ -9,9 +9,13 @@ from statistics import mean
 import pytest
 
 from core.model.records import CycleRecord
-from core.report.node_book import NodeBook
+from core.report.node_book import NodeBook, replay_node
+from core.report.verify import verify
+from core.runtime.session import Session
+from tests.support.market.in_turn import flat_market
 from tests.support.paths import REPOSITORY
 from tests.support.processes.books import check_books
+from tests.support.venue.exchange_session import running_exchange
 from tests.support.virtual.swarm import virtual_swarm
 from tests.support.waiting import until
 
@@ -22,6 +26,15 @@ TWO_ROUNDS = "b,s,x,p,c"
 CYCLES = 60
 WARM_UP_CYCLES = 20
 """The nodes relay their votes until they have measured their links."""
+RESIZES_EACH_BAR = """\
+import numpy as np
+from tradetui import Strategy, Targets
+
+
+class Resize(Strategy):
+    def signals(self, market):
+        return Targets(np.ones(len(market)), sizes=0.01 + 0.01 * (market.step % 2))
+"""
 
 
 def trade(folder: Path, cycles: int = CYCLES, **flags: object) -> tuple[list[CycleRecord], NodeBook]:
@@ -93,3 +106,24 @@ def test_three_nodes_return_to_one_round_after_their_leader_is_lost(tmp_path: Pa
     first, book = asyncio.run(run())
     batches = [each.batch() for each in book.decisions.values()]
     assert {each.proposer for each in batches if not each.opinions} == {first, (first + 1) % 4}
+
+
+def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
+    data = str(flat_market(tmp_path))
+    strategy = tmp_path / "resize.py"
+    strategy.write_text(RESIZES_EACH_BAR, encoding="utf-8")
+    flags = {"strategy": str(strategy), "toggles": ONE_ROUND, "link": "delay=60ms", "step": "1s"}
+
+    async def run() -> Session:
+        async with (
+            running_exchange(tmp_path / "exchange", "--bar", "1s", "--data", data) as (_, address),
+            virtual_swarm(tmp_path, market="binance:S00,S01", market_address=f"http://{address}", **flags) as swarm,
+        ):
+            await swarm.cycles(8)
+            await swarm.rest()
+        return swarm.session
+
+    session = asyncio.run(run())
+    assert verify(session).findings == []
+    assert single_round_share(replay_node(session, 0)) > 0.5
