@@ -247,7 +247,7 @@ class Cluster(Truth):
                 continue
             unit_s = 1.0 if number in slow else 1e-6
             for sample in range(1, SAMPLES_KEPT + 1):
-                node.replica.observe_round_trips(dict.fromkeys(node.replica.peers, sample * unit_s))
+                node.replica.observe_round_trips(dict.fromkeys(node.replica.peers, sample * unit_s), limits_s={})
 
     def transfer(self, to: int) -> None:
         """Make the Raft leader, if there is one, transfer leadership to `to`. A refusal is ignored."""

@@ -26,6 +26,7 @@ from net.transport.connection import CONNECTION_ID_BYTES, initial_header
 from net.transport.fast_path import connection_type
 from net.transport.http import Http3Server
 from net.transport.link import CLOSED, UP, Connection, Link, stream_kind
+from net.transport.loopback import is_loopback
 from net.transport.peers import Peer, PeerLinks
 from net.transport.settings import (
     HANDLING,
@@ -288,6 +289,15 @@ class Endpoint(PeerLinks):
             sender = EmulatedSender(model.plus(self._injected), self._udp, self._loop, self._random)
             self._emulated[peer.entry.id] = sender
         return sender.send
+
+    def round_trip_limits_s(self) -> dict[int, float]:
+        """Return the injected round-trip time of each link over loopback. Any time beyond it is a wait for a CPU."""
+        limits_s = {}
+        for peer_id, peer in self._peers.items():
+            if peer.link is not None and is_loopback(peer.link.address[0]):
+                model = self.settings.links.between(self.identity.id, peer_id)
+                limits_s[peer_id] = 2 * (model.delay_s + self._injected.delay_s)
+        return limits_s
 
     def mark_dirty(self, link: Link) -> None:
         """Schedule the pending data of `link` to be sent at the end of this iteration of the event loop."""

@@ -18,4 +18,5 @@ async def report_round_trips_forever(endpoint: Endpoint, replica: Replica) -> No
     while True:
         await QUIET.sleep(REPORT_INTERVAL_S)
         links = endpoint.links(below=GATEWAY_ID)
-        replica.observe_round_trips({link.peer: link.round_trip_ms / 1e3 for link in links if link.round_trip_ms > 0})
+        round_trips_s = {link.peer: link.round_trip_ms / 1e3 for link in links if link.round_trip_ms > 0}
+        replica.observe_round_trips(round_trips_s, endpoint.round_trip_limits_s())

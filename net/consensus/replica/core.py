@@ -387,11 +387,11 @@ class Replica:
             self._cores.absorb(self.log.raft.hold_commit_push(is_on, now), now)
         return self._finish(now)
 
-    def observe_round_trips(self, round_trips_s: Mapping[int, float]) -> None:
-        """Choose the route of this node's Byzantine votes, given the latest round-trip time to each connected peer."""
+    def observe_round_trips(self, round_trips_s: Mapping[int, float], limits_s: Mapping[int, float]) -> None:
+        """Choose the route of this node's Byzantine votes. `VoteRoute.update` describes the arguments."""
         log = self.log
         blocks = 0 if log.bft is None else log.bft.take_blocks_in_flight()
-        log.route.update(log.membership.voters, round_trips_s, blocks)
+        log.route.update(log.membership.voters, round_trips_s, limits_s=limits_s, blocks=blocks)
         if log.bft is not None:
             log.bft.set_broadcasting(log.route.broadcasts)
 

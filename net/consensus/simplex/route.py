@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import Final
 
 from net.consensus.membership import byzantine_quorum
@@ -42,16 +43,21 @@ class VoteRoute:
         self._round_trips_s: dict[int, deque[float]] = {}
         self._blocks: deque[int] = deque(maxlen=SAMPLES_KEPT)
 
-    def update(self, voters: Sequence[int], round_trips_s: Mapping[int, float], blocks: int) -> None:
+    def update(
+        self, voters: Sequence[int], round_trips_s: Mapping[int, float], limits_s: Mapping[int, float], blocks: int
+    ) -> None:
         """Choose again.
 
         `round_trips_s` has the latest measurement of each connected peer; an unchanged value is not a new one. `blocks`
         is the largest number of blocks in flight since the last update, or 0 if this node has not voted since then.
+
+        `limits_s` has the network's own round-trip time to a peer, where that is known. On an overloaded machine every
+        measurement is long, and broadcasting would add to the overload.
         """
         if blocks:
             self._blocks.append(blocks)
         self._record({peer: round_trips_s[peer] for peer in voters if peer in round_trips_s})
-        delay_s = self._quorum_delay_s(len(voters))
+        delay_s = self._quorum_delay_s(len(voters), limits_s)
         if delay_s is None:
             return
         threshold_s = broadcast_cost_s(len(voters), max(self._blocks, default=1))
@@ -67,10 +73,14 @@ class VoteRoute:
             if not samples or samples[-1] != latest_s:
                 samples.append(latest_s)
 
-    def _quorum_delay_s(self, voters: int) -> float | None:
+    def _quorum_delay_s(self, voters: int, limits_s: Mapping[int, float]) -> float | None:
         """Return the one-way delay to the farthest peer of the nearest quorum, or None if too few are measured."""
         peers_needed = byzantine_quorum(voters) - 1
-        measured_s = sorted(min(samples) for samples in self._round_trips_s.values() if len(samples) >= SAMPLES_MIN)
+        measured_s = sorted(
+            min(*samples, limits_s.get(peer, inf))
+            for peer, samples in self._round_trips_s.items()
+            if len(samples) >= SAMPLES_MIN
+        )
         if not 0 < peers_needed <= len(measured_s):
             return None
         return measured_s[peers_needed - 1] / 2

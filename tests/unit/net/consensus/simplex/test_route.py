@@ -23,12 +23,13 @@ class Links:
 
     def __init__(self) -> None:
         self.route = VoteRoute()
+        self.limits_s: dict[int, float] = {}
         self._random = Random(1)
 
     def measure(self, round_trips_ms: list[float], times: int = SAMPLES_KEPT, blocks: int = 1) -> bool:
         for _ in range(times):
             latest_s = {peer: ms / 1e3 + self._random.uniform(0, 1e-6) for peer, ms in enumerate(round_trips_ms, 1)}
-            self.route.update(range(len(round_trips_ms) + 1), latest_s, blocks)
+            self.route.update(range(len(round_trips_ms) + 1), latest_s, self.limits_s, blocks)
         return self.route.broadcasts
 
 
@@ -55,6 +56,14 @@ def test_waits_for_a_busy_processor_are_not_taken_for_distance() -> None:
     assert not any(links.measure([ms] * 3, times=1) for ms in [90, 30, 0.6, 12, 25] * 10)
 
 
+def test_an_overloaded_machine_broadcasts_only_for_an_injected_delay() -> None:
+    links = Links()
+    links.limits_s = dict.fromkeys(range(10), 0.0)
+    assert not links.measure([500] * 9)
+    links.limits_s = dict.fromkeys(range(10), 0.12)
+    assert links.measure([500] * 9)
+
+
 def test_the_choice_follows_a_delay_that_comes_and_goes() -> None:
     links = Links()
     assert not links.measure([0.5] * 3, times=100)
@@ -72,14 +81,14 @@ def test_links_near_the_threshold_change_the_choice_once() -> None:
 def test_one_measurement_counts_once_however_often_it_is_reported() -> None:
     route = VoteRoute()
     for _ in range(SAMPLES_MIN):
-        route.update(ALL, {1: 0.04, 2: 0.04, 3: 0.04}, 1)
+        route.update(ALL, {1: 0.04, 2: 0.04, 3: 0.04}, {}, 1)
     assert not route.broadcasts
 
 
 def test_a_far_peer_counts_once_a_near_one_is_lost() -> None:
     links = Links()
     assert not links.measure([0.5, 0.5, 40])
-    links.route.update(ALL, {2: 0.0005, 3: 0.04}, 1)
+    links.route.update(ALL, {2: 0.0005, 3: 0.04}, {}, 1)
     assert links.route.broadcasts
 
 
