@@ -311,6 +311,9 @@ SCREENS: Final[dict[str, Rows]] = {
          "messages have lines; nodes may share a lane. The count includes repeats, and the backlog: votes on earlier "
          "entries. Neither has dotted lines. + marks a lower bound. A new sample appears every 5 s; space holds it. "
          "docs/measuring.md explains how votes are sampled."),
+        ("Byzantine delays", "The opinions take two delays, or none of their own with o. The votes take four through "
+         "the leader. Over slow links the nodes broadcast them instead, which takes three delays and more messages. "
+         "Each node chooses from its round-trip times and the number of voters."),
         ("Two modes", "After m, the last vote of the previous mode stays above the new one, on the same scale. Both "
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "

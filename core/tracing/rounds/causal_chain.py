@@ -84,6 +84,12 @@ class CausalChain:
             return receipts[reported]
         if label.kind in ELECTION_KINDS:  # a timeout began the election
             return None
+        if label.kind is MessageKind.VOTE:
+            # A node that votes after its check has not waited for the votes that others broadcast in the meantime.
+            for each in receipts.values():
+                is_block = each.label.kind is MessageKind.PROPOSAL and each.label.is_byzantine
+                if is_block and each.label.first == label.first:
+                    return each
         # A delayed or repeated copy has the cause of the first one.
         first = next(
             end

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from core.model.conditions import Condition
 from core.model.proposals import Veto
 from core.model.records import SLOW_MS, Fault
 from core.model.toggles import Consensus
@@ -114,6 +115,7 @@ def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Pat
     async def trade() -> None:
         async with virtual_swarm(tmp_path, toggles="b", pace="1/s", link=f"delay={LINK_MS}ms") as swarm:
             toggles = swarm.snapshot().toggles
+            await swarm.cycles(2)  # the nodes measure their links before they broadcast
             rounds = [await next_round(swarm)]
             await swarm.client.set_toggles(replace(toggles, consensus=Consensus.RAFT))
             rounds.append(await next_round(swarm))
@@ -122,10 +124,10 @@ def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Pat
             await swarm.client.set_toggles(replace(toggles, consensus=Consensus.AUTO, stream_multiplexing=True))
             await swarm.client.press("s")
             rounds.append(await next_round(swarm, is_ordinary))
-            assert [each.delays for each in rounds] == [6, 4, 2, 4]
+            assert [each.delays for each in rounds] == [5, 4, 2, 4]
             for each in rounds:
                 check_against_transport(each, counted)
-            assert sum(each.purpose is Purpose.OWN for each in rounds[0].messages) == 21
+            assert sum(each.purpose is Purpose.OWN for each in rounds[0].messages) == 36
             assert [each.kind for each in rounds[0].quorums] == ["opinion", "vote", "final vote"]
             follower = next(lane for lane in rounds[0].lanes if lane.node != rounds[0].leader)
             assert [each.kind for each in follower.work[:3]] == [WorkKind.CHECK, WorkKind.SYNC, WorkKind.SYNC]
@@ -136,13 +138,27 @@ def test_messages_and_delays_agree_with_the_transport_in_each_mode(tmp_path: Pat
             assert path[:2] == ["check request", "opinion"]
             assert "final vote" in path
             assert path[-2:] == ["proposal", "acknowledgement"]
-            assert 8 * LINK_MS <= critical.delays * LINK_MS <= critical.length_ns / 1e6
+            assert 7 * LINK_MS <= critical.delays * LINK_MS <= critical.length_ns / 1e6
             await swarm.cycles(4)  # the recorder requests a round a few seconds after the change of mode
         with closing(SessionRecording(recording_file(swarm.session), read_only=True)) as recording:
             replay = Replay(recording, speed=0)
             replay.seek(replay.last_ns)
             recorded = await replay.rounds()
             assert (recorded.latest.mode, recorded.previous.mode) == (Consensus.AUTO, Consensus.RAFT)
+
+    asyncio.run(trade())
+
+
+def test_votes_are_broadcast_only_while_the_links_are_slow(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with virtual_swarm(tmp_path, toggles="b,s,o", pace="1/s") as swarm:
+            counts = []
+            for condition in (Condition.CONTINENTS, Condition.NONE):
+                await swarm.client.set_condition(condition)
+                await swarm.cycles(3)
+                found = await next_round(swarm, lambda found: sent_ns(found, MessageKind.PROPOSAL, found.leader) == 0)
+                counts.append((found.delays, len(found.messages)))
+            assert counts == [(3, 36), (4, 21)]
 
     asyncio.run(trade())
 

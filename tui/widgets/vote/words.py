@@ -174,6 +174,12 @@ def _is_critical(vote: Round) -> bool:
     return vote.mode is Consensus.AUTO and _is_signed(vote)
 
 
+def _is_broadcast(vote: Round) -> bool:
+    """Return whether any first votes went to other nodes than the one that proposed."""
+    votes = (each for each in vote.messages if each.kind is MessageKind.VOTE and each.purpose is Purpose.OWN)
+    return len({each.receiver for each in votes}) > 1
+
+
 def _method(vote: Round) -> str:
     if any(message.kind is MessageKind.FINAL_VOTE for message in vote.messages):
         return "two rounds of signed votes"
@@ -189,6 +195,8 @@ def explanation(vote: Round, mode_key: str) -> Row:
     if vote.length_ns is None:
         return (Part("The leader proposed, but the commit or a quorum of opinions was not seen.", "warning"),)
     text = Part(f"The nodes check the leader's decisions, and commit them after {_method(vote)}. ")
+    if _is_broadcast(vote):
+        text = Part(f"The nodes commit after {_method(vote)}, broadcast because the links are slow. ")
     if _is_critical(vote):
         text = Part(_CRITICAL)
     if not mode_key:

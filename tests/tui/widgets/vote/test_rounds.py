@@ -47,6 +47,13 @@ def test_a_critical_vote_is_not_presented_as_the_usual_one_of_auto_mode(previous
     assert "critical" not in drawn(latest=replace(RAFT, toggles=auto), previous=previous)
 
 
+@pytest.mark.parametrize(("purpose", "is_named"), [(Purpose.OWN, True), (Purpose.REPEAT, False)])
+def test_broadcast_votes_are_explained_but_resent_ones_are_not_taken_for_them(purpose, is_named):
+    vote = next(each for each in BYZANTINE.messages if each.kind == "vote")
+    copy = replace(vote, receiver=3, purpose=purpose)
+    assert ("broadcast" in drawn(latest=replace(BYZANTINE, messages=(*BYZANTINE.messages, copy)))) is is_named
+
+
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
     assert text.startswith("Raft needs 4 message delays instead of 6. Raft trusts")
