@@ -28,7 +28,7 @@ from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
 from core.node.leadership.pacer import Pacer
 from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
-from core.node.leadership.resending import decisions_to_resend
+from core.node.leadership.resending import RESENT_TOGETHER, decisions_to_resend
 from core.node.leadership.rest import Rest
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
@@ -533,8 +533,11 @@ class LeaderLoop:
         if not self._trouble:
             text = f"{len(decisions)} earlier decisions have no order result yet; sending them to the gateway"
             self._event(Severity.INFO, text)
-        one_by_one = Toggles()
-        await self._orders.execute(decisions, one_by_one, in_flight=1, fence=Fence(epoch, term))
+        # A Byzantine leader can leave too many orders for one round trip each. The venue still gets them one by one.
+        toggles = Toggles(parallel_orders=self._state.toggles.consensus is Consensus.BFT)
+        for at in range(0, len(decisions), RESENT_TOGETHER):
+            group = decisions[at : at + RESENT_TOGETHER]
+            await self._orders.execute(group, toggles, in_flight=1, fence=Fence(epoch, term))
 
     async def _handle_failed_resend(self, error: GatewayAwayError) -> None:
         """Warn of the failure, and pause trading if the gateway is reachable but cannot accept orders."""

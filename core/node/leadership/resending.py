@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from core.state.cash import sales_first
 from core.state.entries import OpenDecision
 from core.state.machine import SwarmState
 from core.state.signed_changes import TradingState
 from core.state.snapshot import is_proven
+
+RESENT_TOGETHER: Final = 256
+"""Most orders that are given to the gateway again before the leader waits for their ends."""
 
 
 def decisions_to_resend(state: SwarmState, *, is_lockstep: bool) -> list[OpenDecision]:

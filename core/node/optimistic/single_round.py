@@ -6,6 +6,7 @@ gateway decides each order once: it sends it, or reports it as vetoed, which clo
 
 from __future__ import annotations
 
+import asyncio
 import math
 import time
 from collections import deque
@@ -27,6 +28,10 @@ from net.messages import Mode
 
 KEPT_MAX: Final = 4_096
 """Maximum number of batches whose opinions are kept. Dropped opinions are gathered again when needed."""
+UNLOGGED_MAX: Final = 1_024
+"""Maximum number of batches whose opinions wait for the log. One commit must be able to take them all."""
+RECALLED_TOGETHER: Final = 64
+"""Batches whose opinions are requested again at once. A faulty leader can leave hundreds behind."""
 CLOCK_JUMP_MS: Final = 1_000
 """If the leader's clock moves ahead by more than this, its deadlines must pass the peers' check again."""
 
@@ -61,7 +66,7 @@ class SingleRound:
         self._is_pipelined = False
         self._gathered: dict[tuple[int, int], _Gathered] = {}
         """The opinions by log index and part, oldest first."""
-        self._unlogged: deque[bytes] = deque(maxlen=KEPT_MAX)
+        self._unlogged: deque[bytes] = deque(maxlen=UNLOGGED_MAX)
         self._vetoed = 0
 
     def applies(self, toggles: Toggles, deadline_ms: int) -> bool:
@@ -171,6 +176,7 @@ class SingleRound:
 
     async def complete(self, decisions: Iterable[OpenDecision]) -> None:
         """Request the peers' opinions again for those `decisions` that have none which the gateway would accept."""
+        lacking: list[tuple[tuple[int, int], DecisionBatch]] = []
         for place, decision in _by_place(decisions).items():
             members = self._state.membership
             if place in self._gathered and self._gathered[place].members is not members:
@@ -178,8 +184,14 @@ class SingleRound:
             if place not in self._gathered and not (batch := decision.batch()).opinions:
                 if isinstance(batch, ExitBatch):
                     continue
-                opinions = await self._opinions.recall(batch, Verifier(members.voter_keys), self._state.applied_index)
-                self._keep(LateOpinions(*place, opinions, is_recalled=True), members)
+                lacking.append((place, batch))
+        for at in range(0, len(lacking), RECALLED_TOGETHER):
+            await asyncio.gather(*(self._recall(place, batch) for place, batch in lacking[at : at + RECALLED_TOGETHER]))
+
+    async def _recall(self, place: tuple[int, int], batch: DecisionBatch) -> None:
+        members = self._state.membership
+        opinions = await self._opinions.recall(batch, Verifier(members.voter_keys), self._state.applied_index)
+        self._keep(LateOpinions(*place, opinions, is_recalled=True), members)
 
     def _drop_if_invalid(self, place: tuple[int, int], decision: OpenDecision) -> None:
         """Forget the opinions on a batch unless a quorum of the current voters signed them."""
