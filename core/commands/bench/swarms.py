@@ -15,8 +15,8 @@ from core.runtime.output_file import add_json_flag
 if TYPE_CHECKING:
     from core.venue.process import Venue
 
-DEFAULT_CASES: Final = ("20", "500", "pruned", "links", "cpu", "warm")
-CASES: Final = (*DEFAULT_CASES, "cold", "alone", "bft", "bft10", "bft-links", "latency", "monitor", "backtest")
+DEFAULT_CASES: Final = ("20", "500", "pruned", "links", "warm")
+CASES: Final = (*DEFAULT_CASES, "cold", "cpu", "alone", "bft", "bft10", "bft-links", "latency", "monitor", "backtest")
 BLOCK_S_MAX: Final = 10
 """Upper limit of `--seconds`, because a client keeps the records of only a limited number of cycles."""
 BARS_MAX: Final = 300
