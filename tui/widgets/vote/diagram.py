@@ -171,9 +171,14 @@ class Diagram:
 
     def _draw_work(self, lane: Lane) -> None:
         """Draw a node's checks and syncs. Each is at least two cells wide, because an arrival covers the first."""
+        check_cells = range(0)
         for work in lane.work:
             fill, style = _WORK[work.kind]
             first = int(self._scale.column(work.start_ns))
+            if work.kind is WorkKind.CHECK:
+                check_cells = range(first, first + 2)
+            elif first in check_cells:
+                first = check_cells.stop  # In a single round, the sync follows at once and would hide the check.
             end = max(first + 2, round(self._scale.column(work.end_ns)))
             cells = min(end, self._scale.cells) - first
             self._canvas.write(first, self._row_of[lane.node], fill * cells, style)

@@ -54,6 +54,14 @@ def test_broadcast_votes_are_explained_but_resent_ones_are_not_taken_for_them(pu
     assert ("broadcast" in drawn(latest=replace(BYZANTINE, messages=(*BYZANTINE.messages, copy)))) is is_named
 
 
+def test_a_sync_does_not_hide_the_check_just_before_it():
+    check, sync, _ = BYZANTINE.lanes[-1].work
+    brief = tuple(replace(each, start_ns=check.start_ns, end_ns=check.start_ns + 1) for each in (check, sync))
+    vote = replace(BYZANTINE, lanes=(*BYZANTINE.lanes[:-1], replace(BYZANTINE.lanes[-1], work=brief)))
+    (lane,) = lanes(drawn(latest=vote), "node 3")
+    assert "█▒▒" in lane
+
+
 def test_two_modes_share_one_scale_and_the_difference_is_explained():
     text = drawn(latest=RAFT, previous=BYZANTINE)
     assert text.startswith("Raft needs 4 message delays instead of 6. Raft trusts")
