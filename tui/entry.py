@@ -12,12 +12,15 @@ from itertools import pairwise
 from typing import Final
 
 from core.commands.usage.overview import COMMANDS, overview
+from core.launch.loading.phase import loading
 from core.runtime.interrupts import ended_by_interrupt
 
 _STARTING_SWARMS: Final = ("monitor", "tour", "run")
 _OPENING_MONITORS: Final = ("monitor", "tour", "attach")
-_EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop")
-"""These commands run no code of the user's, which might rely on Python's shutdown to flush its files."""
+_EXITING_AT_ONCE: Final = (*_OPENING_MONITORS, "run", "stop", "backtest")
+"""These commands skip Python's shutdown. Only `backtest` runs the user's code, and first checks that it may."""
+_FINISHING_LOADING: Final = (*_OPENING_MONITORS, "backtest")
+"""These commands call `finish_loading`."""
 _YOUNG_OBJECTS_MAX: Final = 50_000
 """With the default of 700, garbage collection takes a seventh of the time of our imports."""
 
@@ -66,6 +69,25 @@ def _exit_at_once(codes: list[int]) -> None:
             os._exit(codes[0])
 
 
+def _run(command: str, words: list[str]) -> None:
+    """Import the rest of the program, and run the command."""
+    only_prints = bool({"-h", "--help", "--version"}.intersection(words))
+    # A flag's value can be mistaken for the command, and another command would never call `finish_loading`.
+    is_certain = words[:1] == [command] or len(COMMANDS.intersection(words)) <= 1
+    gc.set_threshold(_YOUNG_OBJECTS_MAX)
+    with contextlib.ExitStack() as stack:
+        with ended_by_interrupt():
+            if words[:1] == ["kill"]:
+                _halt_first()
+            elif command in _STARTING_SWARMS and not only_prints:
+                _launch_supervisor(command, words)
+            with _showing_status(command in _OPENING_MONITORS):
+                if command in _FINISHING_LOADING and is_certain and not only_prints:
+                    stack.enter_context(loading(command))
+                from tui.cli.commands import main as run_command
+        run_command()
+
+
 def main() -> None:
     if sys.platform == "win32":  # The imports that follow need `fcntl` and `termios`.
         sys.exit("tradetui does not run on Windows: install WSL 2 with `wsl --install`, and install tradetui there.")
@@ -79,20 +101,20 @@ def main() -> None:
     codes: list[int] = []
     if command in _EXITING_AT_ONCE:
         atexit.register(_exit_at_once, codes)
-    gc.set_threshold(_YOUNG_OBJECTS_MAX)
-    with ended_by_interrupt():
-        if words[:1] == ["kill"]:
-            _halt_first()
-        elif command in _STARTING_SWARMS and not {"-h", "--help", "--version"}.intersection(words):
-            _launch_supervisor(command, words)
-        with _showing_status(command in _OPENING_MONITORS):
-            from tui.cli.commands import main as run_command
+    shutdown = None
     try:
-        run_command()
+        if command == "backtest":
+            from core.launch.loading.shutdown import ShutdownCheck, flush_native_streams
+
+            atexit.register(flush_native_streams)
+            shutdown = ShutdownCheck()
+        _run(command, words)
     except KeyboardInterrupt:
         sys.exit(130)
     except SystemExit as ended:
-        codes += [ended.code] if isinstance(ended.code, int) else []
+        needs_shutdown = shutdown is not None and shutdown.is_needed()
+        if isinstance(ended.code, int) and not needs_shutdown:
+            codes.append(ended.code)
         raise
 
 

@@ -106,9 +106,12 @@ def _main() -> None:
     with tempfile.TemporaryFile() as output:  # there is no log yet
         _redirect_output(output.fileno())
         try:
-            from core.launch import processes
+            from core.launch.loading.dataclass_cache import cached_dataclasses
 
-            processes.preload()
+            with cached_dataclasses("supervisor"):
+                from core.launch import processes
+
+                processes.preload()
         finally:  # an error belongs in the log too
             if not os.read(0, 1):
                 os._exit(0)

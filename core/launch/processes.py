@@ -54,7 +54,9 @@ def preload() -> None:
     import core.recorder.process
     import core.venue.process  # noqa: F401
     from net.identity import quick_signature
+    from net.transport.fast_path import connection_type
 
+    connection_type()  # imports the class that each member would otherwise import for its first link
     quick_signature(bytes(32), b"")  # imports qh3, if it is installed
     if all_compiled():
         KernelSwitch()

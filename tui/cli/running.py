@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from core.client.source import CycleSource
+from core.launch.loading.phase import finish_loading
 from core.runtime.session import sessions_root
 from tui.app import FRAME_S, MonitorApp
 from tui.textual_mends import leave_terminal
@@ -43,6 +44,7 @@ def new_app(source: CycleSource, **options: Any) -> MonitorApp:
 
 async def run_app(app: MonitorApp, *background: Coroutine[Any, Any, object]) -> Ending:
     """Run the monitor, with the `background` coroutines until it exits. Raises MonitorCrashError."""
+    finish_loading()
     tasks = [asyncio.create_task(each) for each in (*background, _close_when_terminal_is_gone(app))]
     for number in (signal.SIGHUP, signal.SIGTERM):  # These close only the monitor: trading continues.
         asyncio.get_running_loop().add_signal_handler(number, _close, app)

@@ -10,6 +10,7 @@ from rich.table import Table
 
 from core.commands.arguments import Commands
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
+from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import remarks
 from core.runtime.output_file import add_json_flag, output_file
 
@@ -95,6 +96,7 @@ def _backtest(arguments: argparse.Namespace, console: Console) -> int:
     from core.backtest.presentation import Outputs
     from core.backtest.request import Request, carry_out
 
+    finish_loading()
     request = Request(
         settings_of(arguments),
         start=arguments.start,
