@@ -173,9 +173,9 @@ class MonitorApp(
     async def _prepare_screens(self, pacer: FramePacer) -> None:
         """Build the hidden screens between frames, because building a screen takes five times as long as showing it."""
         for mode in modes_of(self.is_swarm):
-            await asyncio.sleep(pacer.rest_s)
             while not self._live.started:
                 await asyncio.sleep(pacer.rest_s)
+            await asyncio.sleep(pacer.rest_s)  # The first cycle must reach the terminal first.
             if mode not in self._screen_stacks:
                 await self._init_mode(mode)
                 if self._exit:  # Textual has stopped mounting widgets, so the screen may be incomplete.
