@@ -22,19 +22,20 @@ from importlib import import_module
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.x509.oid import NameOID
 from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
 from net.bounded import KIB, LimitError, parse_toml, read_bytes, read_text, shorten, size_text
 from net.known_signatures import KNOWN_SIGNATURES
 from net.storage.files import create_synced, replace_shared_file, sync_folder
+
+if TYPE_CHECKING:
+    from cryptography import x509
 
 ROLES: Final = ("node", "gateway", "operator", "observer")
 MONITOR_ROLES: Final = ("operator", "observer")
@@ -185,8 +186,10 @@ def _private_key(seed: bytes) -> Any:
 
 def self_signed_certificate(identity: Identity) -> tuple[x509.Certificate, Ed25519PrivateKey]:
     """Return a self-signed X.509 certificate for the identity's key, and that key in the form that TLS needs."""
+    from cryptography import x509  # A backtest does not need it, and aioquic has loaded it in all other cases.
+
     key = Ed25519PrivateKey.from_private_bytes(bytes(identity.signing_key))
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"tradetui {identity.id}")])
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"tradetui {identity.id}")])
     now = datetime.datetime.now(datetime.UTC)
     certificate = (
         x509.CertificateBuilder()
@@ -280,7 +283,7 @@ class Roster:
         and the member.
         """
         try:
-            document = parse_toml(read_text(path, ROSTER_BYTES_MAX, "a roster"), path)
+            document = _parse_roster(read_text(path, ROSTER_BYTES_MAX, "a roster"), path)
         except LimitError as error:
             raise IdentityError(str(error)) from error
         except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
@@ -362,6 +365,12 @@ _FIELDS: Final[dict[str, type]] = {
     "expires": datetime.datetime,
 }
 _REQUIRED: Final = ("id", "name", "role", "public_key")
+
+
+@lru_cache(maxsize=1)
+def _parse_roster(text: str, path: Path) -> dict[str, Any]:
+    """Parse a roster's text, which each starting member reads several times. Do not modify the result."""
+    return parse_toml(text, path)
 
 
 def _entry_from_table(table: Any) -> RosterEntry:
