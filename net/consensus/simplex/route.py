@@ -20,6 +20,7 @@ SAMPLES_KEPT: Final = 6
 """A link's round-trip time is the minimum of this many measurements. A mean would include the waits for a busy CPU,
 which broadcasting makes worse, and a minimum of all measurements would miss that the link has become slower."""
 SAMPLES_MIN: Final = 3
+"""The first measurements fall into a busy start, so a link without a known limit counts only after this many."""
 PACKET_COST_S: Final = 70e-6
 VOTE_COST_S: Final = 25e-6
 """The time that each extra packet, and each vote in it, adds to a round if the nodes share a small machine."""
@@ -79,7 +80,7 @@ class VoteRoute:
         measured_s = sorted(
             min(*samples, limits_s.get(peer, inf))
             for peer, samples in self._round_trips_s.items()
-            if len(samples) >= SAMPLES_MIN
+            if len(samples) >= SAMPLES_MIN or peer in limits_s
         )
         if not 0 < peers_needed <= len(measured_s):
             return None

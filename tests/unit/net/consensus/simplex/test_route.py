@@ -64,6 +64,12 @@ def test_an_overloaded_machine_broadcasts_only_for_an_injected_delay() -> None:
     assert links.measure([500] * 9)
 
 
+def test_one_measurement_confirms_an_injected_delay() -> None:
+    links = Links()
+    links.limits_s = dict.fromkeys(ALL, 0.04)
+    assert links.measure([41] * 3, times=1)
+
+
 def test_the_choice_follows_a_delay_that_comes_and_goes() -> None:
     links = Links()
     assert not links.measure([0.5] * 3, times=100)
