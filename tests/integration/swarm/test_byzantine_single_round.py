@@ -9,6 +9,7 @@ from statistics import mean
 import pytest
 
 from core.model.records import CycleRecord
+from core.node.optimistic.vote_gate import VoteGate
 from core.report.node_book import NodeBook, replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
@@ -127,3 +128,18 @@ def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: p
     session = asyncio.run(run())
     assert verify(session).findings == []
     assert single_round_share(replay_node(session, 0)) > 0.5
+
+
+@pytest.mark.parametrize(("abstainers", "leaders"), [({3}, {0}), ({2, 3}, {0, 1, 2})])
+def test_trading_continues_while_nodes_abstain(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, abstainers: set[int], leaders: set[int]
+) -> None:
+    """One abstainer changes nothing. Two cost each leader its view, until one of the two leads."""
+    vouches_for = VoteGate._vouches_for
+    monkeypatch.setattr(
+        VoteGate,
+        "_vouches_for",
+        lambda gate, batch: gate._opinions._node not in abstainers and vouches_for(gate, batch),
+    )
+    _, book = trade(tmp_path, 10, toggles=ONE_ROUND)
+    assert {each.batch().proposer for each in book.decisions.values()} == leaders
