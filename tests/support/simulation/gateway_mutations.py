@@ -105,7 +105,7 @@ MUTATIONS = {
         ((Reconciler._follow_account, "if self.books is None", "if True"),), BOOKS_DIFFER, 0, kind=SHARED
     ),
     "a node that is silent when a batch is judged again counts as consenting": Mutation(
-        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),),
+        ((SingleRound._recall, "is_recalled=True", "is_recalled=False"),),
         VETO_IGNORED,
         17,
         kind="gateways, judged again",
@@ -123,7 +123,7 @@ MUTATIONS = {
         ((late_opinions.late_vetoes, "len(by_peer) + 1 >=", "len(by_peer) + 2 >="),), VETO_IGNORED, 8, kind=SINGLE_ROUND
     ),
     "a node that is silent after a takeover counts as consenting": Mutation(
-        ((SingleRound.complete, "is_recalled=True", "is_recalled=False"),), VETO_IGNORED, 17, kind=SINGLE_ROUND
+        ((SingleRound._recall, "is_recalled=True", "is_recalled=False"),), VETO_IGNORED, 17, kind=SINGLE_ROUND
     ),
     "a node that has forgotten its opinion consents": Mutation(
         ((Opinions._recalled, "Veto.STALE_DATA", "Veto.NONE"),), VETO_IGNORED, 8, kind=SINGLE_ROUND
