@@ -73,6 +73,23 @@ class Ended:
     """Rows of (instrument, index among the instrument's trades, owner, trade)."""
 
 
+class _NameFilter:
+    """A Bloom filter of client order ids, with one hash function. It never misses an id that was added."""
+
+    _BITS: Final = 1 << 23
+
+    def __init__(self) -> None:
+        self._bytes = bytearray(self._BITS // 8)
+
+    def add(self, name: str) -> None:
+        bit = hash(name) % self._BITS
+        self._bytes[bit // 8] |= 1 << (bit % 8)
+
+    def may_hold(self, name: str) -> bool:
+        bit = hash(name) % self._BITS
+        return self._bytes[bit // 8] & (1 << (bit % 8)) != 0
+
+
 class OrderArchive:
     """An SQLite file with the venue's finished orders, its trades and its last checkpoint.
 
@@ -85,6 +102,8 @@ class OrderArchive:
         self.events_between = events_between
         self.on_failed: Callable[[JournalError], None] = lambda failure: None
         """Called before a method raises, because a venue that cannot read its history must stop responding."""
+        self._names: _NameFilter | None = None
+        """Saves the query for most new ids. None if the file had ids when opened: reading them would delay a start."""
         try:
             with self._failing():
                 self._db = self._open()
@@ -106,6 +125,8 @@ class OrderArchive:
             db.executescript(_SCHEMA)
             db.execute(f"PRAGMA user_version = {FORMAT}")
             db.execute("SELECT * FROM checkpoint").fetchone()
+            has_names = db.execute("SELECT 1 FROM names LIMIT 1").fetchall()
+            self._names = None if has_names else _NameFilter()
             # A transaction is always open: otherwise the lookup for each new order would lock and unlock the file.
             db.execute("BEGIN")
         except sqlite3.Error:
@@ -149,6 +170,9 @@ class OrderArchive:
         names = [(owner, name, order_id) for (owner, name), order_id in ended.names.items()]
         trades = [(i, at, owner, t.trade_id, encode(_trade_fields(t))) for i, at, owner, t in ended.trades]
         position = checkpoint.position
+        if self._names is not None:
+            for _, name in ended.names:
+                self._names.add(name)
         with self._failing():
             try:
                 self._db.executemany("INSERT OR REPLACE INTO orders VALUES (?, ?, ?, ?)", orders)
@@ -165,6 +189,8 @@ class OrderArchive:
         return next(iter(self._orders("SELECT row FROM orders WHERE order_id = ?", order_id)), None)
 
     def order_id(self, owner: int, client_order_id: str) -> int | None:
+        if self._names is not None and not self._names.may_hold(client_order_id):
+            return None
         if not client_order_id.isascii():
             return None  # no accepted order has such an id, and SQLite may be unable to encode it
         query = "SELECT order_id FROM names WHERE owner = ? AND client_order_id = ?"

@@ -35,7 +35,8 @@ from core.venue.events import (
 from core.venue.instrument_rules import InstrumentRules, Status
 from core.venue.journal import BEGINNING, VenueJournal
 from core.venue.liquidity import Level, ladder_side
-from core.venue.order_book import BUY, SELL, BookTrade, Match, OrderBook, Outcome
+from core.venue.order_book import BUY, SELL, BookTrade, Match, OrderBook, Outcome, match_quote
+from core.venue.order_book import NewOrder as NewOrder
 from core.venue.settings import ExchangeSettings
 from core.venue.state import ExchangeState
 from net.frozen import dataclass
@@ -54,18 +55,6 @@ RecordedBook = Callable[[int], tuple[Sequence[Level], Sequence[Level]]]
 
 RecordTrade = Callable[[int, int, int, bool, int], int]
 """Records a trade and returns its id. Takes instrument, price in ticks, lots, whether the buyer is maker, time."""
-
-
-@dataclass(frozen=True, slots=True)
-class NewOrder:
-    """A request for a new order. `price_ticks` is 0 for a market order."""
-
-    client_order_id: str
-    instrument: int
-    side: int
-    price_ticks: int
-    quantity_lots: int
-    time_in_force: TimeInForce
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +101,8 @@ class Exchange(ExchangeState):
         self._house_quotes: list[list[int]] = [[] for _ in range(count)]
         self._unposted: list[dict[int, Iterator[Level]]] = [{} for _ in range(count)]
         """By instrument and side, the modelled levels that are not in the book yet, as no order needed them."""
+        self._bypassed: dict[int, tuple[int, NewOrder]] = {}
+        """By instrument, the owner and order that filled at the current price before the house's quotes were posted."""
         self._resting = [0] * count  # number of accounts' orders in each book
         self._next_house_id = -1
         self._happened: list[Happened] = []
@@ -142,12 +133,8 @@ class Exchange(ExchangeState):
                 raise rejects.duplicate_order()
         self.check(owner, new)
         instrument = new.instrument
-        self._quote(instrument, now_ms, new if new.time_in_force in _IMMEDIATE else None)
-        self._refuse_unaffordable(self.accounts[owner], new)
         order_id = self._next_order_id
-        match = self._books[instrument].submit(
-            order_id, owner, new.side, new.price_ticks or None, new.quantity_lots, new.time_in_force
-        )
+        match = self._match(order_id, owner, new, now_ms)
         if match.outcome is Outcome.WOULD_TAKE:
             raise rejects.would_take()
         self._emit(
@@ -248,7 +235,7 @@ class Exchange(ExchangeState):
     def depth(self, instrument: int, levels: int, now_ms: int) -> tuple[list[Level], list[Level]]:
         """Return up to `levels` bids and asks of an instrument, best first."""
         is_moving = instrument not in self._stopped
-        if is_moving and self._quoted[instrument] != self._price_number and not self._resting[instrument]:
+        if is_moving and self._is_untouched(instrument):
             # The book has no account's orders, so the house's quotes need not be posted until someone trades.
             bids, asks = self._house_levels(instrument, None if instrument in self._changed else levels)
             return bids[:levels], asks[:levels]
@@ -280,6 +267,7 @@ class Exchange(ExchangeState):
                 "ticks per instrument"
             )
         self._emit(StepAdvanced(self.events_total + 1, now_ms, step, tuple(closes)))
+        self._bypassed.clear()
         self._price_number += 1
         for instrument in self.resting_instruments():
             self._quote(instrument, now_ms)
@@ -288,6 +276,7 @@ class Exchange(ExchangeState):
     def reprice(self, closes: tuple[int, ...], now_ms: int) -> None:
         """Move the prices within a step. This is not journalled: after a restart, the caller sets the prices again."""
         self.closes = closes
+        self._bypassed.clear()
         self._price_number += 1
         self._repriced += 1
         for instrument in self.resting_instruments():
@@ -306,6 +295,7 @@ class Exchange(ExchangeState):
         self.rules[instrument] = rules
         self._changed.add(instrument)
         self._quoted[instrument] = -1
+        self._bypassed.pop(instrument, None)
         self._repriced += 1
         if rules.is_delisted:
             for owner in self.accounts:
@@ -459,6 +449,26 @@ class Exchange(ExchangeState):
         if not account.can_afford(*terms, self.closes, self.settings, extra_lots):
             raise rejects.insufficient_balance()
 
+    def _is_untouched(self, instrument: int) -> bool:
+        """Return whether no account has an order in the book, and nobody has used it at the current price."""
+        is_used = self._quoted[instrument] == self._price_number or instrument in self._bypassed
+        return not is_used and not self._resting[instrument]
+
+    def _match(self, order_id: int, owner: int, new: NewOrder, now_ms: int) -> Match:
+        """Match an order that has passed `check`. Raises VenueReject if the account cannot afford it."""
+        instrument = new.instrument
+        # Most steps bring one order per instrument, which the best quote fills. Only a second use builds the book.
+        if self._recorded_book is None and instrument not in self._changed and self._is_untouched(instrument):
+            quotes = ladder_side(new.side, self.closes[instrument], self._quantum_value, self.settings.liquidity)
+            if (match := match_quote(new, next(quotes, None), HOUSE)) is not None:
+                self._refuse_unaffordable(self.accounts[owner], new)
+                self._bypassed[instrument] = (owner, new)
+                return match
+        self._quote(instrument, now_ms, new if new.time_in_force in _IMMEDIATE else None)
+        self._refuse_unaffordable(self.accounts[owner], new)
+        book = self._books[instrument]
+        return book.submit(order_id, owner, new.side, new.price_ticks or None, new.quantity_lots, new.time_in_force)
+
     def _settle(self, order_id: int, match: Match, now_ms: int) -> None:
         """Emit the events of an incoming order's match: its trades, the makers' trades, and any expiries."""
         instrument, side = self._orders[order_id].instrument, self._orders[order_id].side
@@ -504,6 +514,10 @@ class Exchange(ExchangeState):
         if instrument in self._stopped:
             return
         book, unposted = self._books[instrument], self._unposted[instrument]
+        if instrument in self._bypassed:  # remove the lots that this order took; its trade is already booked
+            owner, first = self._bypassed.pop(instrument)
+            self._quote(instrument, now_ms, first)
+            book.submit(0, owner, first.side, first.price_ticks, first.quantity_lots, first.time_in_force)
         if self._quoted[instrument] != self._price_number:
             self._quoted[instrument] = self._price_number
             if self._resting[instrument]:

@@ -59,6 +59,29 @@ class Match:
     """Ids of the resting orders that self-trade prevention removed."""
 
 
+@dataclass(frozen=True, slots=True)
+class NewOrder:
+    """A request for a new order. `price_ticks` is 0 for a market order."""
+
+    client_order_id: str
+    instrument: int
+    side: int
+    price_ticks: int
+    quantity_lots: int
+    time_in_force: TimeInForce
+
+
+def match_quote(new: NewOrder, quote: tuple[int, int] | None, maker: int) -> Match | None:
+    """Return the match of an IOC limit order that `maker`'s quote (ticks, lots) fills completely, or else None."""
+    if quote is None or not new.price_ticks or new.time_in_force is not TimeInForce.IOC:
+        return None
+    price_ticks, offered_lots = quote
+    left_lots = offered_lots - new.quantity_lots
+    if left_lots < 0 or (price_ticks - new.price_ticks) * new.side > 0:
+        return None
+    return Match(Outcome.FILLED, 0, (BookTrade(0, maker, price_ticks, new.quantity_lots, left_lots),))
+
+
 class RestingOrder:
     __slots__ = ("leaves", "order_id", "owner", "price", "side")
 

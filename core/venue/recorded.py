@@ -43,12 +43,16 @@ class ReplayedPrices:
     """Supplies the venue with a recording's closes for each step, and its order books if it has any."""
 
     def __init__(self, data: MarketData) -> None:
+        self._data = data
         self._feed = Feed(data)
         self._has_depth = data.spec.has_depth
 
     def advance_to(self, step: int) -> Sequence[int]:
         """Return the closes at `step`, in ticks. Step numbers keep counting when the recording starts again."""
-        closes: list[int] = self._feed.advance_to(step).close.tolist()
+        if self._has_depth or step < 0:  # the feed rebuilds the books, and refuses a negative step
+            self._feed.advance_to(step)
+        row = self._data.layout.row_of(step)
+        closes: list[int] = self._data.events.closes(row, row + 1).tolist()[0]
         return closes
 
     @property

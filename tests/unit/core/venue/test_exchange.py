@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import random
 from bisect import bisect_left
 from dataclasses import replace
 
@@ -80,6 +82,41 @@ def test_orders_trade_the_same_whether_or_not_the_whole_ladder_was_posted() -> N
         return [(order.executed_lots, order.value_quanta) for order in results], venue.depth(0, 10, 3)
 
     assert trade(looks_first=False) == trade(looks_first=True)
+
+
+@pytest.mark.parametrize("spread_bps", [0.0, 2.0])
+def test_bypassing_the_book_changes_no_event_and_no_depth(spread_bps: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    def trade() -> list[object]:
+        venue = exchange(ExchangeSettings(liquidity=replace(LIQUIDITY, spread_bps=spread_bps, spread_ticks_min=0)))
+        draw = random.Random(1).choice
+        seen: list[object] = []
+        for number in range(1, 2_000):
+            action = draw(["order"] * 6 + ["advance", "reprice", "depth", "cancel"])
+            closes = (draw([9_999, 10_000, 10_001]), 20_000)
+            if action == "advance":
+                venue.advance(number, closes, number)
+            elif action == "reprice":
+                venue.reprice(closes, number)
+            elif action == "depth":
+                seen.append(venue.depth(0, 10, number))
+            elif action == "cancel":
+                for resting in venue.open_orders(ME):
+                    venue.cancel(ME, resting.order_id, None, "cancel", number)
+            else:
+                order = new(
+                    f"o{number}",
+                    side=draw([BUY, SELL]),
+                    price=draw([0, 9_990, 9_999, 10_000, 10_001, 10_010]),
+                    lots=draw([1, 60, 99, 100, 101]),
+                    terms=draw([T.IOC] * 8 + [T.FOK, T.GTC]),
+                )
+                with contextlib.suppress(VenueReject):
+                    venue.place(ME, order, number)
+        return [*seen, *drain(venue)]
+
+    bypassing = trade()
+    monkeypatch.setattr("core.venue.exchange.match_quote", lambda *terms: None)
+    assert trade() == bypassing
 
 
 def test_a_trade_moves_exactly_lots_times_ticks_and_the_rounded_fee() -> None:
