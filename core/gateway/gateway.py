@@ -298,10 +298,18 @@ class Gateway(Generic[CertificateT]):
 
         Raises InvalidOrder for a bad field, or OtherTerms; nothing is then journalled.
         """
+        self.stage_denial(requests, reason)
+        self.commit()
+
+    def stage_denial(self, requests: Sequence[OrderRequest], reason: str) -> None:
+        """Deny orders like `deny`, but leave journalling and reporting them to the next `send` or `commit`."""
         for order in self._orders(requests):
             if order.state is OrderState.INITIALISED:
                 self._preparations.drop(order.request.client_order_id)
                 self._ledger.mark(order, OrderState.DENIED, reason)
+
+    def commit(self) -> None:
+        """Journal and report the staged changes, if there are any. Raises sqlite3.Error; they then stay staged."""
         self._placement.commit()
 
     def cancel(self, client_order_ids: Sequence[str], authority: Authority[CertificateT]) -> None:

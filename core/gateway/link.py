@@ -17,6 +17,8 @@ from core.runtime.process_care import essential
 
 COMMIT_DELAY_S: Final = 0.02
 """While orders are queued, the journal write for the venue's responses is delayed this long, to share one disk sync."""
+LAST_ORDERS_WAIT_S: Final = 0.003
+"""Once the queue is empty, the write waits at most this long for the parallel orders that left it last."""
 EARLY_RUNS_MAX: Final = 2
 """Reconciliations in a row that may come early to settle a difference. More would strain the venue's rate limit."""
 
@@ -51,6 +53,7 @@ class VenueLink:
         self._connected = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._commit_timer: asyncio.TimerHandle | None = None
+        self._commit_due_s = 0.0
 
     @property
     def is_connected(self) -> bool:
@@ -159,12 +162,22 @@ class VenueLink:
     def drained(self) -> None:
         """Write the staged order updates to the journal; if that fails, they stay staged.
 
-        While orders are waiting to be sent, the write is delayed by `COMMIT_DELAY_S`.
+        While orders are waiting to be sent, or have only just left the queue, the write is delayed.
         """
-        if not self._placement.has_queued:
+        if self._placement.has_queued:
+            self._commit_within(COMMIT_DELAY_S)
+        elif self._placement.awaits_last_queued:
+            self._commit_within(LAST_ORDERS_WAIT_S)
+        else:
             self._commit()
-        elif self._commit_timer is None:
-            self._commit_timer = asyncio.get_running_loop().call_later(COMMIT_DELAY_S, self._commit)
+
+    def _commit_within(self, delay_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        due_s = loop.time() + delay_s
+        if self._commit_timer is None or due_s < self._commit_due_s:
+            self._cancel_commit()
+            self._commit_due_s = due_s
+            self._commit_timer = loop.call_later(delay_s, self._commit)
 
     def _cancel_commit(self) -> None:
         if self._commit_timer is not None:

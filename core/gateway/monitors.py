@@ -51,6 +51,7 @@ class MonitorFeed:
         self._changes = TradeChanges()
         self._wire = wire
         self._spec = spec
+        self._quantum = spec.quantum
         self.venue = VenueState.UNKNOWN
         self.trading = TradingState.ACTIVE
         self.trading_reason = ""
@@ -159,7 +160,7 @@ class MonitorFeed:
             state=order.state,
             filled_quantity=filled * lot_size,
             average_price=order.value_quanta / filled * tick_size if filled else 0.0,
-            fee=order.fee_quanta * spec.quantum,
+            fee=order.fee_quanta * self._quantum,
             reason=order.reason,
             market_ns=self._market_ns(request.step),
         )

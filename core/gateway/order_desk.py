@@ -28,7 +28,7 @@ from core.model.orders import ExecutionReport, OrderRequest
 from core.model.orders.ends import Cause, cause_of
 from core.model.records import OrderState, Severity
 from core.model.trade_changes import VETOED
-from core.state.entries import ExitBatch
+from core.state.entries import DecisionBatch, ExitBatch
 from core.state.order_messages import Closed, Execute, Journaled, Placed, Prepare, Refused, Wire
 from core.state.reports import CLOSED_STATES
 from core.tracing.cycle_trace import Stage
@@ -153,15 +153,15 @@ class OrderDesk:
             return
         if since < 0 or not self._due.keys().isdisjoint(names):
             self._wire.send(sender, Journaled(names).message())
-            self._tell_states(sender, names)
+            self._tell_states(sender, names, self._closed(names))
         else:
             response = _Response(sender, names, since, set(names).difference(self._closed(names)))
             self._due.update(dict.fromkeys(names, response))
             self._respond_after(RESPONSE_WAIT_S if response.open_names else 0.0, response)
         self._trace.add(Stage.EXECUTE, start_ns, step, names)
 
-    def _tell_states(self, node: int, names: list[str]) -> None:
-        if closed := self._closed(names):
+    def _tell_states(self, node: int, names: list[str], closed: list[str]) -> None:
+        if closed:
             self._tell_closed(node, closed)
         if in_doubt := self._in_doubt(names):
             self._tell_placed(node, in_doubt)
@@ -180,7 +180,8 @@ class OrderDesk:
                 self._wire.send(node, reports)
             if response.open_names:
                 self._wire.send(node, Journaled(names).message())
-                self._tell_states(node, names)
+                # The ledger also shows ends that are only staged. Those are reported once they are journalled.
+                self._tell_states(node, names, [name for name in names if name not in response.open_names])
             else:
                 self._tell_closed(node, names)
         except Exception as error:
@@ -248,16 +249,23 @@ class OrderDesk:
         elif self._quotes is not None:
             denials = self._quotes.denials(fresh) | denials
         sendable = [request for request in fresh if request.client_order_id not in denials]
-        denied: dict[str, list[OrderRequest]] = {}
-        for request in fresh:
-            if request.client_order_id in denials:
-                denied.setdefault(denials[request.client_order_id], []).append(request)
-        for reason, alike in denied.items():
-            self._gateway.deny(alike, reason)
-        if not sendable:
-            return
+        try:
+            # The denials share the sync of the other orders, which would otherwise wait for two.
+            for request in fresh:
+                if request.client_order_id in denials:
+                    self._gateway.stage_denial([request], denials[request.client_order_id])
+            if sendable:
+                self._send_checked(sendable, asked, committed, batch=batch)
+        finally:
+            if denials:
+                self._gateway.commit()
+
+    def _send_checked(
+        self, sendable: list[OrderRequest], asked: Execute, committed: Committed, *, batch: DecisionBatch
+    ) -> None:
         proven = (committed.epoch, committed.certificate.term)
-        payload = self._guard.payload(committed, part)
+        payload = self._guard.payload(committed, asked.part)
+        is_between_bars = isinstance(batch, ExitBatch)
         decides_step = is_by_quorum(committed) and not is_between_bars
         authority = Authority(asked.epoch, asked.term, committed, payload, proven, decides_step)
         exits = self._guard.exits_among(sendable)

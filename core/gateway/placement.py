@@ -83,7 +83,6 @@ class Placement:
         self.cancels_sent = 0
         self.cancels_all_for = ""
         """The reason for the current halt, or empty. A halt cancels every order that rests at the venue."""
-        self._queued_max = queued_max
         self._outbox = Outbox(self._send, queued_max)
         self._cancelling: set[str] = set()
         self._cancel_pauses_s: dict[str, float] = {}
@@ -91,6 +90,8 @@ class Placement:
         self._waiters: dict[str, asyncio.Future[Outcome] | None] = {}
         """The queued or sent orders that await a response, each with a future if a caller asked for its outcome."""
         self._settled: list[str] = []
+        self._had_queued = False
+        """Whether, since the last `commit`, one of several parallel orders got its response while more were queued."""
         self._committed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._funds: Funds | None = None
@@ -163,7 +164,12 @@ class Placement:
 
     @property
     def has_queued(self) -> bool:
-        return self._outbox.room() < self._queued_max
+        return self._outbox.has_queued
+
+    @property
+    def awaits_last_queued(self) -> bool:
+        """Whether the staged responses to parallel orders made room for queued orders, and some are still in flight."""
+        return self._had_queued and self._outbox.in_flight > 0
 
     def put(self, encoded: list[EncodedOrder], in_flight: int) -> None:
         """Queue journalled orders, and send as many at once as `in_flight` allows."""
@@ -389,6 +395,8 @@ class Placement:
 
     def _settle(self, name: str) -> None:
         self._settled.append(name)
+        if self._outbox.has_queued and self._outbox.in_flight > 1:
+            self._had_queued = True
         self._outbox.answered(name)
 
     def settle_known(self) -> None:
@@ -413,6 +421,7 @@ class Placement:
 
     def commit(self) -> None:
         """Journal the staged changes, publish their reports, and resolve the outcomes that waited for them."""
+        self._had_queued = False
         self.tell(self._ledger.commit())
         if self.cancels_all_for and self.is_connected() and self._holds_cancellable():
             self.cancel_open(self.cancels_all_for)

@@ -51,6 +51,10 @@ class Outbox:
         return self._queued_max - len(self._queue)
 
     @property
+    def has_queued(self) -> bool:
+        return bool(self._queue)
+
+    @property
     def in_flight(self) -> int:
         return len(self._in_flight)
 

@@ -117,3 +117,28 @@ def test_responses_share_a_commit_while_orders_wait_but_do_not_wait_for_those(tm
         assert [report.client_order_id for report in trader.reports] == ["a", "b", "c"]
 
     run(tmp_path, work)
+
+
+@pytest.mark.parametrize("is_last_answered", [True, False])
+def test_responses_wait_briefly_to_share_a_sync_with_the_last_queued_order(
+    tmp_path: Path, is_last_answered: bool
+) -> None:
+    async def work(trader: FakeTrader) -> None:
+        def expire(names: str) -> None:
+            for name in names:
+                trader.connector.answers[name](VenueUpdate(name, 1, 0, S.EXPIRED, 0, (), "", 0))
+            trader.gateway._link.drained()
+
+        await trader.gateway.start()
+        orders = [request("a", 0), request("b", 1), request("c", 0)]
+        trader.gateway.send(orders, authority(0, 0), in_flight=2)  # a new term would reconcile, which commits
+        expire("ab")
+        assert not trader.reports
+        if is_last_answered:
+            expire("c")
+            assert [each.client_order_id for each in trader.reports] == ["a", "b", "c"]
+        else:
+            await until(lambda: bool(trader.reports))
+            assert [each.client_order_id for each in trader.reports] == ["a", "b"]
+
+    run(tmp_path, work)

@@ -103,6 +103,44 @@ def test_a_leader_that_does_not_wait_gets_one_response_with_the_reports_unless_t
     run(tmp_path, work)
 
 
+def test_an_end_is_reported_once_and_only_after_it_is_journalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("core.gateway.link.VenueLink.reconcile_soon", lambda link: None)  # it would commit
+
+    async def work(desk: Desk) -> None:
+        values = desk.message(PAYLOAD, since=0)
+        desk.desk.execute(LEADER, values, STEP)
+        (name,) = values["ids"]
+        desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
+        await until(lambda: bool(desk.wire.sent))
+        assert [message.kind for _, message in desk.wire.sent] == [OrderKind.JOURNALED]
+        desk.gateway.commit()
+        await asyncio.sleep(0)
+        assert [message.kind for _, message in desk.wire.sent] == [OrderKind.JOURNALED, OrderKind.CLOSED]
+
+    run(tmp_path, work)
+
+
+@pytest.mark.parametrize(("is_halted", "expected"), [(False, [S.DENIED, S.SUBMITTED]), (True, [S.DENIED])])
+def test_a_denial_shares_the_sync_of_the_other_orders_and_survives_their_refusal(
+    tmp_path: Path, is_halted: bool, expected: list[S]
+) -> None:
+    async def work(desk: Desk) -> None:
+        committed = byzantine(payload_of((0, Side.BUY, 10, 5_000), (1, Side.BUY, 10, 5_000)))
+        names = [each.client_order_id for each in desk.guard.requests_at(committed, [0, 1])]
+        if is_halted:
+            desk.gateway.halt("kill switch")
+        journal = desk.gateway._journal
+        statements: list[str] = []
+        journal._db.set_trace_callback(statements.append)
+        desk.desk.execute(LEADER, desk.message(committed, positions=[0, 1], ids=names), STEP)
+        assert statements.count("COMMIT") == 1
+        assert [order.state for order in journal.orders(names).values()] == expected
+
+    run(tmp_path, work, SimpleNamespace(denials=lambda requests: {requests[0].client_order_id: "stale quote"}))
+
+
 def test_the_venue_moves_on_for_orders_that_are_journalled_and_before_they_leave(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
