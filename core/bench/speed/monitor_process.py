@@ -4,9 +4,8 @@
 """
 
 import asyncio
-
-from tui.entry import main
+import runpy
 
 if __name__ == "__main__":
     vars(asyncio).pop("eager_task_factory", None)  # Textual uses the factory only if it exists.
-    main()
+    runpy.run_module("tui.entry", run_name="__main__", alter_sys=True)
