@@ -121,11 +121,11 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
 
     `header` is the header of the record at `offset`, or None if it fails its own checksum.
     """
+    if _is_empty_from(file, offset):
+        return
     file.seek(offset)
     rest = file.read()
     written = rest.rstrip(b"\0")
-    if not written:
-        return
     length, batches = 0, set()
     if header is not None:
         length, _, batch, _ = _HEADER.unpack(header)
@@ -141,6 +141,16 @@ def _check_torn(file: BinaryIO, path: Path, offset: int, header: bytes | None) -
         raise LogDamaged(
             path, offset, "the log is damaged: a gap of zeros is followed by records that were written after a sync"
         )
+
+
+def _is_empty_from(file: BinaryIO, offset: int) -> bool:
+    """Return whether only zeros follow `offset`. For megabytes of them, comparing blocks is far faster than `strip`."""
+    zeros = bytes(128 * SECTOR_BYTES)
+    file.seek(offset)
+    while block := file.read(len(zeros)):
+        if not zeros.startswith(block):
+            return False
+    return True
 
 
 def _has_hole(record: bytes, offset: int) -> bool:

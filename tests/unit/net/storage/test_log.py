@@ -12,7 +12,7 @@ from rich.console import Console
 
 from core.bench.harness import Run
 from core.bench.log import bench_log
-from net.storage.log import ROOM_BYTES, SECTOR_BYTES, DurableLog, LogDamaged, LogError, LogLocked
+from net.storage.log import ROOM_BYTES, SECTOR_BYTES, DurableLog, LogDamaged, LogError, LogLocked, encode
 
 HEADER_BYTES = 16
 
@@ -316,3 +316,11 @@ def test_zeros_are_written_ahead_once_and_never_over_a_record(tmp_path: Path, mo
         assert log.read_all() == records
     assert zeroed[0] == 4_096
     assert zeroed == sorted(set(zeroed))
+
+
+def test_synced_records_after_a_long_gap_of_zeros_are_damage(path: Path) -> None:
+    with path.open("r+b") as file:
+        file.seek(1_000_000)
+        file.write(encode(b"later", 8) + encode(b"last", 9))
+    with pytest.raises(LogDamaged, match="a gap of zeros"), DurableLog(path) as log:
+        list(log.read_all())
