@@ -52,7 +52,7 @@ from core.strategy.user.listings.late_listings import LateListings, late_listing
 from core.strategy.user.result_watch import HISTORY_CHECK_STEPS, ResultWatch
 from core.strategy.user.state_watch import StateWatch, state_warning
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
-from core.tracing.sampling import sampled_thread
+from core.tracing.thread_sampling import sampled_thread
 from net.frozen import dataclass
 
 START_MAX_S: Final = 120.0

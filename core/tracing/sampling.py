@@ -8,10 +8,8 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyinstrument import Profiler
 from pyinstrument.renderers import ConsoleRenderer, HTMLRenderer, SpeedscopeRenderer
@@ -19,38 +17,15 @@ from pyinstrument.session import Session as ProfileSession
 
 from core.own_packages import NAMES
 from core.tracing.stacks import ATTRIBUTES, SEPARATOR, fold, frame_file, package_roots
+from core.tracing.thread_sampling import Sample, running_profiles
 
 INTERVAL_S = 0.001
 SECONDS_MAX = 60.0
 
-_Sample: TypeAlias = tuple[list[str], float]
-"""A sampled stack, outermost frame first, and the seconds attributed to it."""
 _IDLE_FILES: Final = ("asyncio/runners.py", "uvloop/__init__.py", "selectors.py")
 """Files in which the innermost Python frame lies while the event loop is idle."""
 _PACKAGE: Final = re.compile(r".*-packages/[^/]+/?")
 """Matches the top-level package or module of an installed file."""
-_profiles: Final[list[list[_Sample]]] = []
-"""For each running profile, the samples from other threads."""
-
-
-@contextmanager
-def sampled_thread() -> Iterator[None]:
-    """Sample the code in the `with` block, and add the samples to the running profile, if there is one.
-
-    Worker threads need this, because pyinstrument samples only the thread that started it.
-    """
-    if not _profiles:
-        yield
-        return
-    # A block shorter than the interval yields no sample, and many strategies take less than a millisecond.
-    profiler = Profiler(interval=INTERVAL_S / 5, async_mode="disabled")
-    profiler.start()
-    try:
-        yield
-    finally:
-        records = profiler.stop().frame_records
-        for samples in _profiles[:]:
-            samples += records
 
 
 async def profile_loop(seconds: float, description: str) -> ProfileSession:
@@ -65,12 +40,12 @@ async def profile_loop(seconds: float, description: str) -> ProfileSession:
         )
     profiler = Profiler(interval=INTERVAL_S, async_mode="disabled")
     profiler.start(target_description=description)
-    others: list[_Sample] = []
-    _profiles.append(others)
+    others: list[Sample] = []
+    running_profiles.append(others)
     try:
         await asyncio.sleep(seconds)
     finally:
-        _profiles[:] = [each for each in _profiles if each is not others]
+        running_profiles[:] = [each for each in running_profiles if each is not others]
         session = profiler.stop()
     if others:
         session.frame_records = _merged(session.frame_records, others[:])
@@ -78,7 +53,7 @@ async def profile_loop(seconds: float, description: str) -> ProfileSession:
     return session
 
 
-def _merged(loop: list[_Sample], others: list[_Sample]) -> list[_Sample]:
+def _merged(loop: list[Sample], others: list[Sample]) -> list[Sample]:
     """Return the samples of the event loop and of the other threads as one list.
 
     The other threads' time is deducted from the loop's idle time, so that it is not counted twice.

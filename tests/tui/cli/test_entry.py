@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 
@@ -9,14 +10,16 @@ import pytest
 
 from core.commands.usage.overview import COMMANDS, overview
 from core.launch import early_supervisor
+from core.runtime.session import Session, stop_session
 from tests.support.paths import REPOSITORY
+from tests.support.tui.terminal import Terminal
 from tui import entry
 from tui.cli import commands
 
 IMPORTED = """
 import atexit, sys
 from tui.entry import main
-atexit.register(lambda: print("\\n", *{name.partition(".")[0] for name in sys.modules}))
+atexit.register(lambda: print("\\n", *sys.modules))
 atexit.register = lambda function, *arguments: function
 main()
 """
@@ -29,7 +32,8 @@ main()
         pytest.param("sessions", "textual numba aiohttp", marks=pytest.mark.slow),
         pytest.param(
             "backtest --strategy docs/examples/moving_averages.py --from 2022-01-01",
-            "textual aioquic aiohttp websockets",
+            "textual aioquic aiohttp websockets qh3 uvloop pyinstrument cryptography.x509 matplotlib "
+            "core.node core.gateway core.client core.recorder",
             marks=pytest.mark.slow,
         ),
         pytest.param("run --cycles 1", "textual numba aiohttp", marks=pytest.mark.swarm),
@@ -41,6 +45,76 @@ def test_a_command_does_not_import_what_it_does_not_need(words, unwanted):
     imported = set(done.stdout.splitlines()[-1].split())
     assert "tui" in imported
     assert imported & set(unwanted.split()) == set()
+
+
+FIRST_FRAME = """
+import gc, sys
+from tui.entry import main
+
+def report(frame, event, argument):
+    if frame.f_code.co_qualname == "PanelScreen.draw":
+        sys.settrace(None)
+        with open("first_frame.txt", "w", encoding="utf-8") as file:
+            print(gc.isenabled(), *sys.modules, file=file)
+        frame.f_locals["self"].app.exit(True)
+
+sys.settrace(report)
+main()
+"""
+
+
+@pytest.mark.swarm
+def test_the_monitor_draws_its_first_frame_without_the_code_of_the_members(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    command = [sys.executable, "-c", FIRST_FRAME, "--session", str(tmp_path / "session"), "--pace", "1/s"]
+    try:
+        with Terminal(command) as terminal:
+            assert terminal.wait(120) == 0, terminal.text()
+    finally:
+        asyncio.run(stop_session(Session(tmp_path / "session")))
+    collects_garbage, *imported = (tmp_path / "first_frame.txt").read_text(encoding="utf-8").split()
+    unwanted = (
+        "numba llvmlite aiohttp websockets ccxt pyinstrument matplotlib feedparser textual_serve "
+        "core.node core.gateway.process core.venue.process core.recorder.process core.backtest core.bench"
+    )
+    assert "textual" in imported
+    assert set(imported) & set(unwanted.split()) == set()
+    assert collects_garbage == "True"
+
+
+STRATEGY = """
+import atexit, ctypes, gc
+import numpy as np
+from tradetui import Strategy
+
+assert gc.isenabled()
+{statement}
+
+class Flat(Strategy):
+    def signals(self, market):
+        return np.zeros(len(market.closes))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("statement", "shuts_down"),
+    [
+        ("log = open('/dev/stdout', 'a'); log.write('last words')", True),
+        ("atexit.register(ctypes.CDLL(None).printf, b'last words')", False),
+    ],
+)
+def test_a_backtest_skips_the_shutdown_unless_output_would_be_lost(tmp_path, monkeypatch, statement, shuts_down):
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    strategy = tmp_path / "flat.py"
+    strategy.write_text(STRATEGY.format(statement=statement), encoding="utf-8")
+    script = "import atexit; atexit.register(print, 'shutting down'); from tui.entry import main; main()"
+    command = [sys.executable, "-c", script, "backtest", f"--strategy={strategy}", "--from=2022-01-01"]
+    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, encoding="utf-8", check=True)
+    assert "final equity" in done.stdout
+    assert "last words" in done.stdout
+    assert ("shutting down" in done.stdout) is shuts_down
+    assert "leaked" not in done.stderr
 
 
 def test_the_overview_and_the_help_of_the_monitor_name_exactly_the_flags_of_the_parser():
