@@ -13,7 +13,7 @@ import functools
 import socket
 import sys
 import time
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import IO
@@ -88,7 +88,8 @@ class Recorder:
         if len(self._cycles) == CYCLES_KEPT:
             self._past_cycle = max(self._past_cycle, min(self._cycles))
         self._events: frozenset[EventRow] = frozenset()
-        self._orders: dict[str, OrderRow] = {}
+        self._orders: OrderedDict[str, OrderRow] = OrderedDict()
+        """Finding the oldest key of a plain dictionary would scan all the deleted ones."""
         self._moments: list[Moment] = []
         self._idle = IdleStates()
         self._left_out: SwarmSnapshot | None = None
@@ -140,10 +141,10 @@ class Recorder:
             self._cycles = set(sorted(self._cycles)[-CYCLES_KEPT:])
             self._past_cycle = min(self._cycles)
         for order in orders:
-            self._orders.pop(order.client_order_id, None)
             self._orders[order.client_order_id] = order
+            self._orders.move_to_end(order.client_order_id)
         while len(self._orders) > ORDERS_KNOWN:
-            del self._orders[next(iter(self._orders))]
+            self._orders.popitem(last=False)
 
     def write(self) -> int:
         """Write the buffer, and return how many old cycles were deleted to make room. Blocks for tens of ms."""
