@@ -15,7 +15,7 @@ from collections import namedtuple
 from functools import partial
 from itertools import accumulate, chain, compress, repeat, takewhile, tee
 from operator import add, attrgetter, methodcaller
-from types import FrameType
+from types import CodeType, FrameType
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ Frame = namedtuple("Frame", "f_code f_globals f_lineno id")
 
 _CALL = methodcaller("__call__")
 _FIELDS = attrgetter(*Frame._fields[:3])
+_CODE = attrgetter("f_code")
 _NEW_FRAME = partial(tuple.__new__, Frame)
 
 
@@ -69,6 +70,12 @@ def thread_ids() -> list[int]:
 def stack_of(thread: int) -> list[Frame]:
     """Return a thread's stack, innermost frame first."""
     return _without_collections(_copier(_upwards(map(methodcaller("get", thread), _tops()))))
+
+
+def is_running(thread: int, code: CodeType) -> bool:
+    """Return whether a thread's innermost frame runs `code`. This costs much less than `stack_of`."""
+    codes = map(_CODE, filter(None, map(methodcaller("get", thread), _tops())))
+    return code in _without_collections(partial(list, codes))
 
 
 def stack_from(top: FrameType | None) -> list[Frame]:

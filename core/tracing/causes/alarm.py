@@ -11,12 +11,12 @@ import os
 import time
 from typing import Final
 
-SILENCE_NS: Final = 15_000_000
+SILENCE_NS: Final = 17_000_000
 """The watchdog wakes this long after the event loop's last progress."""
-STEP_NS: Final = 2_000_000
+STEP_NS: Final = 5_000_000
 """The timer is moved only by at least this much, to save system calls."""
-SLEEP_MAX_NS: Final = 100_000_000
-"""The watchdog also records garbage collections, so it is never postponed for longer."""
+SLEEP_MAX_NS: Final = 1_000_000_000
+"""The watchdog is never postponed for longer. Each wake costs processor time, even if it finds nothing."""
 
 
 class Alarm:

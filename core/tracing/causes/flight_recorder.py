@@ -10,8 +10,8 @@ import threading
 import types
 import zlib
 from bisect import bisect_left
-from collections import OrderedDict
-from collections.abc import Coroutine, Generator, Iterable, Iterator, Sequence
+from collections import OrderedDict, deque
+from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from operator import itemgetter
 from time import perf_counter_ns
 from typing import Any, Final, TypeVar
@@ -21,9 +21,10 @@ import msgspec
 from core.market.live.quiet_period import QUIET
 from core.probe.agent.stacks import Frame, stack_of
 from core.probe.agent.waits import Places, Wait, callers, module_of
-from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, Watch, available_evidence
+from core.probe.agent.watch import NOTABLE_NS, OVERDUE_NS, TICK_S, Pause, ThreadLog, available_evidence
 from core.tracing.causes.alarm import Alarm
 from core.tracing.causes.evidence import EVENT, VENUE_ID, EventKind, around
+from core.tracing.causes.loop_watch import LoopWatch
 from net.storage.files import SYNC_OBSERVERS
 
 EVENT_BYTES_MAX: Final = 2 << 20
@@ -36,6 +37,8 @@ STEP_CPU_MAX_NS: Final = 5_000_000
 """An event loop that computes this long between two readings is worth sampling, although it makes progress."""
 RESTING_TICK_S: Final = 0.9
 """The watchdog's period between long bars, when there is no cycle to explain."""
+DISORDER_MAX_NS: Final = 2_000_000_000
+"""Freezes and collections are recorded late, so an interval may follow one that ended up to this much later."""
 
 STRATEGY_PREFIX: Final = "tradetui_strategy_"
 _OUR_PACKAGES: Final = ("core.", "net.", "kernels.")
@@ -50,6 +53,7 @@ _LIBRARY, _OURS, _USERS = 1, 2, 3
 _SENT, _RECEIVED, _REQUESTED, _SERVED, _SUSPENDED, _QUORUM = map(int, EventKind)
 
 _Result = TypeVar("_Result")
+_Row = tuple[Any, ...]
 
 
 def _describe(frame: Frame) -> tuple[int, str]:
@@ -84,7 +88,7 @@ class FlightRecorder:
     """Records nothing until `start`. All methods except `job` belong to the event loop's thread."""
 
     def __init__(self) -> None:
-        self._watch = Watch(Places(_describe), keeps_files=True)
+        self._watch = LoopWatch(Places(_describe))
         self._loop: ThreadLog | None = None
         self._jobs: set[ThreadLog] = set()
         self._is_idle = False
@@ -117,7 +121,9 @@ class FlightRecorder:
         return 2 * TICK_S if self._is_idle else TICK_S
 
     def _sample(self, is_late: bool) -> None:
-        self._is_idle = False
+        self._is_idle = self._loop is not None and not self._jobs and self._watch.sample_if_idle(self._loop)
+        if self._is_idle:
+            return
         for log in (self._loop, *tuple(self._jobs)):
             if log is not None and (is_late or perf_counter_ns() - log.read_ns > OVERDUE_NS):
                 frames = callers(stack_of(log.id))
@@ -137,6 +143,7 @@ class FlightRecorder:
         if end_ns - loop.read_ns > NOTABLE_NS:
             before = loop.last
             loop.read()
+            self._watch.take_collections()
             now_ns, _, cpu_ns, _, _, process_ns, *_ = loop.last
             own_ns = cpu_ns - before[2]
             # Only samples can name another thread that competes for the interpreter lock.
@@ -227,15 +234,26 @@ class FlightRecorder:
             raise ValueError(f"at most {WINDOWS_MAX} cycles can be requested at once")
         if (loop := self._loop) is None or not wanted:
             return [b""] * len(wanted)
-        loop.read()
-        readings, intervals = sorted(self._watch.readings.copy(), key=itemgetter(0)), self._watch.intervals.copy()
-        for cycle, start_ns, end_ns in wanted:
-            if cycle not in self._kept and max(readings[0][0], self._events_since_ns) < start_ns < loop.read_ns:
-                rows = around(
-                    readings, start_ns, end_ns, itemgetter(0), lambda row: len(row) == 6 and row[1] == loop.id
-                )
-                self._keep(cycle, loop.id, rows, _overlapping(intervals, start_ns, end_ns), (start_ns, end_ns))
+        missing = [window for window in wanted if window[0] not in self._kept]
+        if missing:
+            self._keep_windows(loop, missing)
         return [self._kept.get(cycle, b"") for cycle, _, _ in wanted]
+
+    def _keep_windows(self, loop: ThreadLog, windows: Sequence[tuple[int, int, int]]) -> None:
+        def is_anchor(row: _Row) -> bool:
+            return len(row) == 6 and row[1] == loop.id
+
+        loop.read()
+        self._watch.take_collections()
+        # The windows are usually recent, and visiting all the older rows would hold up the event loop.
+        first_ns = min(start_ns for _, start_ns, _ in windows)
+        readings = _newest(self._watch.readings, lambda row: row[0] < first_ns and is_anchor(row))
+        readings.sort(key=itemgetter(0))
+        intervals = _newest(self._watch.intervals, lambda row: row[0] < first_ns - DISORDER_MAX_NS)
+        for cycle, start_ns, end_ns in windows:
+            if cycle not in self._kept and max(readings[0][0], self._events_since_ns) < start_ns < loop.read_ns:
+                rows = around(readings, start_ns, end_ns, itemgetter(0), is_anchor)
+                self._keep(cycle, loop.id, rows, _overlapping(intervals, start_ns, end_ns), (start_ns, end_ns))
 
     def _keep(
         self, cycle: int, thread: int, readings: Sequence[Any], intervals: list[Any], window: tuple[int, int]
@@ -269,7 +287,17 @@ class FlightRecorder:
         return bytes(self._events[first * EVENT.size : last * EVENT.size])
 
 
-def _overlapping(intervals: Iterable[tuple[Any, ...]], start_ns: int, end_ns: int) -> list[tuple[Any, ...]]:
+def _newest(rows: deque[_Row], is_old_enough: Callable[[_Row], bool]) -> list[_Row]:
+    """Return the rows from the last one that `is_old_enough`, or all rows if there is none."""
+    found = []
+    for row in reversed(rows.copy()):  # Other threads may append meanwhile.
+        found.append(row)
+        if is_old_enough(row):
+            break
+    return found[::-1]
+
+
+def _overlapping(intervals: Iterable[_Row], start_ns: int, end_ns: int) -> list[_Row]:
     return [each for each in intervals if each[0] > start_ns and each[1] < end_ns]
 
 

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from core.probe.agent.waits import Wait
+from core.probe.agent.watch import Pause
 from core.tracing.causes import flight_recorder
 from core.tracing.causes.critical_path import CriticalPath, ProcessRecord
 from core.tracing.causes.evidence import EVENT, EventKind, Excerpt
@@ -51,3 +52,18 @@ def test_the_path_reaches_a_sender_that_is_descheduled_until_after_the_cycle(exc
     longest = max(path, key=lambda each: each.end_ns - each.start_ns)
     assert (longest.process, longest.cause) == ("gateway", "event_loop")
     assert longest.end_ns - longest.start_ns == 300 * MS
+
+
+def test_an_excerpt_has_rows_that_were_recorded_out_of_order_and_collections_that_the_watchdog_has_not_seen():
+    recorder = flight_recorder.FlightRecorder()
+    recorder._loop = SimpleNamespace(id=1, read_ns=60 * MS, read=lambda: 0)
+    watch = recorder._watch
+    watch.readings.extend((at_ms * MS, 1, 0, 0, 0, 0) for at_ms in (0, 10, 30, 60))
+    watch.readings.append((15 * MS, 1, 0, 0, 0, 0, Wait.SLEEP))
+    watch.intervals.extend([(25 * MS, 22 * MS, Pause.DISK, 1), (9 * MS, 0, Pause.STOPPED, 0)])
+    watch._collections.extend([(True, 40 * MS, 1), (False, 45 * MS, 1)])
+
+    (packed,) = recorder.excerpts([(1, 20 * MS, 50 * MS)])
+    excerpt = msgspec.msgpack.decode(packed, type=Excerpt)
+    assert [each.time_ns // MS for each in excerpt.readings] == [10, 15, 30, 60]
+    assert [each.kind for each in excerpt.intervals] == [Pause.DISK, Pause.COLLECTION]
