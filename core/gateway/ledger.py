@@ -97,6 +97,10 @@ class OrderLedger:
         self._unknown.update(set(missing).difference(stored))
         return [order or stored.get(name) for name, order in zip(names, found, strict=True)] if stored else found
 
+    def staged_states(self) -> dict[str, S]:
+        """Return, by client order id, the last state that the next commit will report."""
+        return {report.client_order_id: report.state for report in self._reports}
+
     def reports_since(self, sequence: int, limit: int) -> list[ExecutionReport]:
         """Return the journalled reports numbered above `sequence`, in order, at most `limit`."""
         first = sequence + 1 - self._latest[0].sequence if self._latest else -1

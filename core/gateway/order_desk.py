@@ -225,6 +225,7 @@ class OrderDesk:
         known = zip(requests, self._gateway.orders(names), strict=True)
         fresh = [request for request, order in known if order is None or order.state is OrderState.INITIALISED]
         if not fresh:
+            self._journal_denials(names)  # An earlier attempt may have met a full disk.
             return
         vetoed: dict[str, str] = {}
         is_between_bars = isinstance(batch, ExitBatch)
@@ -258,7 +259,12 @@ class OrderDesk:
                 self._send_checked(sendable, asked, committed, batch=batch)
         finally:
             if denials:
-                self._gateway.commit()
+                self._journal_denials(names)
+
+    def _journal_denials(self, names: list[str]) -> None:
+        """Commit if a denial of these orders is still staged. No other failed write may refuse orders that left."""
+        if OrderState.DENIED in map(self._ledger.staged_states().get, names):
+            self._gateway.commit()
 
     def _send_checked(
         self, sendable: list[OrderRequest], asked: Execute, committed: Committed, *, batch: DecisionBatch
@@ -293,7 +299,9 @@ class OrderDesk:
             self._asked_by.popitem(last=False)
 
     def _closed(self, names: list[str]) -> list[str]:
-        orders = self._gateway.orders(names)
+        """Return the orders whose end is journalled. `reported` passes on a staged end after its commit."""
+        staged = self._ledger.staged_states()
+        orders = self._gateway.orders([name for name in names if name not in staged])
         return [each.request.client_order_id for each in orders if each and each.state in CLOSED_STATES]
 
     # The replay clock

@@ -141,6 +141,61 @@ def test_a_denial_shares_the_sync_of_the_other_orders_and_survives_their_refusal
     run(tmp_path, work, SimpleNamespace(denials=lambda requests: {requests[0].client_order_id: "stale quote"}))
 
 
+def write_to_full_disk(*arguments: object, **options: object) -> None:
+    raise sqlite3.OperationalError("database or disk is full")
+
+
+def test_a_repeated_request_is_refused_until_its_denial_is_journalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work(desk: Desk) -> None:
+        values = desk.message(PAYLOAD)
+        with monkeypatch.context() as disk:
+            disk.setattr(OrderJournal, "write", write_to_full_disk)
+            for _ in range(2):
+                desk.desk.execute(LEADER, values, STEP)
+        assert [message.kind for _, message in desk.wire.sent] == [OrderKind.REFUSED] * 2
+        desk.desk.execute(LEADER, values, STEP)
+        assert desk.answer()[0] == OrderKind.CLOSED
+        assert [report.state for report in desk.gateway.reports_since(0)] == [S.DENIED]
+
+    run(tmp_path, work, SimpleNamespace(denials=lambda requests: {requests[0].client_order_id: "stale quote"}))
+
+
+def test_a_repeated_request_does_not_reveal_a_staged_end(tmp_path: Path) -> None:
+    async def work(desk: Desk) -> None:
+        values = desk.message(PAYLOAD)
+        desk.desk.execute(LEADER, values, STEP)
+        (name,) = values["ids"]
+        desk.connector.answers[name](VenueUpdate(name, 7, 0, S.EXPIRED, 0, (), "", 1))
+        desk.wire.sent.clear()
+        desk.desk.execute(LEADER, values, STEP)
+        desk.gateway.commit()
+        await asyncio.sleep(0)
+        assert [message.kind for _, message in desk.wire.sent] == [OrderKind.JOURNALED, OrderKind.CLOSED]
+
+    run(tmp_path, work)
+
+
+def test_sent_orders_are_not_refused_if_the_disk_fills_after_their_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work(desk: Desk) -> None:
+        committed = byzantine(payload_of((0, Side.BUY, 10, 5_000), (1, Side.BUY, 10, 5_000)))
+        names = [each.client_order_id for each in desk.guard.requests_at(committed, [0, 1])]
+        with monkeypatch.context() as patch:
+
+            def place(order: object, answered: Any) -> None:
+                patch.setattr(OrderJournal, "write", write_to_full_disk)
+                desk.gateway.ledger.absorb(VenueUpdate(names[1], 7, 0, S.ACCEPTED, 0, (), "", 1))
+
+            patch.setattr(desk.connector, "place", place)
+            desk.desk.execute(LEADER, desk.message(committed, positions=[0, 1], ids=names), STEP)
+        assert [message.kind for _, message in desk.wire.sent] == [OrderKind.JOURNALED, OrderKind.CLOSED]
+
+    run(tmp_path, work, SimpleNamespace(denials=lambda requests: {requests[0].client_order_id: "stale quote"}))
+
+
 def test_the_venue_moves_on_for_orders_that_are_journalled_and_before_they_leave(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
