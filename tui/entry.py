@@ -7,7 +7,7 @@ import contextlib
 import gc
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Final
 
@@ -59,14 +59,15 @@ def _showing_status(is_wanted: bool) -> Iterator[None]:
         os.write(2, b"\r" + b" " * len(text) + b"\r")
 
 
-def _exit_at_once(codes: list[int]) -> None:
+def _exit_at_once(codes: list[int], objections: list[Callable[[], bool]]) -> None:
     """Exit without Python's final freeing of all objects, which takes 0.3 s. This `atexit` handler is registered first,
-    so that it runs after all others."""
+    so that it runs after all others. Python shuts down as usual if one of the `objections` returns True."""
     with contextlib.suppress(OSError, ValueError, AttributeError):  # Python then reports the stream's failure
-        sys.stdout.flush()
-        sys.stderr.flush()
-        if codes:
+        for stream in filter(None, (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)):
+            stream.flush()
+        if codes and not any(objection() for objection in objections):
             os._exit(codes[0])
+    gc.unfreeze()  # Otherwise duckdb reports the objects that `finish_loading` froze as leaked.
 
 
 def _run(command: str, words: list[str]) -> None:
@@ -99,21 +100,20 @@ def main() -> None:
             return
     command = next((word for word in words if word in COMMANDS), "monitor")
     codes: list[int] = []
+    objections: list[Callable[[], bool]] = []
     if command in _EXITING_AT_ONCE:
-        atexit.register(_exit_at_once, codes)
-    shutdown = None
+        atexit.register(_exit_at_once, codes, objections)
     try:
         if command == "backtest":
             from core.launch.loading.shutdown import ShutdownCheck, flush_native_streams
 
             atexit.register(flush_native_streams)
-            shutdown = ShutdownCheck()
+            objections.append(ShutdownCheck().is_needed)
         _run(command, words)
     except KeyboardInterrupt:
         sys.exit(130)
     except SystemExit as ended:
-        needs_shutdown = shutdown is not None and shutdown.is_needed()
-        if isinstance(ended.code, int) and not needs_shutdown:
+        if isinstance(ended.code, int):
             codes.append(ended.code)
         raise
 

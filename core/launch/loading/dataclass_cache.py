@@ -5,7 +5,7 @@ For our several hundred classes, this takes a seventh of the time of all imports
 bytecode, so an entry cannot become stale: a changed class has a different text.
 
 Loading the cache executes code, so its files are in the private directory of the compiled kernels (`kernels.cache`).
-A file that is missing, damaged or unwritable costs only time.
+A file that is missing, damaged, unwritable or not private costs only time.
 """
 
 from __future__ import annotations
@@ -63,7 +63,11 @@ def _checksum(content: bytes) -> bytes:
 
 def _read(file: Path) -> dict[str, bytes]:
     try:
-        data = file.read_bytes()
+        with file.open("rb") as stream:
+            status = os.fstat(stream.fileno())
+            if status.st_uid != os.getuid() or status.st_mode & 0o022:
+                return {}  # The user may have set NUMBA_CACHE_DIR to a shared directory.
+            data = stream.read()
     except OSError:
         return {}
     content = data[_CHECKSUM_BYTES:]

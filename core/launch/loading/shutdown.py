@@ -1,7 +1,8 @@
 """Decides whether a process that has run a user's strategy may skip Python's shutdown.
 
 The shutdown frees every object, which takes about half a second once numba is loaded. A strategy may rely on it to
-flush a file that it never closed, or to call a `__del__` method. Threads and `atexit` handlers finish in either case.
+flush a file that it never closed, to close a generator, or to call a `__del__` method. Threads and `atexit` handlers
+finish in either case, and the check comes after them.
 """
 
 from __future__ import annotations
@@ -10,7 +11,9 @@ import contextlib
 import ctypes
 import fcntl
 import gc
+import io
 import os
+from types import GeneratorType
 
 
 class ShutdownCheck:
@@ -46,5 +49,9 @@ def _writable_descriptors() -> set[int] | None:
 
 
 def _has_finaliser(each: object) -> bool:
-    """Return whether `each` is a class that defines `__del__`. This runs no code of the object's own."""
+    """Return whether `each` is a class with `__del__`, a suspended generator or an open writer."""
+    if type(each) is GeneratorType:
+        return each.gi_suspended
+    if type(each) is io.FileIO:  # It may share an older descriptor, such as that of standard output.
+        return not each.closed and each.writable()
     return issubclass(type(each), type) and "__del__" in vars(each)

@@ -101,6 +101,10 @@ class Flat(Strategy):
     ("statement", "shuts_down"),
     [
         ("log = open('/dev/stdout', 'a'); log.write('last words')", True),
+        (
+            "def save(): global log; log = open('/dev/stdout', 'a'); log.write('last words')\natexit.register(save)",
+            True,
+        ),
         ("atexit.register(ctypes.CDLL(None).printf, b'last words')", False),
     ],
 )

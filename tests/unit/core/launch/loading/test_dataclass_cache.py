@@ -73,6 +73,24 @@ def test_bytecode_of_another_python_is_not_used(compiled, monkeypatch):
     assert compiled
 
 
+def test_a_file_that_others_can_write_is_not_used(compiled, tmp_path):
+    define()
+    (file,) = tmp_path.iterdir()
+    file.chmod(0o666)
+    compiled.clear()
+    define()
+    assert compiled
+
+
+def test_another_users_file_is_not_used(compiled, tmp_path, monkeypatch):
+    define()
+    compiled.clear()
+    with monkeypatch.context() as patch:
+        patch.setattr("os.getuid", lambda: tmp_path.stat().st_uid + 1)
+        define()
+    assert compiled
+
+
 def test_an_unknown_python_is_left_alone(compiled, monkeypatch):
     monkeypatch.setattr(dataclass_cache, "NEWEST_KNOWN_PYTHON", (3, 0))
     assert define()().lots == 1
