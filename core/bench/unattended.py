@@ -15,11 +15,11 @@ from statistics import fmean, median
 from typing import Final
 
 from core.bench.harness import Rows, Run, scratch
+from core.bench.installation import Installation, python_of
 from core.bench.latency.measure import OpenVenue, client_environment
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure, Row
 from core.bench.speed.against import check_same_python
-from core.bench.speed.installation import Installation, python_of
 from core.bench.swarm import START_TIMEOUT_S, process_ids
 from core.client.link import SwarmLink
 from core.model.records import SwarmSnapshot, VenueState

@@ -24,9 +24,9 @@ from typing import Final
 import numpy as np
 
 from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.installation import Installation, python_of
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import ROUNDS_MIN, Row, median_interval
-from core.bench.speed.installation import Installation, python_of
 from core.bench.swarm import process_ids
 from core.protocols.credentials import load_credentials
 from core.runtime.module_command import KEY_VARIABLES

@@ -20,9 +20,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from core.bench.harness import Rows, Run
+from core.bench.installation import Installation
 from core.bench.overhead.blocks import COUNTING_PUSH_S, switched, throughput, throughput_rows
 from core.bench.rows import Figure, Row
-from core.bench.speed.installation import Installation
 from core.bench.swarm import process_ids, trading_swarm
 from core.bench.worker import running_worker
 from core.recorder.process import recording_file

@@ -17,12 +17,12 @@ from functools import partial
 from typing import Final
 
 from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.installation import Installation, python_of
 from core.bench.latency.measure import OpenVenue, measure_block, rows_of, swarm_client
 from core.bench.rows import Row, row_of_any_pairs
 from core.bench.speed.alone import measure_in_turns, speed_rows
 from core.bench.speed.cycles import Settings, compare_swarms, sized
 from core.bench.speed.delays import installation_rows
-from core.bench.speed.installation import Installation, python_of
 from core.bench.speed.simultaneous import efficiency_rows
 from core.bench.speed.start import measure_backtest, measure_monitor_start, measure_start
 from core.runtime.session import SessionError

@@ -15,10 +15,10 @@ from statistics import fmean
 from typing import Final
 
 from core.bench.harness import Run, alternate
+from core.bench.installation import Installation
 from core.bench.rows import Row, row_of_any_pairs
 from core.bench.speed.cycles import Settings, period_ms, stepped_swarm
 from core.bench.speed.fills import times_to_fill_ms
-from core.bench.speed.installation import Installation
 from core.model.records import CycleRecord
 from core.runtime.session import SessionError
 from core.venue.events import VenueEvent

@@ -26,9 +26,9 @@ from rich.table import Table
 from rich.text import Text
 
 from core.bench.harness import Rows, Run, scratch
+from core.bench.installation import Installation, python_of
 from core.bench.rows import Row
 from core.bench.speed.cycles import POLL_S, sized, stepped_swarm
-from core.bench.speed.installation import Installation, python_of
 from core.bench.swarm import cpu_by_process, process_ids
 from core.runtime.session import Session, SessionError
 

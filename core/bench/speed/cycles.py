@@ -23,9 +23,9 @@ import numpy as np
 
 from core.analysis.what_if import family
 from core.bench.harness import Rows, Run, alternate, scratch
+from core.bench.installation import Installation, python_of
 from core.bench.resampled import with_resampled
 from core.bench.rows import ROUNDS_MIN, Row, row_of_pairs
-from core.bench.speed.installation import Installation, python_of
 from core.bench.swarm import START_TIMEOUT_S, cpu_by_process
 from core.bench.worker import ClusterError, running_worker
 from core.client.client import SwarmClient

@@ -11,10 +11,10 @@ from statistics import median
 from typing import Final
 
 from core.bench.harness import Rows, Run
+from core.bench.installation import Installation
 from core.bench.rows import ROUNDS_MIN, Row, median_interval
 from core.bench.speed.alone import Speed, measure_alone, measure_in_turns, speed_rows
 from core.bench.speed.cycles import Settings
-from core.bench.speed.installation import Installation
 
 NEAR_MS: Final = 20
 FAR_MS: Final = 60

@@ -16,9 +16,9 @@ from statistics import fmean
 from typing import Final
 
 from core.bench.harness import Run
+from core.bench.installation import Installation
 from core.bench.rows import Row, row_of_any_pairs
 from core.bench.speed.cycles import SILENCE_MAX_S, Settings, SteppedSwarm, stepped_swarm
-from core.bench.speed.installation import Installation
 from core.bench.swarm import total_cpu_s
 
 MEASURED_CYCLES: Final = range(150, 550)

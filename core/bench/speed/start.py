@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from core.bench.harness import Rows, alternate, scratch
+from core.bench.installation import Installation
 from core.bench.overhead.monitor import Screen
 from core.bench.rows import Figure
-from core.bench.speed.installation import Installation
 from core.bench.swarm import START_TIMEOUT_S
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording

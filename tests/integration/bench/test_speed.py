@@ -8,11 +8,11 @@ from functools import partial
 
 import pytest
 
+from core.bench.installation import Installation
 from core.bench.latency.measure import measure_block, script_client, swarm_client
 from core.bench.speed.against import ALL_ON, BYZANTINE
 from core.bench.speed.alone import measure_alone
 from core.bench.speed.calls import count_calls
-from core.bench.speed.installation import Installation
 from core.bench.speed.simultaneous import measure_pair
 from core.bench.speed.start import measure_backtest, measure_monitor_start
 from core.commands.bench.swarms import open_latency_exchange

@@ -13,6 +13,7 @@ import pytest
 from rich.console import Console
 
 from core.bench.harness import Run, collect
+from core.bench.installation import Installation
 from core.bench.latency.measure import Client
 from core.bench.overhead.monitor import Screen
 from core.bench.published.page import sections_of
@@ -20,7 +21,6 @@ from core.bench.rows import Row
 from core.bench.speed import against, alone, delays, simultaneous
 from core.bench.speed.alone import Speed, speed_of
 from core.bench.speed.cycles import Settings, SteppedSwarm
-from core.bench.speed.installation import Installation
 from core.bench.speed.simultaneous import Efficiency
 from core.commands.bench.swarms import CASES
 from core.model.toggles import parse_toggles

@@ -12,13 +12,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from core.bench.installation import python_of
 from core.bench.latency import measure
 from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
 from core.bench.published.document import PublishError, read_document, to_markdown
 from core.bench.rows import Row
 from core.bench.speed import cycles
 from core.bench.speed.calls import Cost, counting_environment, read_calls
-from core.bench.speed.installation import python_of
 from core.runtime.settings import ConfigError
 from tests.support.paths import REPOSITORY
 

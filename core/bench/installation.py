@@ -35,10 +35,10 @@ class Installation:
         return self.script_command("swarm_process", str(directory), json.dumps(settings))
 
     def script_command(self, name: str, *arguments: str) -> list[str]:
-        """Return the command that runs this folder's module `name` with the installation's packages."""
+        """Return the command that runs the module `name` of `core.bench.speed` with the installation's packages."""
         if self.python is None:
             return module_command(f"core.bench.speed.{name}", *arguments)
-        return [self.python, "-P", str(Path(__file__).with_name(f"{name}.py")), *arguments]
+        return [self.python, "-P", str(Path(__file__).parent / "speed" / f"{name}.py"), *arguments]
 
     def run(self, module: str, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
         """Run `module` and return its output. Raises SessionError if it fails."""
