@@ -6,12 +6,11 @@ import asyncio
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from core.market.live.quiet_period import QUIET
 from core.model.records import Fault
 from core.node.faults import FaultyWire
-from core.node.optimistic.vote_gate import VoteGate
 from core.runtime.endpoints import timer_scale
 from core.runtime.session import GATEWAY_ID
 from core.runtime.settings import Settings
@@ -220,6 +219,17 @@ class Agreement:
         return Traffic(self._replica.rounds, *self._endpoint.traffic(GATEWAY_ID))
 
 
+class Gate(Protocol):
+    """The checks that precede a Byzantine vote on decisions (`core.node.optimistic.vote_gate`)."""
+
+    @property
+    def is_active(self) -> bool: ...
+
+    def check(self, kind: EntryKind, payload: bytes) -> ContentVerdict: ...
+
+    def may_be_forwarded(self, payload: bytes) -> bool: ...
+
+
 def progress_timeout_s(settings: Settings) -> float:
     """Return how long a Byzantine proposal may stay uncommitted before the nodes give up its leader."""
     return 1.0 * timer_scale(settings)
@@ -233,7 +243,7 @@ def recover_replica(
     identity: Identity,
     roster: Roster,
     faults: FaultyWire,
-    gate: VoteGate | None = None,
+    gate: Gate | None = None,
 ) -> Replica:
     """Rebuild this node's replica from its log.
 

@@ -43,7 +43,6 @@ from core.node.members.first_start import DiskRegister
 from core.node.members.following import NodeMembers, claim_log
 from core.node.operators import ControlClaims, LoopProfiler, OperatorCommands
 from core.node.optimistic.byzantine_round import ByzantineRound
-from core.node.optimistic.foresight import prepare_forever
 from core.node.optimistic.vote_gate import VoteGate
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.parts.background import ALONE_INTERVALS as ALONE_INTERVALS
@@ -64,6 +63,7 @@ from core.node.parts.components import (
     NodePages,
     NodeTrader,
 )
+from core.node.parts.foresight import prepare_forever
 from core.node.parts.market import open_exchange, open_prices
 from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from typing import Final
 
-from core.gateway.exits.desk import ExitDesk
 from core.gateway.generations.active import ActiveGateway
 from core.model.records import OrderState, VenueState
 from core.state.order_messages import AUDITED_MAX, Audit, AuditResult
@@ -16,7 +15,8 @@ _NOT_AWAITED: Final = frozenset({OrderState.INITIALISED, OrderState.UNKNOWN})
 """States of an open order for which no leader waits."""
 
 
-def audit_result(request: Audit, active: ActiveGateway, exits: ExitDesk) -> AuditResult:
+def audit_result(request: Audit, active: ActiveGateway, attempted: list[int]) -> AuditResult:
+    """Respond to `request`. `attempted` lists the instruments whose exit needs no further attempt yet."""
     gateway = active.gateway
     is_in_trouble = time.monotonic() < active.desk.trouble_s + TROUBLE_S
     if is_in_trouble or gateway.state is not VenueState.CONNECTED:
@@ -28,5 +28,5 @@ def audit_result(request: Audit, active: ActiveGateway, exits: ExitDesk) -> Audi
         last_report=active.journal.last_sequence(),
         missing=[name for name, order in orders if order is None or order.state is OrderState.INITIALISED],
         working=sorted({each.request.instrument for each in gateway.open_orders() if each.state not in _NOT_AWAITED}),
-        attempted=exits.attempted(active),
+        attempted=attempted,
     )

@@ -15,8 +15,8 @@ from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided, progress_timeout_s
 from core.node.opinions import Opinions
 from core.node.optimistic.single_round import Log, Prepare, SingleRound
+from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
-from core.node.watch.vetoes import VetoBudget
 from core.runtime.settings import Settings
 from core.state.entries import DecisionBatch
 from core.state.machine import SwarmState

@@ -14,8 +14,8 @@ from core.model.toggles import Consensus, Toggles
 from core.node.followers import LogFollower
 from core.node.gateways.links import GatewayLinks
 from core.node.leadership.trading_parts import TradingParts
+from core.node.optimistic.veto_budget import VetoBudget
 from core.node.watch.debts import Lapse, LeaderDebts
-from core.node.watch.vetoes import VetoBudget
 from core.runtime.endpoints import timer_scale
 from core.runtime.settings import Settings
 from core.state.entries import Applied

@@ -20,9 +20,9 @@ from core.node.gateways.links import GatewayLinks
 from core.node.node import Node
 from core.node.operators import OperatorCommands
 from core.node.optimistic.single_round import SingleRound
+from core.node.optimistic.veto_budget import VetoBudget
 from core.node.parts.components import NodeEndpoint
 from core.node.watch.debts import Lapse
-from core.node.watch.vetoes import VetoBudget
 from core.report.verify import verify
 from core.runtime.session.attendance import Attendance
 from net.messages import Application, Channel

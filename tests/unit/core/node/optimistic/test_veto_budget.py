@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
-from core.node.watch.vetoes import VetoBudget
+from core.node.optimistic.veto_budget import VetoBudget
 from core.state.entries import Applied, DecisionBatch
 
 GOOD = [Veto.NONE]
