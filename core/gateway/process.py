@@ -328,9 +328,8 @@ class GatewayProcess:
         elif kind == OrderKind.EXIT_PRICES:
             self._exits.requested(sender, PriceExits.decode(body))
         elif kind == OrderKind.AUDIT and active is not None:
-            self._endpoint.send(
-                sender, audit_result(Audit.decode(body), active, self._exits.attempted(active)).message()
-            )
+            result = audit_result(Audit.decode(body), active, self._exits.attempted(active))
+            self._endpoint.send(sender, result.message())
         elif kind == OrderKind.GENERATION:
             self._failover.hear(sender, Appointed.decode(body))
         elif kind == OrderKind.TOGGLES:

@@ -7,6 +7,7 @@ opinions, and sends the accepted orders to the gateway. Start reading at `CycleR
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
@@ -19,7 +20,7 @@ from core.model.conditions import Condition
 from core.model.cuts import Cut, TradeCut, cut_masks
 from core.model.records import CycleRecord
 from core.model.rules import RULES_OF_LOGGED_CUTS, RULES_OF_PROCESSOR_TIME, RULES_OF_STRATEGY_STATE
-from core.model.toggles import Consensus, Toggles
+from core.model.toggles import Consensus, DtwKernel, Toggles
 from core.node.agreement import Agreement, Decided, Traffic
 from core.node.execution import Fence, OrderFlow
 from core.node.faults import beyond_limits
@@ -51,6 +52,8 @@ from net.consensus.batch import Batcher, BatchPolicy
 
 ANSWER_INTERVAL_S = 0.01
 """After computing for this long, a cycle yields to the event loop between two stages."""
+SLOW_ANALYSIS_S = 3.0
+"""A longer analysis would use up most of the time that Byzantine followers allow for reports (`core.node.watch`)."""
 
 
 @dataclass(slots=True)
@@ -121,6 +124,8 @@ class CycleRunner:
         """When the previous cycle ended, or 0 after a pause or a failure."""
         self._strategy_s = 0.0
         """How long the user's strategy took for the current step."""
+        self._analysis_s = {DtwKernel.PYTHON: math.inf}
+        """How long the last analysis took with each kernel. Plain Python counts as slow until it is measured."""
         self._last_yield_s = 0.0
         self._processor = ProcessorClock()
 
@@ -168,6 +173,9 @@ class CycleRunner:
     def begins_lap(self, step: int) -> bool:
         return self._trader.begins_lap(step)
 
+    def analyses_slowly(self, kernel: DtwKernel) -> bool:
+        return self._analysis_s.get(kernel, 0.0) > SLOW_ANALYSIS_S
+
     # From the market to proposals
 
     def _begin(self, step: int, toggles: Toggles) -> _Start:
@@ -197,11 +205,13 @@ class CycleRunner:
     async def _analyse_market(self, step: int, toggles: Toggles) -> None:
         trader = self._trader
         tracer = self._tracer
+        start_s = time.monotonic()
         trader.ingest(step, tracer)
         await trader.match_patterns(toggles.dtw_kernel, tracer)
         trader.read_news(tracer)
         await self._yield_if_due()
         trader.query_memory(tracer)
+        self._analysis_s[toggles.dtw_kernel] = time.monotonic() - start_s
         await self._yield_if_due()
 
     async def _consult_strategy(self) -> None:

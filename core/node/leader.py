@@ -240,8 +240,8 @@ class LeaderLoop:
 
     async def _trade(self, step: int) -> None:
         """Run one cycle and publish its record, or recover from its failure."""
-        if self._must_end_lap(step):
-            await self._end_lap()
+        if self._must_end_lap(step) or self._would_delay_reports():
+            await self._drain_orders()
         try:
             if self._is_lockstep:
                 cycle = self._cycle.run_in_lockstep(step, self._state.toggles, self._settlement)
@@ -311,20 +311,21 @@ class LeaderLoop:
         self._orders.given = open_ids
         return is_late and not self._is_lockstep  # in lockstep they are sent with the rest of their step
 
-    # The end of a recording
+    # Cycles that must start without open orders
 
     def _must_end_lap(self, step: int) -> bool:
+        """Return whether a recording restarts before the log has the fills that closed all positions at its last step.
+
+        Those positions would be valued at the first step's prices, and the limits would act on a false gain or loss.
+        """
         if self._prices.is_live or self._is_lockstep:
             return False
         return bool(self._state.open_decisions) and self._cycle.begins_lap(step)
 
-    async def _end_lap(self) -> None:
-        """Before a recorded market restarts, commit the fills that closed all positions at its last step.
-
-        Otherwise those positions would be valued at the first step's prices, and the limits would act on a false gain
-        or loss.
-        """
-        await self._drain_orders()
+    def _would_delay_reports(self) -> bool:
+        """Return whether the followers might replace this leader if the reports waited for the next batch."""
+        is_watched = bool(self._state.open_decisions) and self._state.toggles.consensus is Consensus.BFT
+        return is_watched and self._cycle.analyses_slowly(self._state.toggles.dtw_kernel)
 
     async def _drain_orders(self) -> None:
         """Commit reports until every order has ended or is in doubt, for at most `LAP_END_TIMEOUT_S`."""
@@ -594,3 +595,6 @@ class Leader(LeaderLoop):
             is_lockstep=needs_lockstep(settings, prices),
             slowdown=unattended.Slowdown(attendance=None, event=event),
         )
+
+    def _would_delay_reports(self) -> bool:
+        return False  # The caller's cycle may have only the released methods.

@@ -114,9 +114,12 @@ class ExitSender:
             self.start_over()
         now_s = time.monotonic()
         before = self._attempts
+        untried_at_s = {due.instrument: each.next_s for due, each in before.items() if each.obstacle is None}
         self._attempts = {}
         for due in self._state.due_exits():
             delay_s = 0.0 if due.reason == Reason.FLATTEN else AFTER_CYCLE_S
+            # With short bars, each cycle may change the exit's size. That must not restart the wait.
+            delay_s = min(delay_s, untried_at_s.get(due.instrument, math.inf) - now_s)
             if before:  # after a partial fill, the order book needs a moment to fill up again
                 delay_s = max(delay_s, FIRST_PAUSE_S)
             self._attempts[due] = before.get(due) or _Attempts(since_s=now_s, next_s=now_s + delay_s)

@@ -83,11 +83,9 @@ class VoteGate:
         voter = self._voter()
         if voter.leads():
             return ContentVerdict.ACCEPT if voter.is_pending(content) else ContentVerdict.REFUSE
-        if isinstance(batch, ExitBatch):
-            return ContentVerdict.ACCEPT
         if batch.proposer != voter.leader:
             return ContentVerdict.REFUSE
-        if batch.opinions or self._vouches_for(batch):
+        if batch.opinions or isinstance(batch, ExitBatch) or self._vouches_for(batch):
             return ContentVerdict.ACCEPT
         self._has_abstained = True
         return ContentVerdict.WAIT

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,8 @@ from core.gateway.order_desk import OrderDesk
 from core.model.messages import OrderKind
 from core.model.node_status import ExitObstacle
 from core.model.proposals import Veto
+from core.model.toggles import DtwKernel
+from core.node.agreement import Agreement
 from core.node.execution import OrderFlow
 from core.node.gateways.links import GatewayLinks
 from core.node.node import Node
@@ -25,6 +28,9 @@ from core.node.parts.components import NodeEndpoint
 from core.node.watch.debts import Lapse
 from core.report.verify import verify
 from core.runtime.session.attendance import Attendance
+from core.state.entries import ExitBatch, decode
+from core.state.signed_changes import TradingState
+from core.strategy.trader import Trader
 from net.messages import Application, Channel
 from tests.support.virtual.daily_swarm import daily_swarm, position
 from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
@@ -232,5 +238,60 @@ def test_one_follower_cannot_replace_the_leader(tmp_path: Path, monkeypatch: pyt
             await swarm.told(Lapse.GATEWAY.value)
             await swarm.cycles(16)
             assert {cycle.leader for cycle in swarm.client.cycles} == {leader}
+
+    asyncio.run(trade())
+
+
+def test_slow_pattern_matching_deposes_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    match_patterns = Trader.match_patterns
+
+    async def slow_in_python(self: Trader, kernel: DtwKernel, tracer: Any) -> None:
+        if kernel is DtwKernel.PYTHON:
+            await asyncio.sleep(BOUND_S)
+        await match_patterns(self, DtwKernel.BATCH, tracer)
+
+    monkeypatch.setattr(Trader, "match_patterns", slow_in_python)
+
+    async def trade() -> None:
+        async with virtual_swarm(tmp_path, **RECORDING) as swarm:
+            await swarm.cycles(3)
+            await swarm.client.set_toggles(replace(swarm.snapshot().toggles, dtw_kernel=DtwKernel.PYTHON))
+            await stays(swarm, 2 * BOUND_S + 2)
+
+    asyncio.run(trade())
+
+
+def test_a_former_leader_gives_up_its_uncommitted_exit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No other leader proposes it, so it would be forwarded to all peers for as long as the node runs."""
+    commit = Agreement.commit
+    former: list[Agreement] = []
+
+    async def resign_first(self: Agreement, payload: bytes) -> Any:
+        if isinstance(decode(payload), ExitBatch) and not former:
+            former.append(self)
+            self.shell.give_up_view()
+        return await commit(self, payload)
+
+    monkeypatch.setattr(Agreement, "commit", resign_first)
+
+    async def trade() -> None:
+        async with daily_swarm(tmp_path, [100], held=20, toggles=TOGGLES) as (swarm, _):
+            await flatten(swarm.client, (0,), "a test")
+            await until(lambda: not position(swarm), BOUND_S, "the sale")
+            await until(lambda: not former[0]._replica.pending, 5, "the end of the submission")
+
+    asyncio.run(trade())
+
+
+def test_the_copies_of_a_flatten_do_not_undo_a_later_resume(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with virtual_swarm(tmp_path, **RECORDING) as swarm:
+            lagging = (await swarm.leader() + 1) % 4
+            with swarm.cut(f"node-{lagging}"):
+                await swarm.client.close_positions((0,), "a test")
+                await swarm.client.change_trading(TradingState.ACTIVE, "a test")
+                await swarm.told("so this node submits it")
+            await stays(swarm, 6)
+            assert swarm.snapshot().trading == TradingState.ACTIVE
 
     asyncio.run(trade())
