@@ -268,7 +268,7 @@ class OperatorCommands:
             )
             return asdict(decision)
         if kind == Control.DENIED:
-            return {"decisions": [asdict(each) for each in self.denied.latest(self._opinion_verifier())]}
+            return {"decisions": [asdict(each) for each in self.denied.latest_verified(self._opinion_verifier())]}
         if kind == Control.PROCESS:
             return asdict(process_use())
         if kind == Control.FAULT:

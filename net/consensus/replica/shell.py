@@ -14,7 +14,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 from net.consensus.effects import (
     Commit,
@@ -80,13 +80,17 @@ class Core(Protocol):
 
     def resign(self, successor: int, now: float) -> list[Effect]: ...
 
-    def give_up_view(self, now: float) -> list[Effect]: ...
-
     def read_index(self, request_id: int, now: float) -> list[Effect]: ...
 
     def change_membership(self, change: bytes, now: float, rules_known: Mapping[int, int] = ...) -> list[Effect]: ...
 
     def next_deadline(self) -> float | None: ...
+
+
+class _ViewCore(Core, Protocol):
+    """A core that can give up a view. The released `Core` does not require that."""
+
+    def give_up_view(self, now: float) -> list[Effect]: ...
 
 
 class Observer(Protocol):
@@ -192,8 +196,9 @@ class ReplicaShell:
         self._ask(lambda: self._core.resign(successor, self._clock()), RuntimeError, ValueError)
 
     def give_up_view(self) -> None:
-        """Vote to replace the leader of a Byzantine epoch."""
-        self._ask(lambda: self._core.give_up_view(self._clock()))
+        """Vote to replace the leader of a Byzantine epoch. The core must have `give_up_view`, as `Replica` does."""
+        core = cast(_ViewCore, self._core)
+        self._ask(lambda: core.give_up_view(self._clock()))
 
     async def read_index(self) -> int | None:
         """Return the index from which a read is linearizable. None means that no leader confirmed it: retry."""

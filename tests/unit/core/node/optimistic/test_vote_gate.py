@@ -166,7 +166,7 @@ def test_forged_opinions_in_the_log_are_not_shown() -> None:
     denied.applied(node.batch, [Veto.MEMORY], place=(2, 0))
     forged = replace(node.signed(1, Veto.MEMORY), signature=node.signed(1).signature)
     denied.opinions_logged(LateOpinions(2, 0, (forged, node.signed(2))))
-    (shown,) = denied.latest(Verifier(node.state.membership.voter_keys))
+    (shown,) = denied.latest_verified(Verifier(node.state.membership.voter_keys))
     assert [each.node for each in shown.decision.opinions] == [2]
 
 
