@@ -2,7 +2,8 @@
 
 Start reading at `LeaderLoop.run`. Between two cycles, the loop uses four parts of `core.node.leadership`:
 `toggle_changes` applies an operator's toggles, `reports` commits the gateway's reports, `exits` closes positions
-between two live bars, and `unattended` slows down a demonstration that nobody watches.
+between two live bars, and `unattended` slows down a demonstration that nobody watches. After a takeover or an outage,
+`resending` gives the open orders to the gateway again.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ from core.market.live.quiet_period import QUIET
 from core.market.pace import parse_pace
 from core.model.node_status import PAUSED, Duty, WaitingExit, done
 from core.model.records import CycleRecord, Severity, VenueState
-from core.model.toggles import Consensus, Toggles
+from core.model.toggles import Consensus
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle, CycleRunner
-from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError, OrderFlow
+from core.node.execution import GatewayAwayError, OrderFlow
 from core.node.leadership import unattended
 from core.node.leadership.exits import ExitSender
 from core.node.leadership.filler import filler_payload, is_checkpoint_near
@@ -28,7 +29,8 @@ from core.node.leadership.pacer import CATCH_UP_MAX_S as CATCH_UP_MAX_S
 from core.node.leadership.pacer import Pacer
 from core.node.leadership.reports import REPORTS_INTERVAL_S, ReportCommitter
 from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
-from core.node.leadership.resending import RESENT_TOGETHER, decisions_to_resend
+from core.node.leadership.resending import PROOFS_TIMEOUT_S as PROOFS_TIMEOUT_S
+from core.node.leadership.resending import Resender, decisions_to_resend
 from core.node.leadership.rest import Rest
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
@@ -45,7 +47,6 @@ from core.node.prices import Prices
 from core.runtime.process_care import essential
 from core.runtime.settings import Settings
 from core.runtime.waiting import wait_until
-from core.state.entries import OpenDecision
 from core.state.exits import LONG_BAR_MS
 from core.state.machine import SwarmState
 from core.state.order_messages import ExitsPriced
@@ -58,7 +59,6 @@ TROUBLE_AGAIN_S = 1.0
 """Delay before orders are sent again to a gateway that could not accept them."""
 SLOW_PACE_S = 1.0
 """The longest time that the setting `pace` may delay an operator's change."""
-PROOFS_TIMEOUT_S = 5.0
 CONDITION_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
@@ -90,7 +90,6 @@ class LeaderLoop:
         self._single_round = parts.single_round
         self._condition = parts.condition
         self._cycle = cycle
-        self._checkpoint = checkpoint
         self._event = event
         self._on_cycle = on_cycle
         self._is_lockstep = is_lockstep
@@ -104,8 +103,6 @@ class LeaderLoop:
         raises the number with `Control.CYCLES`."""
         self.venue = VenueState.UNKNOWN
         self.activity = "following"
-        self._trouble = ""
-        """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
         self._toggle_changes = ToggleChanges(
             state=parts.state,
             agreement=parts.agreement,
@@ -115,6 +112,7 @@ class LeaderLoop:
         )
         self._reports = ReportCommitter(parts, venue=lambda: self.venue, event=event)
         self._exits = ExitSender(parts)
+        self._resender = Resender(parts, checkpoint, event=event, show_activity=self._show_activity)
         self.hangs = LeaderHangs()
         self._woken = Wakeup()
         self._retry_step_s = 0.0
@@ -490,8 +488,8 @@ class LeaderLoop:
             return Rest(f"{PAUSED}: the gateway is unreachable", is_outage=True)
         if self.venue is not VenueState.CONNECTED:
             return Rest(f"{PAUSED}: venue is {self.venue.value}", is_outage=True)
-        if self._trouble:
-            return Rest(f"{PAUSED}: the gateway is not accepting orders: {self._trouble}", is_outage=True)
+        if trouble := self._resender.trouble:
+            return Rest(f"{PAUSED}: the gateway is not accepting orders: {trouble}", is_outage=True)
         if self._condition is not None and not self._condition.is_confirmed:
             return Rest(self._condition.activity)
         return None
@@ -517,51 +515,25 @@ class LeaderLoop:
         if self._single_round is not None:
             await self._single_round.start_over()  # first, so that the opinions precede any veto in the log
         await self._reports.commit_all()
-        await self._wait_for_proofs()
+        await self._resender.wait_for_proofs()
         self._orders.given = set(self._state.open_decisions)
         decisions = decisions_to_resend(self._state, is_lockstep=self._is_lockstep)
         if decisions:
             try:
-                await self._resend(decisions)
+                await self._resender.send(decisions)
             except GatewayAwayError as error:
                 await self._handle_failed_resend(error)
                 return
             await self._reports.commit_all()
-        self._trouble = ""
-
-    async def _resend(self, decisions: list[OpenDecision]) -> None:
-        epoch, term = self._agreement.place()
-        if not self._trouble:
-            text = f"{len(decisions)} earlier decisions have no order result yet; sending them to the gateway"
-            self._event(Severity.INFO, text)
-        # A Byzantine leader can leave too many orders for one round trip each. The venue still gets them one by one.
-        toggles = Toggles(parallel_orders=self._state.toggles.consensus is Consensus.BFT)
-        for at in range(0, len(decisions), RESENT_TOGETHER):
-            group = decisions[at : at + RESENT_TOGETHER]
-            await self._orders.execute(group, toggles, in_flight=1, fence=Fence(epoch, term))
+        self._resender.note_success()
 
     async def _handle_failed_resend(self, error: GatewayAwayError) -> None:
         """Warn of the failure, and pause trading if the gateway is reachable but cannot accept orders."""
-        trouble = str(error) if isinstance(error, GatewayTroubleError) else ""
-        is_repeated = bool(trouble) and trouble == self._trouble
-        self._trouble = trouble
-        if not is_repeated:
-            self._event(Severity.WARNING, f"the status of some orders is still unknown: {error}")
+        self._resender.note_failure(error)
         rest = self._reason_to_rest()
-        if trouble and rest is not None:
+        if self._resender.trouble and rest is not None:
             self.activity = rest.activity
             await asyncio.sleep(TROUBLE_AGAIN_S)
-
-    async def _wait_for_proofs(self) -> None:
-        """Wait for peers to send the certificates of open decisions, which a peer's snapshot does not include."""
-        deadline = time.monotonic() + PROOFS_TIMEOUT_S
-        while missing := self._checkpoint.entries_unproven:
-            self.activity = f"waiting for the proofs of {missing} entries"
-            if time.monotonic() > deadline:
-                text = f"no peer sent the proofs of {missing} entries: their orders are not sent to the gateway"
-                self._event(Severity.ERROR, text)
-                return
-            await asyncio.sleep(CHECK_INTERVAL_S)
 
 
 class Leader(LeaderLoop):

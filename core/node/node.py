@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 
 import numpy as np
@@ -20,8 +19,7 @@ from core.market.live.pause import Pause
 from core.market.live.quiet_period import QUIET
 from core.market.live.timekeeping import keeping_time
 from core.model.market_time import step_time_ns
-from core.model.records import CycleRecord, Fault, Severity
-from core.model.rules import RULES_OF_LIVE_TIMES, RULES_OF_LOGGED_CUTS
+from core.model.records import Fault, Severity
 from core.node.accusations import Accusations
 from core.node.agreement import recover_replica
 from core.node.chart import ChartHistory
@@ -65,6 +63,7 @@ from core.node.parts.components import (
 )
 from core.node.parts.foresight import prepare_forever
 from core.node.parts.market import open_exchange, open_prices
+from core.node.parts.publisher import CyclePublisher
 from core.node.parts.round_trips import report_round_trips_forever
 from core.node.parts.router import MessageRouter
 from core.node.prices import STEPS_AHEAD_MAX as STEPS_AHEAD_MAX
@@ -86,7 +85,7 @@ from core.state.deadlines import deadlines_of
 from core.state.late_opinions import portfolio_before
 from core.state.snapshot import session_genesis
 from core.tracing.causes.chosen_cycles import ChosenCycles
-from core.tracing.cycle_trace import CycleTrace, TraceBuffer, Work
+from core.tracing.cycle_trace import TraceBuffer, Work
 from core.tracing.tracer import CycleTracer
 from net.consensus.certificate import with_word
 from net.identity import Roster
@@ -276,12 +275,25 @@ class Node(FormerNodeMethods):
             overlimit=lambda: self._faults.fault is Fault.OVERLIMIT,
             record_activity=self._trace.activity.append,
         )
+        self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
+        self._profiler = LoopProfiler(self._node, self._state, self._event)
+        publisher = CyclePublisher(
+            node=self._node,
+            state=self._state,
+            tracer=self._tracer,
+            trace=self._trace,
+            profiler=self._profiler,
+            boundary=self._boundary,
+            orders=self._orders,
+            chosen=self._chosen,
+            market_ns=self._market_ns,
+        )
         self._leader = LeaderLoop(
             parts=self._parts,
             cycle=cycle,
             checkpoint=self._checkpoint,
             event=self._event,
-            on_cycle=self._on_cycle,
+            on_cycle=publisher.publish,
             is_lockstep=self._is_lockstep,
             slowdown=Slowdown(Attendance(self._session), self._event),
         )
@@ -326,7 +338,6 @@ class Node(FormerNodeMethods):
             own_budget=self._single_round.veto_budget,
             event=self._event,
         )
-        self._boundary = ConditionBoundary(self._state, self._orders.fills, self._orders.latency, self._event)
         self._observer = NodeObserver(
             boundary=self._boundary,
             watch=self._watch,
@@ -388,7 +399,6 @@ class Node(FormerNodeMethods):
             prices=self._prices,
         )
         self._service = MemberService(self._session.directory, self._endpoint)
-        self._profiler = LoopProfiler(self._node, self._state, self._event)
         self._operators = OperatorCommands(
             node=self._node,
             session_name=self._session.directory.name,
@@ -538,7 +548,7 @@ class Node(FormerNodeMethods):
         self._log.close()
         self._trader.close()
 
-    # Judging as a follower, and publishing cycles as the leader
+    # Judging as a follower
 
     def _opinions_on(self, step: int, proposals: NDArray[np.void], proposed_ns: int) -> NDArray[np.void] | None:
         if self._prices.is_too_far(step):
@@ -546,30 +556,6 @@ class Node(FormerNodeMethods):
         portfolio = portfolio_before(self._state, step, proposals)
         opinions = self._trader.judge(step, proposals, proposed_ns, portfolio=portfolio)
         return contrary(opinions) if self._faults.fault is Fault.LYING else opinions
-
-    def _on_cycle(self, record: CycleRecord) -> None:
-        """Add a cycle to the trace, and send its record to the monitors unless statistics must exclude it."""
-        if self._state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
-            record = replace(record, market_ns=self._market_ns(record.step))
-        start_ns, end_ns, intervals = self._tracer.last_intervals
-        trace = CycleTrace(
-            cycle=record.cycle,
-            leader=self._node,
-            start_ns=start_ns,
-            end_ns=end_ns,
-            intervals=intervals,
-            step=record.step,
-            own=self._tracer.last_own,
-        )
-        self._trace.cycles.append(trace)
-        if self._profiler.slowed(record) or self._boundary.excludes(record):
-            self._orders.fills.discard(record.step)
-            return
-        if self._orders.latency is not None and self._state.rules >= RULES_OF_LIVE_TIMES:
-            self._orders.latency.add_cycle(record, start_ns)
-        else:
-            self._orders.fills.add_cycle(record)
-        self._chosen.add(record, trace)
 
 
 async def run_node_process(

@@ -1,9 +1,17 @@
-"""Chooses the open decisions that a leader sends to the gateway again after a takeover or an outage."""
+"""Sends the open decisions to the gateway again after a takeover or an outage."""
 
 from __future__ import annotations
 
+import asyncio
+import time
+from collections.abc import Callable
 from typing import Final
 
+from core.model.records import Severity
+from core.model.toggles import Consensus, Toggles
+from core.node.checkpoint import NodeCheckpoint
+from core.node.execution import Fence, GatewayAwayError, GatewayTroubleError
+from core.node.leadership.trading_parts import TradingParts
 from core.state.cash import sales_first
 from core.state.entries import OpenDecision
 from core.state.machine import SwarmState
@@ -11,7 +19,9 @@ from core.state.signed_changes import TradingState
 from core.state.snapshot import is_proven
 
 RESENT_TOGETHER: Final = 256
-"""Most orders that are given to the gateway again before the leader waits for their ends."""
+"""Maximum number of orders that the leader resends before it waits for them to end."""
+PROOFS_TIMEOUT_S: Final = 5.0
+PROOFS_INTERVAL_S: Final = 0.05
 
 
 def decisions_to_resend(state: SwarmState, *, is_lockstep: bool) -> list[OpenDecision]:
@@ -23,3 +33,58 @@ def decisions_to_resend(state: SwarmState, *, is_lockstep: bool) -> list[OpenDec
         # Hold back the orders of a partly decided step: their fills would influence its remaining decisions.
         decisions = [each for each in decisions if state.is_decided(each.step)]
     return sales_first(decisions, state.limits)
+
+
+class Resender:
+    """Resends decisions, and remembers whether the gateway could accept them."""
+
+    def __init__(
+        self,
+        parts: TradingParts,
+        checkpoint: NodeCheckpoint,
+        *,
+        event: Callable[[Severity, str], None],
+        show_activity: Callable[[str], None],
+    ) -> None:
+        self._state = parts.state
+        self._orders = parts.orders
+        self._agreement = parts.agreement
+        self._checkpoint = checkpoint
+        self._event = event
+        self._show_activity = show_activity
+        self.trouble = ""
+        """Why the gateway cannot accept orders, or empty. Trading pauses meanwhile, to avoid orders at stale prices."""
+
+    async def wait_for_proofs(self) -> None:
+        """Wait for peers to send the certificates of open decisions, which a peer's snapshot does not include."""
+        deadline = time.monotonic() + PROOFS_TIMEOUT_S
+        while missing := self._checkpoint.entries_unproven:
+            self._show_activity(f"waiting for the proofs of {missing} entries")
+            if time.monotonic() > deadline:
+                text = f"no peer sent the proofs of {missing} entries: their orders are not sent to the gateway"
+                self._event(Severity.ERROR, text)
+                return
+            await asyncio.sleep(PROOFS_INTERVAL_S)
+
+    async def send(self, decisions: list[OpenDecision]) -> None:
+        """Give `decisions` to the gateway in groups. Raises GatewayAwayError."""
+        epoch, term = self._agreement.place()
+        if not self.trouble:
+            text = f"{len(decisions)} earlier decisions have no order result yet; sending them to the gateway"
+            self._event(Severity.INFO, text)
+        # A Byzantine leader can leave too many orders for one round trip each. The venue still gets them one by one.
+        toggles = Toggles(parallel_orders=self._state.toggles.consensus is Consensus.BFT)
+        for at in range(0, len(decisions), RESENT_TOGETHER):
+            group = decisions[at : at + RESENT_TOGETHER]
+            await self._orders.execute(group, toggles, in_flight=1, fence=Fence(epoch, term))
+
+    def note_success(self) -> None:
+        self.trouble = ""
+
+    def note_failure(self, error: GatewayAwayError) -> None:
+        """Record why `send` failed, and warn unless the gateway reported the same trouble last time."""
+        trouble = str(error) if isinstance(error, GatewayTroubleError) else ""
+        is_repeated = bool(trouble) and trouble == self.trouble
+        self.trouble = trouble
+        if not is_repeated:
+            self._event(Severity.WARNING, f"the status of some orders is still unknown: {error}")

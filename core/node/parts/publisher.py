@@ -1,0 +1,56 @@
+"""Passes each cycle that this node has led to the trace and to the monitors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from core.model.records import CycleRecord
+from core.model.rules import RULES_OF_LIVE_TIMES, RULES_OF_LOGGED_CUTS
+from core.node.operators import LoopProfiler
+from core.node.orders.condition_boundary import ConditionBoundary
+from core.node.parts.components import NodeOrders
+from core.state.machine import SwarmState
+from core.tracing.causes.chosen_cycles import ChosenCycles
+from core.tracing.cycle_trace import CycleTrace, TraceBuffer
+from core.tracing.tracer import CycleTracer
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CyclePublisher:
+    """Receives the records of `LeaderLoop`."""
+
+    node: int
+    state: SwarmState
+    tracer: CycleTracer
+    trace: TraceBuffer
+    profiler: LoopProfiler
+    boundary: ConditionBoundary
+    orders: NodeOrders
+    chosen: ChosenCycles
+    market_ns: Callable[[int], int]
+    """Returns the market time of a step."""
+
+    def publish(self, record: CycleRecord) -> None:
+        """Add a cycle to the trace, and send its record to the monitors unless statistics must exclude it."""
+        if self.state.rules >= RULES_OF_LOGGED_CUTS:  # monitors of earlier releases reject a record with this field
+            record = replace(record, market_ns=self.market_ns(record.step))
+        start_ns, end_ns, intervals = self.tracer.last_intervals
+        trace = CycleTrace(
+            cycle=record.cycle,
+            leader=self.node,
+            start_ns=start_ns,
+            end_ns=end_ns,
+            intervals=intervals,
+            step=record.step,
+            own=self.tracer.last_own,
+        )
+        self.trace.cycles.append(trace)
+        if self.profiler.slowed(record) or self.boundary.excludes(record):
+            self.orders.fills.discard(record.step)
+            return
+        if self.orders.latency is not None and self.state.rules >= RULES_OF_LIVE_TIMES:
+            self.orders.latency.add_cycle(record, start_ns)
+        else:
+            self.orders.fills.add_cycle(record)
+        self.chosen.add(record, trace)
