@@ -89,7 +89,7 @@ class Recorder:
             self._past_cycle = max(self._past_cycle, min(self._cycles))
         self._events: frozenset[EventRow] = frozenset()
         self._orders: OrderedDict[str, OrderRow] = OrderedDict()
-        """Finding the oldest key of a plain dictionary would scan all the deleted ones."""
+        """Recent orders, oldest first. A plain dictionary would scan its deleted keys to find the oldest."""
         self._moments: list[Moment] = []
         self._idle = IdleStates()
         self._left_out: SwarmSnapshot | None = None

@@ -53,7 +53,7 @@ def late_vetoes(
         voters = verifier.nodes
         needed = verifier.quorum
         if is_byzantine and batch.proposer not in voters:
-            needed += 1  # a removed proposer is no part of this quorum
+            needed += 1  # a removed proposer is not part of this quorum
         if len(by_peer) + 1 >= needed:
             # A previous leader may have received the veto of a node that is silent now.
             silent = len(set(voters) - {batch.proposer, *by_peer}) if late.is_recalled and not is_byzantine else 0

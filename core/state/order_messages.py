@@ -22,7 +22,7 @@ from net.consensus.certificate import FIRST_RULES
 from net.messages import Application, Channel, Mode
 
 AUDITED_MAX: Final = 256
-"""Most orders in one `Audit`."""
+"""Maximum number of orders in one `Audit`."""
 
 
 class Wire(Protocol):

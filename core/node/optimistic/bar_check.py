@@ -49,7 +49,8 @@ class BarCheck:
         """Return whether a quorum confirms this node's bars of `step`; always False if the step before is undecided."""
         if int(self._state.decided_step.min()) != step - 1:
             return False
-        needed, own = self._state.opinion_quorum - 1, (step, self._digest(step))
+        needed = self._state.opinion_quorum - 1
+        own = (step, self._digest(step))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WAIT_S + min(delay_s, DELAY_MAX_S)):
                 while len(heard := [each for each in self._heard.values() if each[0] == step]) < needed:

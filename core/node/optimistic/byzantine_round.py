@@ -44,7 +44,7 @@ class ByzantineRound(SingleRound):
         self._judging_max_s = progress_timeout_s(settings) / 2
         self._retry_at_s = -math.inf
         self.veto_budget = VetoBudget()
-        """`core.node.watch.watcher` feeds it. It outlasts changes of leader, so it is spent before a follower's."""
+        """This node's own budget, updated by `LeaderWatch`. It is never reset, so it is spent before a follower's."""
 
     def _supports(self, consensus: Consensus) -> bool:
         return super()._supports(consensus) or self._gate.is_active

@@ -186,7 +186,8 @@ class SingleRound:
                     continue
                 lacking.append((place, batch))
         for at in range(0, len(lacking), RECALLED_TOGETHER):
-            await asyncio.gather(*(self._recall(place, batch) for place, batch in lacking[at : at + RECALLED_TOGETHER]))
+            group = lacking[at : at + RECALLED_TOGETHER]
+            await asyncio.gather(*(self._recall(place, batch) for place, batch in group))
 
     async def _recall(self, place: tuple[int, int], batch: DecisionBatch) -> None:
         members = self._state.membership

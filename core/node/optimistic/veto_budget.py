@@ -51,7 +51,7 @@ class VetoBudget:
                 continue
             if not batch.opinions and not isinstance(batch, ExitBatch):
                 is_ignored |= self._count_orders(batch.step, len(part.accepted))
-        if cycles_done > self._cycles:  # Skipping steps earns nothing.
+        if cycles_done > self._cycles:  # Skipping steps does not drain the level faster.
             self._cycles = cycles_done
             self._level = max(0.0, self._level - DRAIN_PER_CYCLE)
             if self._level < SPENT_LEVEL:

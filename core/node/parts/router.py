@@ -102,7 +102,8 @@ class MessageRouter:
                 self.endpoint.send(sender, response)
 
     def _from_gateway(self, sender: int, message: Application) -> None:
-        if message.kind not in (OrderKind.REPORTS, OrderKind.EXIT_PRICES, OrderKind.AUDIT):  # polled; a commit rouses
+        # A response to polling does not end the quiet period, but a commit that follows from it does.
+        if message.kind not in (OrderKind.REPORTS, OrderKind.EXIT_PRICES, OrderKind.AUDIT):
             QUIET.rouse()
         if message.kind == OrderKind.CONDITION:
             self.condition.receive(sender, ConditionApplied.decode(message.body))

@@ -38,6 +38,7 @@ class _Account:
         """The number of checks at which each debt has been found."""
         self._lateness = 0.0
         self._stretch = 1
+        """The factor by which the grace is lengthened."""
         self._calm_checks = 0
         self._replaced: set[int] = set()
         """The leaders that were late under the current `_stretch`, and lost office."""
