@@ -99,7 +99,7 @@ class Swarm:
         self.orders = OrderFlow(self, GATEWAY_ID, nothing, nothing, nothing)
         self.leader = Leader(
             Settings.model_construct(cycles=cycles, pace=pace), cast(Any, self.state), cast(Any, self), self.orders,
-            nothing,
+            cast(Any, SimpleNamespace(place=lambda: (1, 1))),
             cast(Any, SimpleNamespace(entries_unproven=0)), lambda severity, text: None,
             lambda record: self.records.append(record.cycle),
         )  # fmt: skip
@@ -162,7 +162,6 @@ def test_no_cycle_is_traded_while_the_gateway_can_take_no_orders(monkeypatch: py
         swarm.state.open_decisions.clear()
 
     swarm.state.open_decisions["tt-a"] = SimpleNamespace(committed=None)
-    swarm.leader._agreement = cast(Any, SimpleNamespace(place=lambda: (1, 1)))
     monkeypatch.setattr(swarm.orders, "execute", execute)
     assert asyncio.run(swarm.rest()) == [1, 2, 3]
     assert tried_at == [0, 0, 0, 0]
