@@ -68,8 +68,8 @@ TICK_S = 0.1
 FRAME_S = 0.25
 """Frame interval of tradetui's own commands. Other callers of `MonitorApp` get `TICK_S` by default."""
 SEEK_NS = 1_000_000_000
-FIRST_CYCLE_CHECK_S = 0.03
-FIRST_CYCLE_CHECKS = 300
+FIRST_CYCLE_CHECK_S = 0.02
+FIRST_CYCLE_CHECKS = 450
 COVERED_INTERVAL_NS = 1_000_000_000
 """Redraw interval of a screen under a dialog; each redraw makes Textual compose the screen and the dialog again."""
 
@@ -165,7 +165,8 @@ class MonitorApp(
     async def _draw_first_cycle(self) -> None:
         """Request a frame as soon as a starting swarm reports a cycle. A check costs far less than a frame."""
         for _ in range(FIRST_CYCLE_CHECKS):
-            if self._client.snapshot().cycles_total:
+            snapshot = self._client.snapshot()
+            if snapshot.cycles_total and snapshot.cycles:  # The count grows at the commit; the record awaits the fills.
                 self.redraw()
                 return
             await asyncio.sleep(FIRST_CYCLE_CHECK_S)

@@ -123,6 +123,8 @@ class NodeTelemetry:
         self._older_readers.discard(operator)
 
     def add_cycle(self, record: CycleRecord) -> None:
+        if record.cycle == 1:  # Until this record arrives, a monitor has no figures to show.
+            self._schedule.push_soon()
         self._records.append(record)
         drop_old_records(self._records)
 

@@ -55,6 +55,14 @@ class PushSchedule:
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
+        self._push_to_all()
+
+    def push_soon(self) -> None:
+        """Send an extra push to every subscriber once the current callback has ended, if the schedule runs."""
+        if self._task is not None and not self._task.done():
+            asyncio.get_running_loop().call_soon(self._push_to_all)
+
+    def _push_to_all(self) -> None:
         for operator in list(self._ticks_a_push):
             self._push(operator)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from dataclasses import replace
 
 import pytest
 from textual import events
@@ -139,3 +140,19 @@ def test_prepared_screens_look_like_new_ones_also_after_a_resize_and_another_the
     client = FakeClient(FakeSession(seed=11, cycles=40))
     unprepared = MonitorApp(client, clock_ns=lambda: client.session.now_ns, tick_s=0.0)
     assert asyncio.run(pictures(paced()[0])) == asyncio.run(pictures(unprepared))
+
+
+@pytest.mark.slow
+def test_a_first_record_that_follows_its_commit_does_not_wait_for_the_next_frame():
+    async def session():
+        client = FakeClient(FakeSession(seed=11, cycles=1))
+        client.fixed = replace(client.snapshot(), cycles=())
+        app = MonitorApp(client, clock_ns=lambda: client.session.now_ns, tick_s=600.0)
+        async with app.run_test(size=SIZES[0]):
+            await asyncio.get_running_loop().pass_time(1.0, 0.0)
+            assert app.shown().table.cycles == 0
+            client.fixed = None
+            await asyncio.get_running_loop().pass_time(1.0, 0.0)
+            assert app.shown().table.cycles == 1
+
+    asyncio.run(session())

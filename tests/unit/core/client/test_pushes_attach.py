@@ -244,3 +244,20 @@ def test_orders_that_nobody_could_be_told_of_are_counted() -> None:
     assert wire.events() == ["7 order updates were dropped because a monitor could not keep up"]
     feed._push(OPERATOR)
     assert wire.events() == []
+
+
+def test_only_the_first_cycle_is_pushed_ahead_of_the_schedule(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(PushSchedule, "_push_forever", lambda _: asyncio.Event().wait())
+    wire = Wire()
+    telemetry = NodeTelemetry("node 0", wire, status)
+
+    async def work() -> None:
+        telemetry.start()
+        telemetry.subscribe(OPERATOR, 1, 0)
+        for record in FakeSession(seed=5, cycles=2).cycles:
+            telemetry.add_cycle(record)
+            await asyncio.sleep(0)
+            assert [message.kind for message in wire.sent] == [Telemetry.CYCLES, Telemetry.STATUS]
+        await telemetry.close()
+
+    asyncio.run(work())
