@@ -51,6 +51,7 @@ from core.node.parts.background import (
     compile_kernels,
     learn_forever,
     switch_kernels,
+    wait_for_first_links,
 )
 from core.node.parts.components import (
     EndpointCallbacks,
@@ -499,10 +500,14 @@ class Node(FormerNodeMethods):
         self._observer.tell_members()
         for gateway in self._state.generations.keys:
             self._endpoint.dial(gateway)
-        self._background.spawn(self._gateways.run())
+        self._background.spawn(self._run_gateway_links())
         self._telemetry.start()
         HEALTH.why_not_ready = self._reporter.why_not_ready
         self._start_background_tasks()
+
+    async def _run_gateway_links(self) -> None:
+        await wait_for_first_links(self._observer.peers(), self._endpoint.connected)
+        await self._gateways.run()
 
     def _start_background_tasks(self) -> None:
         spawn = self._background.spawn

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from core.market.live.quiet_period import QUIET
@@ -12,7 +12,9 @@ from core.model.records import Severity
 from core.node.checkpoint import NodeCheckpoint
 from core.node.observer import ConsensusObserver
 from core.runtime.kernel_compiling import CompilerError, KernelSwitch, all_compiled, compile_in_subprocess
+from core.runtime.waiting import wait_until
 from core.strategy.trader import Trader
+from net.consensus.membership import byzantine_quorum
 from net.messages import Channel
 from net.transport.endpoint import Endpoint
 
@@ -23,6 +25,8 @@ LESSONS_INTERVAL_S = 0.25
 ALONE_INTERVALS = 30
 """A node that is connected to under half of its peers for this many `LEARN_INTERVAL_S` dials every node in the roster,
 because those peers may have been replaced."""
+FIRST_LINKS_WAIT_S = 0.5
+FIRST_LINKS_CHECK_S = 0.005
 
 
 class BackgroundTasks:
@@ -64,6 +68,15 @@ async def compile_kernels(event: Callable[[Severity, str], None]) -> None:
         await compile_in_subprocess(lambda line: event(Severity.INFO, f"compiling kernels: {line}"))
     except CompilerError as error:
         event(Severity.ERROR, f"the kernels failed to compile, falling back to numpy: {error}")
+
+
+async def wait_for_first_links(peers: Sequence[int], is_connected: Callable[[int], bool]) -> None:
+    """Wait briefly until this node and its connected `peers` form a quorum.
+
+    A proposal that is sent any sooner is lost, and consensus repeats it only after its resend interval.
+    """
+    needed = byzantine_quorum(len(peers) + 1) - 1
+    await wait_until(lambda: sum(map(is_connected, peers)) >= needed, FIRST_LINKS_WAIT_S, FIRST_LINKS_CHECK_S)
 
 
 async def learn_forever(trader: Trader) -> None:
