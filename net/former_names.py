@@ -8,7 +8,6 @@ merged, the old path is a small module that forwards each name to its current lo
 from __future__ import annotations
 
 import functools
-import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
@@ -202,6 +201,7 @@ def former_arguments(
         retired: The defaults of parameters that no longer exist.
         convert: Turns the arguments of such a call, by name, into the current ones.
     """
+    import inspect  # At the top, it would delay the launch of the early supervisor.
 
     def decorate(cls: _Class) -> _Class:
         initialise = cls.__init__

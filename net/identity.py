@@ -13,13 +13,16 @@ import json
 import os
 import secrets
 import stat
+import sys
 import time
 import tomllib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from importlib import import_module
+from importlib.machinery import PathFinder
 from importlib.metadata import PackageNotFoundError, version
+from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
@@ -145,12 +148,24 @@ _SMALL_ORDER: Final = frozenset((0, 1, _PRIME - 1, _ORDER_8, _PRIME - _ORDER_8))
 
 @cache
 def _library() -> ModuleType | None:
-    """Import qh3's crypto module on first use, which takes 40 ms; return None without a supported version."""
+    """Import qh3's crypto module on first use; return None without a supported version."""
     try:
         known = version("qh3").startswith(QH3_SERIES)
     except PackageNotFoundError:
         return None
-    return import_module("qh3._hazmat") if known else None
+    return _import_without_package("qh3._hazmat") if known else None
+
+
+def _import_without_package(name: str) -> ModuleType:
+    """Import a self-contained extension module. Running qh3's `__init__` first would take another 30 ms."""
+    package = find_spec(name.partition(".")[0])
+    spec = None if package is None else PathFinder.find_spec(name, package.submodule_search_locations)
+    if name in sys.modules or spec is None or spec.loader is None:
+        return import_module(name)
+    module = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    sys.modules[name] = module
+    return module
 
 
 def is_surely_signed(public_key: bytes, data: bytes, signature: bytes) -> bool:

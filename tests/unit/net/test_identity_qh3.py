@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from hashlib import sha512
 
 import pytest
@@ -97,3 +99,21 @@ def test_without_qh3_libsodium_judges_alone(monkeypatch: pytest.MonkeyPatch) -> 
     identity._private_key.cache_clear()
     assert not is_surely_signed(signer.public_key, b"text", signature)
     assert verify_signature(signer.public_key, b"text", signature)
+
+
+SIGNING_ALONE = """
+import sys
+from net import identity
+
+assert identity.quick_signature(bytes(32), b"")
+assert "qh3" not in sys.modules
+from qh3 import _hazmat
+
+assert _hazmat is identity._library()
+"""
+
+
+@pytest.mark.slow
+def test_signing_loads_only_the_extension_which_the_package_then_reuses() -> None:
+    pytest.importorskip("qh3")
+    subprocess.run([sys.executable, "-c", SIGNING_ALONE], check=True)
