@@ -14,8 +14,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from core.model.phase import RunState
 from core.runtime.home import sessions_root, unnamed_session_directory
@@ -40,6 +41,8 @@ class EarlySupervisor(NamedTuple):
 
 
 _waiting: EarlySupervisor | None = None
+_market_file: IO[bytes] | None = None
+"""An unnamed file for `offer_market`, which the waiting supervisor has inherited as its standard output."""
 
 
 def launch(session: str | None, *, owned: bool) -> None:
@@ -48,16 +51,17 @@ def launch(session: str | None, *, owned: bool) -> None:
     Do nothing if the session already exists. A failure here is not reported, because `start_swarm` then starts a
     supervisor itself and reports its failure.
     """
-    global _waiting
+    global _waiting, _market_file
     with contextlib.suppress(OSError, RuntimeError):
         if session and any((folder / session / "session.toml").exists() for folder in (Path(), sessions_root())):
             return
         # The directory is on the command line from the start, because that is how a supervisor is recognised.
         directory = (Path(session) if session else unnamed_session_directory()).resolve()
+        _market_file = tempfile.TemporaryFile()  # noqa: SIM115 (`_forget` closes it)
         process = subprocess.Popen(
             module_command(__name__, str(directory), *(["--owned"] if owned else [])),
             stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
+            stdout=_market_file,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
             env=os.environ | ONE_THREAD,
@@ -82,28 +86,45 @@ def planned_directory() -> Path | None:
     return None if _waiting is None or _waiting.is_named else _waiting.directory
 
 
+def offer_market(pack: Callable[[], bytes]) -> None:
+    """If a supervisor waits, leave it the market that `pack` serialises (`core.launch.market_handover`)."""
+    if _market_file is not None:
+        with contextlib.suppress(OSError):  # The supervisor then loads the market itself.
+            _market_file.truncate(0)
+            os.pwrite(_market_file.fileno(), pack(), 0)
+
+
 def take(directory: Path, *, owned: bool) -> EarlySupervisor | None:
     """Return the early supervisor if it waits for this session. Otherwise kill it, and return None."""
-    global _waiting
     taken = _waiting
     if taken is None or (taken.directory, taken.owned) != (directory, owned) or taken.process.poll() is not None:
         discard()
         return None
-    _waiting = None
+    _forget()
     return taken
 
 
 def discard() -> None:
-    global _waiting
     if _waiting is not None:
         with _waiting.process as process:
             process.kill()
-        _waiting = None
+    _forget()
+
+
+def _forget() -> None:
+    global _waiting, _market_file
+    if _market_file is not None:
+        _market_file.close()
+    _market_file = None
+    _waiting = None
 
 
 def _main() -> None:
     gc.disable()  # until `tune_garbage_collection`
-    with tempfile.TemporaryFile() as output:  # there is no log yet
+    with (
+        open(os.dup(sys.stdout.fileno()), "rb") as market_file,
+        tempfile.TemporaryFile() as output,  # there is no log yet
+    ):
         _redirect_output(output.fileno())
         try:
             from core.launch.loading.dataclass_cache import cached_dataclasses
@@ -119,7 +140,8 @@ def _main() -> None:
                 output.seek(0)
                 shutil.copyfileobj(output, log)
                 _redirect_output(log.fileno())
-    processes.run()
+        packed_market = market_file.read()
+    processes.run(packed_market)
 
 
 def _redirect_output(file: int) -> None:

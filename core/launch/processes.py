@@ -23,11 +23,14 @@ from core.runtime.process_care import end_at_once, tune_garbage_collection
 from core.runtime.session import Session
 
 
-def main() -> None:
-    """Run the supervisor. Forked processes also continue here, and run their node, gateway, venue or recorder."""
+def main(packed_market: bytes = b"") -> None:
+    """Run the supervisor. Forked processes also continue here, and run their node, gateway, venue or recorder.
+
+    For `packed_market`, see `core.launch.market_handover`.
+    """
     write_plain_errors()
     directory = Path(sys.argv[1])
-    begun = _begin() if _may_fork() else None
+    begun = _begin(packed_market) if _may_fork() else None
     gc.enable()
     if isinstance(begun, str):
         run_supervised(begun, directory)
@@ -35,8 +38,8 @@ def main() -> None:
         supervisor.main(directory, owned="--owned" in sys.argv[2:], forking=begun)
 
 
-def run() -> NoReturn:
-    main()
+def run(packed_market: bytes = b"") -> NoReturn:
+    main(packed_market)
     end_at_once()
 
 
@@ -49,6 +52,8 @@ def preload() -> None:
     """Import the code and load the kernels that forked processes run. This needs no session."""
     if not _may_fork():
         return
+    from cryptography.hazmat.backends import default_backend
+
     import core.gateway.process
     import core.node.node
     import core.recorder.process
@@ -57,29 +62,31 @@ def preload() -> None:
     from net.transport.fast_path import connection_type
 
     connection_type()  # imports the class that each member would otherwise import for its first link
+    default_backend()  # likewise, for its first handshake
     quick_signature(bytes(32), b"")  # imports qh3, if it is installed
     if all_compiled():
         KernelSwitch()
 
 
-def _load_market(session: Session) -> None:
+def _load_market(session: Session, packed_market: bytes) -> None:
     """Load the market for the forked processes. SIGTERM is deferred meanwhile, so that temporary files are removed."""
+    from core.launch.market_handover import unpack_market
     from core.runtime.session.market import share_market
 
     stops: list[int] = []
     previous = signal.signal(signal.SIGTERM, lambda number, _: stops.append(number))
     with contextlib.suppress(Exception):  # each process then tries for itself, and reports the error
-        share_market(session)
+        share_market(session, unpack_market(packed_market, session))
     signal.signal(signal.SIGTERM, previous)
     if stops:
         take_leave_away(session)
         signal.raise_signal(signal.SIGTERM)
 
 
-def _begin() -> Forking | str | None:
+def _begin(packed_market: bytes) -> Forking | str | None:
     """Load what the processes share, then call `Forking.begin`."""
     preload()
-    _load_market(Session(Path(sys.argv[1])))
+    _load_market(Session(Path(sys.argv[1])), packed_market)
     tune_garbage_collection(collect=False)  # a collection would write to the pages that all share
     return Forking.begin()
 

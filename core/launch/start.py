@@ -295,6 +295,7 @@ def check_data(
     For `traded`, see `core.market.load.load_market`. `say` receives a description of how the user's data was read and,
     if `with_dates`, of the bars that will be traded. Raises ConfigError.
     """
+    from core.launch.market_handover import pack_market
     from core.market.errors import MarketDataError
     from core.market.files.summary import unaffordable
     from core.market.load import load_market
@@ -319,6 +320,7 @@ def check_data(
     if say is not None and with_dates:
         say(dates_traded(data, settings.cycles))
         _mention_unused_spread(settings, data.spec.has_depth, say)
+    early_supervisor.offer_market(lambda: pack_market(settings, data))
     return data.spec.traded
 
 

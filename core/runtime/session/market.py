@@ -22,11 +22,11 @@ _shared: dict[Path, MarketData] = {}
 """The recorded market that a supervisor loaded for the processes that it forks, by session directory."""
 
 
-def share_market(session: Session) -> None:
-    """Load a session's recorded market once, for this process and its forks. Raises MarketDataError."""
+def share_market(session: Session, loaded: MarketData | None = None) -> None:
+    """Share a session's recorded market with forks; load it unless `loaded` is given. Raises MarketDataError."""
     settings = session.settings(to_run=True)
     if not settings.market:
-        _shared[session.directory] = market_data(session, settings)
+        _shared[session.directory] = loaded or market_data(session, settings)
 
 
 def live_market(session: Session) -> LiveMarket:

@@ -64,7 +64,7 @@ def test_forked_processes_live_and_end_as_others_do(tmp_path: Path) -> None:
 def test_no_process_is_forked_from_one_that_has_a_venues_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     begun: list[object] = []
     monkeypatch.setattr(sys, "argv", ["core.launch.processes", "session"])
-    monkeypatch.setattr("core.launch.processes._begin", lambda: "a process that has them in its environment")
+    monkeypatch.setattr("core.launch.processes._begin", lambda _: "a process that has them in its environment")
     monkeypatch.setattr("core.launch.processes.run_supervised", lambda name, directory: begun.append(name))
     monkeypatch.setattr("core.launch.supervisor.main", lambda directory, owned, forking: begun.append(forking))
     monkeypatch.setenv(KEY_VARIABLE, "key")
@@ -79,8 +79,8 @@ from core.launch import processes
 from core.runtime.session import market as session_market
 from core.runtime.session import Session
 
-session_market.share_market = lambda session: (signal.raise_signal(signal.SIGTERM), print("loaded", flush=True))
-processes._load_market(Session(Path(sys.argv[1])))
+session_market.share_market = lambda *_: (signal.raise_signal(signal.SIGTERM), print("loaded", flush=True))
+processes._load_market(Session(Path(sys.argv[1])), b"")
 print("went on")
 """
 
