@@ -6,6 +6,7 @@ final value follows: the equity at the last close, after the last orders.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -33,6 +34,19 @@ class Drawdown:
         if falls[worst] <= self.fraction:
             return Drawdown(float(highs[-1]), self.amount, self.fraction)
         return Drawdown(float(highs[-1]), float(highs[worst] - values[worst]), float(falls[worst]))
+
+    def after_few(self, equity: Iterable[float]) -> Drawdown:
+        """Return the same as `after` for finite values. Up to about a hundred values, this loop is faster."""
+        high = self.high
+        amount = self.amount
+        fraction = self.fraction
+        for value in map(float, equity):
+            if value > high:
+                high = value
+            elif high > 0.0 and (high - value) / high > fraction:
+                amount = high - value
+                fraction = amount / high
+        return Drawdown(high, amount, fraction)
 
 
 def largest_drawdown(equity: ArrayLike) -> Drawdown:

@@ -14,6 +14,8 @@ from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import compress
+from operator import mul
 from types import MappingProxyType
 from typing import Final
 
@@ -22,11 +24,11 @@ from numpy.typing import NDArray
 
 from core.gateway.sending.exit_offers import ExitOffers
 from core.model.orders import TRANSFER, ExecutionReport, OrderRequest, TimeInForce, client_order_id
-from core.model.proposals import ProposalRow, Side, Veto, tally
+from core.model.proposals import ProposalRow, Veto, tally, unpack_proposals
 from core.model.rules import RULES_OF_OWN_UNITS, UnknownRulesError, check_known
 from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
 from core.state.handover import Handover
-from core.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, reduces_only
+from core.state.limits import Limits, MarkedArrays, assess_rows, is_reduction, marked, reduces_only
 from core.state.machine import JUDGED_INDICES_MAX
 from core.state.portfolio import Fill, Portfolio
 from core.state.reports import CLOSED_STATES
@@ -68,7 +70,7 @@ class _Decisions:
     """A decoded payload of decisions, with values that several checks need."""
 
     batch: DecisionBatch
-    rows: list[ProposalRow]
+    rows: tuple[ProposalRow, ...]
     instrument_max: int
     is_well_formed: bool
     """All rows have the batch's step, and no instrument appears twice."""
@@ -213,7 +215,7 @@ class OrderGuard:
                 continue
             self._refuse_unwitnessed(committed, batch.proposals)
             if is_by_quorum(committed):
-                for instrument in batch.proposals["instrument"].tolist():
+                for instrument in unpack_proposals(batch.proposals).instruments:
                     self.decided.take(instrument, (committed.entry.index, part), batch.step)
         self._verified[place] = committed
         while len(self._verified) > VERIFIED_MAX:
@@ -257,10 +259,7 @@ class OrderGuard:
         if isinstance(decisions.batch, ExitBatch):
             return self._check_exits(committed, requests, part)
         batch, positions = decisions.batch, [request.position for request in requests]
-        marks = self._marks.copy()
-        for _, _, price, _, _, instrument, _, _ in decisions.rows:
-            if price > 0:
-                marks[instrument] = price
+        marks = marked(self._marks, batch.proposals)
         voters = self._electorate(committed.epoch).voters
         vetoes = tally(batch.proposals, {s.peer: s.opinions for s in batch.opinions}, voters).tolist()
         rows = [decisions.rows[position] for position in positions]
@@ -339,7 +338,7 @@ class OrderGuard:
                 report.fee_quanta,
                 step,
             )
-            self._portfolio.book(fill, [])
+            self._portfolio.book(fill)
         if report.state in CLOSED_STATES:
             self._portfolio.release(report.client_order_id)
 
@@ -394,8 +393,9 @@ class OrderGuard:
         """Raise GuardError for an auto-mode order above `critical_notional` without a Byzantine certificate."""
         if committed.certificate.mode is not Mode.AUTO or committed.witness is not None:
             return
-        notional = rows["quantity"].astype(np.float64) * rows["limit_price"]
-        if ((rows["side"] != Side.HOLD.value) & (notional > self._limits.critical_notional)).any():
+        unpacked = unpack_proposals(rows)
+        notionals = compress(map(mul, unpacked.quantities, unpacked.limit_prices), unpacked.sides)
+        if max(notionals, default=0) > self._limits.critical_notional:
             raise GuardError(
                 f"entry {committed.entry.index} holds an order above critical_notional but has no Byzantine "
                 "certificate, which consensus mode auto requires for such orders"
@@ -419,10 +419,10 @@ def _decisions_of(payload: bytes) -> _Decisions:
         raise GuardError(str(error)) from error
     if not isinstance(batch, DecisionBatch):
         raise GuardError("cannot create orders: the log entry's payload holds no decisions to trade")
-    rows: list[ProposalRow] = batch.proposals.tolist()
-    instruments = {instrument for _, _, _, _, _, instrument, _, _ in rows}
-    is_well_formed = len(instruments) == len(rows) and {row[0] for row in rows} <= {batch.step}
-    return _Decisions(batch, rows, max(instruments, default=-1), is_well_formed)
+    unpacked = unpack_proposals(batch.proposals)
+    instruments = set(unpacked.instruments)
+    is_well_formed = len(instruments) == len(unpacked.rows) and set(unpacked.steps) <= {batch.step}
+    return _Decisions(batch, unpacked.rows, max(instruments, default=-1), is_well_formed)
 
 
 @lru_cache(maxsize=VERIFIED_MAX)

@@ -199,12 +199,13 @@ class OrderJournal:
         )
         with self._mutex:
             self._db.execute("BEGIN IMMEDIATE")
-            # The connection commits, or rolls back after any error: a transaction left open would block all others.
+            # The connection rolls back after any error: a transaction left open would block all others.
             with self._db:
                 for statement, parameters in statements:
                     if parameters:
                         self._db.executemany(statement, parameters)
                 commit_ns = time.perf_counter_ns()
+                self._db.execute("COMMIT")  # This statement is cached; the connection would parse its own each time.
             FLIGHT_RECORDER.synced(commit_ns)
             self._entries.update(map(rows.order_key, order_rows))
         self._totals.add(report_rows, cost_rows)

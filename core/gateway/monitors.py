@@ -7,6 +7,7 @@ import os
 import time
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Reversible, Sequence
+from functools import lru_cache
 from itertools import takewhile
 from typing import TypeVar
 
@@ -47,7 +48,7 @@ class MonitorFeed:
     ) -> None:
         """`market_ns` returns the Unix time of a market step. `name` is the source of this gateway's events."""
         self._name = name
-        self._market_ns = market_ns
+        self._market_ns = lru_cache(maxsize=1)(market_ns)  # Consecutive orders mostly have the same step.
         self._changes = TradeChanges()
         self._wire = wire
         self._spec = spec

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import math
+import struct
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 import numpy as np
-from numpy.typing import ArrayLike, NDArray
+from numpy.typing import NDArray
 
 POINTS_MAX: Final = 128
 """Maximum number of points; must be even. Beyond it, every second point is dropped."""
 _POINT: Final = np.dtype(("<f2", 3))
 """Profit, buy-and-hold and drawdown as fractions; NaN if unknown. Three significant digits are enough to draw them."""
+_POINT_LAYOUT: Final = struct.Struct("<3e")
+_UNKNOWN_POINT: Final = _POINT_LAYOUT.pack(math.nan, math.nan, math.nan)
+_VALUE_MAX: Final = 6e4
+"""Values are clipped to this size, which is within the range of float16."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +71,7 @@ class ProfitSampler(msgspec.Struct):
         return _pack((profit, math.nan if buy_and_hold is None else buy_and_hold, self.drawdown))
 
     def _padded(self, count: int) -> bytes:
-        return self.packed + _pack([math.nan] * 3) * (count - len(self.packed) // _POINT.itemsize)
+        return self.packed + _UNKNOWN_POINT * (count - len(self.packed) // _POINT.itemsize)
 
     def _halve(self) -> None:
         """Drop every second point, and pass its drawdown on to the next."""
@@ -74,8 +80,9 @@ class ProfitSampler(msgspec.Struct):
         kept, dropped = np.where(np.isnan(points[::2]), points[1::2], points[::2]), points[1::2]
         kept[1:, 2] = np.fmax(kept[1:, 2], dropped[:-1, 2])
         self.drawdown = float(np.fmax.reduce(dropped[-1:, 2], initial=self.drawdown))
-        self.stride, self.packed = 2 * self.stride, _pack(kept)
+        self.stride, self.packed = 2 * self.stride, kept.astype(_POINT.base).tobytes()
 
 
-def _pack(points: ArrayLike) -> bytes:
-    return np.clip(points, -6e4, 6e4).astype(_POINT.base).tobytes()  # within the range of float16
+def _pack(point: Sequence[float]) -> bytes:
+    clipped = [math.copysign(_VALUE_MAX, value) if abs(value) > _VALUE_MAX else value for value in point]
+    return _POINT_LAYOUT.pack(*clipped)

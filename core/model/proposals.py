@@ -6,9 +6,12 @@ one tick is worth one quantum of cash, whatever the instrument, so that cash is 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import struct
+from collections.abc import Iterator, Mapping
 from enum import IntEnum
-from typing import Any, Final, TypeAlias
+from functools import lru_cache
+from itertools import compress
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -111,6 +114,7 @@ PROPOSAL_DTYPE: Final = np.dtype(
 
 ProposalRow: TypeAlias = tuple[int, int, int, int, float, int, int, int]
 """The fields of one PROPOSAL_DTYPE row as Python numbers."""
+_PROPOSAL_ROW: Final = struct.Struct("<QqqqfHbB")
 
 OPINION_DTYPE: Final = np.dtype(
     [
@@ -137,6 +141,37 @@ BAR_DTYPE: Final = np.dtype(
 )
 """One instrument's OHLCV bar for one market step (50 bytes)."""
 BAR_VALUES: Final = ("open", "high", "low", "close", "volume")
+
+
+class UnpackedProposals(NamedTuple):
+    """Proposals as Python numbers, by row and by column.
+
+    A node reads each batch several times, just after waking. With cold CPU caches, every distinct numpy operation then
+    costs more than a Python loop over a typical batch.
+    """
+
+    rows: tuple[ProposalRow, ...]
+    steps: tuple[int, ...] = ()
+    quantities: tuple[int, ...] = ()
+    limit_prices: tuple[int, ...] = ()
+    targets: tuple[int, ...] = ()
+    confidences: tuple[float, ...] = ()
+    instruments: tuple[int, ...] = ()
+    sides: tuple[int, ...] = ()
+    reasons: tuple[int, ...] = ()
+
+
+def unpack_proposals(proposals: NDArray[Any]) -> UnpackedProposals:
+    """Convert PROPOSAL_DTYPE rows, with a cache keyed by their content. Raises TypeError for another dtype."""
+    if proposals.dtype is not PROPOSAL_DTYPE and proposals.dtype != PROPOSAL_DTYPE:
+        raise TypeError(f"expected PROPOSAL_DTYPE rows, not {proposals.dtype}")
+    return _unpack_proposals(proposals.tobytes())
+
+
+@lru_cache(maxsize=4)
+def _unpack_proposals(content: bytes) -> UnpackedProposals:
+    rows = tuple(_PROPOSAL_ROW.iter_unpack(content))
+    return UnpackedProposals(rows, *zip(*rows, strict=True))
 
 
 def bar_rows(steps: NDArray[np.int64], instruments: NDArray[Any], bars: NDArray[np.int64]) -> NDArray[np.void]:
@@ -181,34 +216,31 @@ def tally(
     step and instrument; other opinions and unknown codes are ignored. The result does not depend on the order of peers
     or opinions. `silent` is the number of peers that gave no opinion and count as joining any veto.
     """
-    rows, needed = len(proposals), max(1, veto_quorum(node_count) - silent)
-    if sum([any(each["veto"].tolist()) for each in opinions_by_peer.values()]) < needed:
-        return np.zeros(rows, np.uint8)
-    counts = np.zeros((rows, _VETO_MAX + 1), np.int64)
-    row_of: dict[tuple[int, int], int] | None = None
-    is_plain = len(set(proposals["instrument"].tolist())) == rows  # no instrument twice
-    for opinions in opinions_by_peer.values():
-        if is_plain and len(opinions) == rows and _aligned(proposals, opinions):
-            codes = opinions["veto"]
-            valid = np.flatnonzero((codes > 0) & (codes <= _VETO_MAX))
-            counts[valid, codes[valid]] += 1
-            continue
-        if row_of is None:
-            row_of = {(int(p["step"]), int(p["instrument"])): at for at, p in reversed(list(enumerate(proposals)))}
-        said: dict[int, int] = {}
-        for opinion in opinions:
-            at = row_of.get((int(opinion["step"]), int(opinion["instrument"])))
-            code = int(opinion["veto"])
-            if at is not None and 0 < code <= _VETO_MAX:
-                said[at] = min(said.get(at, code), code)
-        for at, code in said.items():
-            counts[at, code] += 1
-    denied = counts.sum(axis=1) >= needed
-    result: NDArray[np.uint8] = np.where(denied, counts.argmax(axis=1), 0).astype(np.uint8)
+    needed = max(1, veto_quorum(node_count) - silent)
+    result = np.zeros(len(proposals), np.uint8)
+    vetoing = [opinions for opinions in opinions_by_peer.values() if any(opinions["veto"].tolist())]
+    if len(vetoing) < needed:
+        return result
+    codes_of: dict[tuple[int, int], list[int]] = {}
+    for opinions in vetoing:
+        for key, code in _lowest_vetoes(opinions).items():
+            codes_of.setdefault(key, []).append(code)
+    for row, key in enumerate(_steps_and_instruments(proposals)):
+        codes = codes_of.pop(key, None)  # If rows repeat a key, the opinions count for the first.
+        if codes and len(codes) >= needed:
+            result[row] = max(sorted(codes), key=codes.count)
     return result
 
 
-def _aligned(proposals: NDArray[Any], opinions: NDArray[Any]) -> bool:
-    return bool(
-        (proposals["step"] == opinions["step"]).all() and (proposals["instrument"] == opinions["instrument"]).all()
-    )
+def _lowest_vetoes(opinions: NDArray[Any]) -> dict[tuple[int, int], int]:
+    """Return one peer's lowest valid veto code for each step and instrument that the peer vetoed."""
+    codes = opinions["veto"].tolist()
+    lowest: dict[tuple[int, int], int] = {}
+    for key, code in compress(zip(_steps_and_instruments(opinions), codes, strict=True), codes):
+        if code <= lowest.get(key, _VETO_MAX):
+            lowest[key] = code
+    return lowest
+
+
+def _steps_and_instruments(rows: NDArray[Any]) -> Iterator[tuple[int, int]]:
+    return zip(rows["step"].tolist(), rows["instrument"].tolist(), strict=True)

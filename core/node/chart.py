@@ -33,7 +33,7 @@ class ChartHistory:
     def applied(self) -> None:
         """Record the equity at the last decided step. Call it after each applied entry."""
         state = self._state
-        step = int(state.decided_step.max())
+        step = max(state.decided_step.tolist())
         if step >= 0:
             slot, closes = step % STEPS_MAX, self._agreed_closes()
             equity = state.portfolio.equity(state.marks if closes is None else closes)

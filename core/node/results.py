@@ -11,7 +11,6 @@ checkpoint has missed steps, and marks its results as incomplete.
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from copy import copy
 from functools import cached_property
 from itertools import compress
@@ -28,7 +27,7 @@ from core.market.events import MarketData
 from core.model.cuts import cuts_in
 from core.model.market_time import step_time_ns
 from core.model.profit_history import ProfitHistory, ProfitSampler
-from core.model.proposals import Veto
+from core.model.proposals import Veto, unpack_proposals
 from core.model.records import ResultsRow
 from core.model.rules import RULES_OF_LOGGED_CUTS
 from core.model.trade_changes import ChangeCount, TradeChanges
@@ -42,7 +41,7 @@ from net.storage.files import replace_file
 STEPS_WAITING_MAX: Final = 256
 """Maximum number of steps that wait for an open order. Older steps are valued without it, and marked inexact."""
 SETTLED_MAX: Final = 64
-"""Number of finished steps that are added to the drawdown at once, which costs about as much as adding one."""
+"""Number of finished steps that are added to the drawdown at once."""
 CHECKPOINTS_KEPT: Final = 3
 """Number of checkpoints whose results are kept. A node restarts from its last certified checkpoint, not its newest."""
 
@@ -123,12 +122,11 @@ class NodeResults(LogFollower):
     def _decided(self, batch: DecisionBatch, vetoes: tuple[int, ...]) -> None:
         masks = batch.cuts
         if any(vetoes):
-            self._changes.add_vetoes(filter(None, compress(vetoes, batch.proposals["side"].tolist())))
+            self._changes.add_vetoes(filter(None, compress(vetoes, unpack_proposals(batch.proposals).sides)))
             if Veto.DUPLICATE in vetoes:
                 masks = tuple(mask for mask, veto in zip(masks, vetoes, strict=False) if veto != Veto.DUPLICATE)
-        if masks:
-            for mask, times in Counter(filter(None, masks)).items():
-                self._changes.add_cuts(cuts_in(mask), times)
+        for mask in dict.fromkeys(filter(None, masks)):
+            self._changes.add_cuts(cuts_in(mask), masks.count(mask))
         self._are_changes_complete &= self._state.rules >= RULES_OF_LOGGED_CUTS
         curve = self._curve
         latest = curve.steps[-1].number if curve.steps else -1
@@ -148,7 +146,7 @@ class NodeResults(LogFollower):
             cost = self._state.portfolio.average_price
             return [mark or round(cost(at)) for at, mark in enumerate(self._state.marks.tolist())]
         row = self._data.layout.row_of(step)
-        closes: list[int] = self._data.events.closes(row, row + 1)[0].tolist()
+        closes: list[int] = self._data.events.closes(row, row + 1).tolist()[0]
         return closes
 
     def _filled(self, fills: tuple[Fill, ...]) -> None:
@@ -179,7 +177,8 @@ class NodeResults(LogFollower):
                 curve.sampler.add(step.number, curve.profit(curve.settled[-1]), self._buy_and_hold(step))
             curve.cash += _book(step, curve.positions)
             if len(curve.settled) >= SETTLED_MAX:
-                curve.drawdown, curve.settled = curve.drawdown.after(curve.settled), []
+                curve.drawdown = curve.drawdown.after_few(curve.settled)
+                curve.settled = []
 
     def _buy_and_hold(self, step: _Step) -> float | None:
         """Return the buy-and-hold return up to a step. Each pass through a recording invests the starting equity
@@ -191,16 +190,20 @@ class NodeResults(LogFollower):
             return float(buy_and_hold(first, closes)) if first else None
         bought, paid, lap_return = self._whole_lap
         laps = step.number // self._data.layout.steps_per_lap
-        return float(laps * lap_return + buy_and_hold(paid, np.take(step.closes, bought)))
+        # This is `buy_and_hold` with one numpy call, whose order of summation gives the same last digit.
+        gains = [
+            (step.closes[at] - price) / price if price > 0 else 0.0 for at, price in zip(bought, paid, strict=True)
+        ]
+        return float(laps * lap_return + np.add.reduce(gains) / len(gains))
 
     @cached_property
-    def _whole_lap(self) -> tuple[NDArray[np.int64], NDArray[np.float64], float]:
+    def _whole_lap(self) -> tuple[list[int], list[float], float]:
         """The instruments that buy-and-hold buys, their first closes, and the return of one pass through a recording.
         Every status report needs them."""
         bought = np.array(self._data.listed_at_start(), np.int64)
         first = np.array(self._closes_at(0), np.float64)[bought]
         last = np.take(self._closes_at(self._data.layout.steps_per_lap - 1), bought)
-        return bought, first, float(buy_and_hold(first, last))
+        return bought.tolist(), first.tolist(), float(buy_and_hold(first, last))
 
     def _history(self, unsettled: list[float]) -> ProfitHistory | None:
         if not unsettled:
@@ -225,7 +228,7 @@ class NodeResults(LogFollower):
     def row(self) -> ResultsRow:
         """Return the results in the quote currency."""
         state, unsettled = self._state, self._unsettled()
-        drawdown = self._curve.drawdown.after(self._curve.settled + unsettled)
+        drawdown = self._curve.drawdown.after_few(self._curve.settled + unsettled)
         quantum = state.spec.quantum
         return ResultsRow(
             fees=state.portfolio.fees_paid * quantum,

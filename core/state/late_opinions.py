@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import tally
+from core.model.proposals import tally, unpack_proposals
 from core.state.entries import DecisionBatch, LateOpinions, SignedOpinions, decode, opinion_bytes
 from core.state.machine import SwarmState
 from core.state.portfolio import Portfolio
@@ -16,18 +16,15 @@ from net.consensus.certificate import Verifier
 
 
 def portfolio_before(state: SwarmState, step: int, proposals: NDArray[np.void]) -> Portfolio:
-    """Return the portfolio without the reservations of `proposals`.
+    """Return the portfolio without the reservations of `proposals`, for reading only.
 
     A slow node may have applied their entry before it judges them, and must not count their orders twice.
     """
-    instruments = set(proposals["instrument"].tolist())
+    instruments = set(unpack_proposals(proposals).instruments)
     own = [name for name, each in state.open_decisions.items() if each.step == step and each.instrument in instruments]
     if not own:
         return state.portfolio
-    portfolio = Portfolio.from_bytes(state.portfolio.to_bytes())
-    for name in own:
-        portfolio.release(name)
-    return portfolio
+    return state.portfolio.without_orders(own)
 
 
 def is_genuine(signed: SignedOpinions, batch: DecisionBatch, verifier: Verifier) -> bool:

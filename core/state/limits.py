@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass, fields
-from operator import mul
 from typing import Any, Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import PROPOSAL_DTYPE, ProposalRow, Veto, is_absent
+from core.model.proposals import ProposalRow, Veto, is_absent, unpack_proposals
 
 _VALUE_MAX: Final = 1 << 52
 """A larger notional is refused, so that sums of notionals stay within int64."""
@@ -63,12 +62,20 @@ class MarkedArrays:
         self.portfolio, self.marks, self.instruments = portfolio, marks, len(portfolio.positions)
 
     def holdings(self) -> tuple[list[int], list[int], list[int], list[int], int]:
-        portfolio, marks = self.portfolio, self.marks.tolist()
-        held, buying, selling = portfolio.positions, portfolio.reserved_buy, portfolio.reserved_sell
-        gross = sum(map(mul, np.maximum(held + buying, selling - held).tolist(), marks))
+        portfolio = self.portfolio
+        marks = self.marks.tolist()
+        positions = portfolio.positions.tolist()
+        purchases = portfolio.reserved_buy.tolist()
+        sales = portfolio.reserved_sell.tolist()
+        gross = 0
+        for mark, held, buying, selling in zip(marks, positions, purchases, sales, strict=False):
+            if buying or selling:
+                gross += max(held + buying, selling - held) * mark
+            elif held:
+                gross += abs(held) * mark
         if gross > _EXPOSURE_MAX:  # only then can the cap of a single position apply
             gross = total(worst_exposure(portfolio, self.marks))
-        return marks, held.tolist(), buying.tolist(), selling.tolist(), gross
+        return marks, positions, purchases, sales, gross
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +190,8 @@ def check(proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64]
     `marks` is int64[n] in ticks. Rows are checked in order, each on top of the earlier rows that passed. A HOLD passes
     if its quantity is 0. Raises TypeError if `proposals` has another dtype.
     """
-    return assess(proposals, portfolio, marks, limits)[0]
+    vetoes, _ = assess_proposals(proposals, portfolio, marks, limits)
+    return np.frombuffer(bytearray(vetoes), np.uint8)
 
 
 def is_critical(
@@ -194,7 +202,7 @@ def is_critical(
     An order is critical if it exceeds `critical_notional`, or if it adds exposure and the gross exposure, including all
     earlier rows, then exceeds the soft limit. A malformed row is critical too; a well-formed HOLD never is.
 
-    The swarm does not call this wrapper. To change which orders are critical, start at `assess`.
+    The swarm does not call this wrapper. To change which orders are critical, start at `assess_rows`.
     """
     return assess(proposals, portfolio, marks, limits)[1]
 
@@ -203,10 +211,15 @@ def assess(
     proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
 ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
     """Return the results of `check` and `is_critical`, computed in one pass."""
-    if proposals.dtype != PROPOSAL_DTYPE:
-        raise TypeError(f"limits.check expects PROPOSAL_DTYPE rows, not {proposals.dtype}")
-    vetoes, critical = assess_rows(proposals.tolist(), MarkedArrays(portfolio, marks), limits, is_replicated=True)
+    vetoes, critical = assess_proposals(proposals, portfolio, marks, limits)
     return np.array(vetoes, np.uint8), np.array(critical, np.bool_)
+
+
+def assess_proposals(
+    proposals: NDArray[Any], portfolio: Holdings, marks: NDArray[np.int64], limits: Limits
+) -> tuple[list[int], list[bool]]:
+    """Return the results of `assess` as lists."""
+    return assess_rows(unpack_proposals(proposals).rows, MarkedArrays(portfolio, marks), limits, is_replicated=True)
 
 
 def assess_rows(
@@ -298,10 +311,10 @@ def marked(
             bars = bars[~is_absent(bars)]
         marked[bars["instrument"]] = bars["close"]
         return marked
-    instruments, prices = proposals["instrument"], proposals["limit_price"]
-    if min(prices.tolist(), default=1) < 1:
-        instruments, prices = instruments[prices > 0], prices[prices > 0]
-    marked.put(instruments, prices)
+    unpacked = unpack_proposals(proposals)
+    for instrument, price in zip(unpacked.instruments, unpacked.limit_prices, strict=True):
+        if price > 0:
+            marked[instrument] = price
     return marked
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 from collections import OrderedDict, deque
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from itertools import compress
 from typing import Final
 
@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from core.market.spec import MarketSpec
 from core.model.orders import client_order_id
-from core.model.proposals import Veto, is_absent, tally
+from core.model.proposals import Veto, is_absent, tally, unpack_proposals
 from core.model.records import OrderState
 from core.model.rules import (
     RULES_OF_OWN_UNITS,
@@ -50,7 +50,7 @@ from core.state.entries import (
 from core.state.exits import DueExit, UnfinishedExits
 from core.state.generations import Candidacy, Generations
 from core.state.hashing import hash_state
-from core.state.limits import Limits, assess, reduces_only, veto_orders
+from core.state.limits import Limits, assess_proposals, reduces_only, veto_orders
 from core.state.limits import marked as marked
 from core.state.portfolio import ORDERS_IN_FLIGHT_MAX, Portfolio, TradingResults
 from core.state.position_tracks import PositionTracks
@@ -154,7 +154,7 @@ class SwarmState:
     """The log version by which entries are applied (`core.model.rules`); a MEMBERSHIP entry can raise it."""
     units: bytes = field(init=False)
     """SHA-256 of the instruments' tick and lot sizes, on which every price and quantity in the log depends."""
-    assessed: deque[tuple[tuple[object, ...], tuple[NDArray[np.uint8], NDArray[np.bool_]]]] = field(
+    assessed: deque[tuple[tuple[object, ...], tuple[list[int], list[bool]]]] = field(
         init=False, repr=False, compare=False, default_factory=lambda: deque(maxlen=DECODED_KEPT)
     )
     """Inputs and results of `_assess`, which a leader calls repeatedly. The cache is cleared after each payload."""
@@ -189,11 +189,11 @@ class SwarmState:
     @property
     def cycles_done(self) -> int:
         """Number of cycles in which every instrument was decided. Steps that a live market skipped do not count."""
-        return int(self.decided_step.min()) + 1 if self.live_bars is None else self.cycles_decided
+        return int(min(self.decided_step.tolist())) + 1 if self.live_bars is None else self.cycles_decided
 
     def is_decided(self, step: int) -> bool:
         """Return whether every instrument is decided up to `step`."""
-        return int(self.decided_step.min()) >= step
+        return int(min(self.decided_step.tolist())) >= step
 
     @property
     def exits_between_bars(self) -> bool:
@@ -229,9 +229,7 @@ class SwarmState:
         place = entry.index.to_bytes(8, "big") + bytes([entry.kind])
         self.chain = hashlib.sha256(self.chain + place + entry.payload).digest()
         applied = self._apply_entry(committed, denied)
-        changed = False
-        for _, part in applied.parts:
-            changed |= isinstance(part.payload, _CHANGES_EXPOSURE)
+        changed = any(isinstance(part.payload, _CHANGES_EXPOSURE) for _, part in applied.parts)
         self.recent.applied(entry.index, exposure_of(self.portfolio, self.marks, self.limits) if changed else None)
         if changed:
             self.results.marked(self.portfolio.equity(self.marks))
@@ -316,7 +314,7 @@ class SwarmState:
     def limits_in_money(self) -> dict[str, float]:
         """Return the limits by name: in basis points if the name ends in `_bps`, otherwise in the quote currency."""
         quantum = self.spec.quantum
-        values = asdict(self.limits)
+        values = {each.name: getattr(self.limits, each.name) for each in fields(Limits)}
         return {name: value if name.endswith("_bps") else value * quantum for name, value in values.items()}
 
     def _apply_limits(self, change: LimitsChange) -> Applied:
@@ -417,7 +415,7 @@ class SwarmState:
 
     def judge_limits(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> tuple[int, bytes]:
         """Check proposals against the limits. Return `judged_index` and `limit_vetoes` for their `DecisionBatch`."""
-        vetoes = self._assess(proposals, bars)[0].tobytes()
+        vetoes = bytes(self._assess(proposals, bars)[0])
         return self.applied_index, vetoes if any(vetoes) else b""
 
     def content_is_valid(self, payload: bytes, *, signatures: bool) -> bool:
@@ -464,15 +462,13 @@ class SwarmState:
 
     def _is_critical(self, value: Payload) -> bool:
         if isinstance(value, DecisionBatch) and not isinstance(value, ExitBatch):
-            instruments = value.proposals["instrument"]
-            known = instruments.size > 0 and max(instruments.tolist()) < len(self.spec.instruments)
+            instruments = unpack_proposals(value.proposals).instruments
+            known = bool(instruments) and max(instruments) < len(self.spec.instruments)
             known = known and bars_are_valid(value, self.spec, self.rules)
-            return known and any(self._assess(value.proposals, value.bars)[1].tobytes())
-        return not isinstance(value, ReportBatch | LateOpinions)
+            return known and any(self._assess(value.proposals, value.bars)[1])
+        return not isinstance(value, (ReportBatch, LateOpinions))
 
-    def _assess(
-        self, proposals: NDArray[np.void], bars: NDArray[np.void] | None
-    ) -> tuple[NDArray[np.uint8], NDArray[np.bool_]]:
+    def _assess(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None) -> tuple[list[int], list[bool]]:
         """Return each proposal's `Veto` code and whether it is critical, at the prices that the batch would set.
         The result is cached; do not modify it."""
         portfolio = self.portfolio
@@ -481,13 +477,13 @@ class SwarmState:
         for known, found in self.assessed:
             if known == inputs:
                 return found
-        found = assess(proposals, portfolio, marked(self.marks, proposals, bars), self.limits)
+        found = assess_proposals(proposals, portfolio, marked(self.marks, proposals, bars), self.limits)
         self.assessed.append((inputs, found))
         return found
 
     def critical_rows(self, proposals: NDArray[np.void], bars: NDArray[np.void] | None = None) -> NDArray[np.bool_]:
         """Return whether each proposal needs Byzantine consensus in auto mode. For `bars`, see `DecisionBatch`."""
-        return self._assess(proposals, bars)[1].copy()
+        return np.array(self._assess(proposals, bars)[1], np.bool_)
 
     @property
     def opinion_quorum(self) -> int:
@@ -506,10 +502,11 @@ class SwarmState:
             self.exits.decided(batch, vetoes, denied_by_peers.tolist(), self.portfolio, self.spec.step_ms)
         accepted = self._open(committed, part, digest, batch, vetoes)
         decided = len(vetoes) - vetoes.count(_DUPLICATE)
-        instruments, unpriced = rows["instrument"], (self.marks <= 1).nonzero()[0].tolist()
+        unpriced = [at for at, mark in enumerate(self.marks.tolist()) if mark <= 1]
         if batch.bars is None:
             self.marks = marked(self.marks, rows)
         else:
+            instruments = rows["instrument"]
             # A duplicate, or a bar that the peers dispute, does not set a mark price.
             agreed = (np.array(vetoes) != _DUPLICATE) & (denied_by_peers != Veto.BAR_DIFFERS.value)
             priced = agreed if self.live_bars is None else agreed & ~is_absent(batch.bars)
@@ -530,8 +527,9 @@ class SwarmState:
                     self.marks[at] = self.marks.item(at) or round(self.portfolio.average_price(at))
         value_deposits(self, unpriced)
         cycle_before = None if self.live_bars is None else int(self.decided_step.min())
-        fresh = instruments if decided == len(vetoes) else instruments[np.array(vetoes) != _DUPLICATE]
-        self.decided_step.put(fresh, batch.step)
+        for at, veto in zip(unpack_proposals(rows).instruments, vetoes, strict=True):
+            if veto != _DUPLICATE:
+                self.decided_step[at] = batch.step
         self.cycles_decided += cycle_before is not None and int(self.decided_step.min()) > cycle_before
         if self.venue_rules.instruments:
             self.venue_rules.decided(rows, self.portfolio, self.marks, self.limits.price_band_bps, batch.deadline_ms)
@@ -556,7 +554,7 @@ class SwarmState:
     def _vetoes(self, batch: DecisionBatch, index: int, by_peers: NDArray[np.uint8], witnessed: bool) -> list[int]:
         """Return the first `Veto` that applies to each row of `batch`, which is in log entry `index`."""
         rows = batch.proposals
-        reasons: list[Sequence[int]] = [self._assess(rows, batch.bars)[0].tobytes(), batch.limit_vetoes]
+        reasons: list[Sequence[int]] = [self._assess(rows, batch.bars)[0], batch.limit_vetoes]
         if not 0 < index - batch.judged_index <= JUDGED_INDICES_MAX:
             reasons.append([Veto.STALE_STATE.value] * rows.size)
         reasons.append(by_peers.tobytes())
@@ -571,8 +569,8 @@ class SwarmState:
         if self.generations.in_doubt:
             is_blocked = np.isin(rows["instrument"], list(self.generations.in_doubt.values()))
             reasons.append(veto_orders(rows, Veto.IN_DOUBT, is_blocked))
-        step = batch.step
-        vetoes = [_DUPLICATE if last >= step else 0 for last in self.decided_step.take(rows["instrument"]).tolist()]
+        last_steps = self.decided_step.tolist()
+        vetoes = [_DUPLICATE if last_steps[at] >= batch.step else 0 for at in unpack_proposals(rows).instruments]
         for reason in filter(any, reasons):
             vetoes = [first or later for first, later in zip(vetoes, reason, strict=True)]
         return vetoes
@@ -582,15 +580,16 @@ class SwarmState:
     ) -> tuple[OpenDecision, ...]:
         """Reserve exposure for each order without a veto, and add it to `open_decisions`. Return the new decisions.
         Once `OPEN_DECISIONS_MAX` are open, further orders are vetoed by changing `vetoes` in place."""
-        rows, opened = batch.proposals.tolist(), []
+        proposals = unpack_proposals(batch.proposals)
+        opened = []
         epoch, index, sending = committed.epoch, committed.entry.index, (batch.generation, batch.deadline_ms)
-        for at in compress(range(len(rows)), batch.proposals["side"].tolist()):
+        for at, row in compress(enumerate(proposals.rows), proposals.sides):
             if vetoes[at]:
                 continue
             if len(self.open_decisions) >= OPEN_DECISIONS_MAX:
                 vetoes[at] = Veto.ORDER_RATE.value
                 continue
-            step, lots, price, _, _, instrument, side, _ = rows[at]
+            step, lots, price, _, _, instrument, side, _ = row
             name = client_order_id(epoch, index, at, digest)
             self.portfolio.reserve(name, instrument, side, lots, price)
             decision = OpenDecision(name, committed, part, at, step, instrument, side, lots, price, *sending)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Iterable
+from copy import copy
 from operator import mul
 from typing import Any, Final
 
@@ -144,7 +145,8 @@ class Portfolio:
                 f"portfolio: more than {ORDERS_IN_FLIGHT_MAX} orders in flight; wait for the venue to report on some"
             )
         self._reservations[client_order_id] = _Reservation(instrument, side, quantity, price)
-        (self.reserved_buy if side > 0 else self.reserved_sell)[instrument] += quantity
+        column = self.reserved_buy if side > 0 else self.reserved_sell
+        column[instrument] = column.item(instrument) + quantity
 
     def release(self, client_order_id: str) -> int:
         """Unreserve the unfilled part of an order that has ended, and return that part in lots."""
@@ -152,8 +154,19 @@ class Portfolio:
         if reservation is None:
             return 0
         column = self.reserved_buy if reservation.side > 0 else self.reserved_sell
-        column[reservation.instrument] -= reservation.quantity
+        column[reservation.instrument] = column.item(reservation.instrument) - reservation.quantity
         return reservation.quantity
+
+    def without_orders(self, client_order_ids: Iterable[str]) -> Portfolio:
+        """Return a view in which these orders are not reserved. It shares the positions and lots, so it is only for
+        reading, and only until this portfolio changes."""
+        view = copy(self)
+        view.reserved_buy = self.reserved_buy.copy()
+        view.reserved_sell = self.reserved_sell.copy()
+        view._reservations = self._reservations.copy()
+        for name in client_order_ids:
+            view.release(name)
+        return view
 
     def in_flight(self) -> tuple[str, ...]:
         """Return the client order ids of the reserved orders, oldest first."""
@@ -173,8 +186,8 @@ class Portfolio:
             self.book(fill, closed)
         return closed
 
-    def book(self, fill: Fill, closed: list[ClosedTrade]) -> None:
-        """Book one fill without validating it, and append the trades that it closes to `closed`."""
+    def book(self, fill: Fill, closed: list[ClosedTrade] | None = None) -> None:
+        """Book one fill without validating it, and append the trades that it closes to `closed`, if given."""
         seen = self._seen[fill.instrument]
         if fill.trade_id in seen or fill.trade_id <= self._floor[fill.instrument]:
             self.duplicates_ignored += 1
@@ -199,12 +212,13 @@ class Portfolio:
         """Return whether `apply` would ignore this trade as a duplicate."""
         return trade_id <= self._floor[instrument] or trade_id in self._seen[instrument]
 
-    def _apply_one(self, fill: Fill, closed: list[ClosedTrade]) -> None:
+    def _apply_one(self, fill: Fill, closed: list[ClosedTrade] | None) -> None:
         i, side, quantity, price, fee = fill.instrument, fill.side, fill.quantity, fill.price, fill.fee
         reservation = self._reservations.get(fill.client_order_id)
         if reservation is not None:
             used = quantity if quantity < reservation.quantity else reservation.quantity
-            (self.reserved_buy if reservation.side > 0 else self.reserved_sell)[reservation.instrument] -= used
+            column = self.reserved_buy if reservation.side > 0 else self.reserved_sell
+            column[reservation.instrument] = column.item(reservation.instrument) - used
             reservation.quantity -= used
             if reservation.quantity == 0:
                 del self._reservations[fill.client_order_id]
@@ -239,7 +253,7 @@ class Portfolio:
             second.value += oldest.value
             second.fee += oldest.fee
 
-    def _close(self, fill: Fill, quantity: int, fee: int, closed: list[ClosedTrade]) -> None:
+    def _close(self, fill: Fill, quantity: int, fee: int, closed: list[ClosedTrade] | None) -> None:
         lots = self._lots[fill.instrument]
         side = -fill.side
         while quantity:
@@ -249,10 +263,22 @@ class Portfolio:
             value, entry_fee = lot.value * part // lot.quantity, lot.fee * part // lot.quantity
             exit_fee = fee * part // quantity
             profit = side * (part * fill.price - value) - entry_fee - exit_fee
-            terms = lot.step, fill.step, value, part * fill.price, entry_fee + exit_fee, profit
-            closed.append(
-                ClosedTrade(fill.instrument, side, part, *terms, lot.order, fill.client_order_id, fill.trade_id)
-            )
+            if closed is not None:
+                trade = ClosedTrade(
+                    fill.instrument,
+                    side,
+                    part,
+                    lot.step,
+                    fill.step,
+                    value,
+                    part * fill.price,
+                    entry_fee + exit_fee,
+                    profit,
+                    lot.order,
+                    fill.client_order_id,
+                    fill.trade_id,
+                )
+                closed.append(trade)
             self.realised[fill.instrument] += profit
             self._open_value[fill.instrument] -= value
             self._open_fees[fill.instrument] -= entry_fee

@@ -10,7 +10,7 @@ import numpy as np
 
 from core.market.spec import MarketSpec
 from core.model.instrument_state import Cause
-from core.model.proposals import BAR_DTYPE, absent_bar
+from core.model.proposals import BAR_DTYPE, absent_bar, unpack_proposals
 from core.model.rules import (
     RULES_OF_CONDITIONS,
     RULES_OF_EXITS,
@@ -60,11 +60,12 @@ def decisions_are_valid(
     batch: DecisionBatch, spec: MarketSpec, rules: int, members: Membership, signatures: bool
 ) -> bool:
     """Return whether a batch is well formed and has a quorum's opinions. With `signatures`, verify those too."""
-    rows, voters = batch.proposals, members.voter_keys
-    instruments = set(rows["instrument"].tolist())
+    rows = batch.proposals
+    unpacked = unpack_proposals(rows)
+    instruments = set(unpacked.instruments)
     if rows.size == 0 or max(instruments) >= len(spec.instruments):
         return False
-    if batch.step > STEP_MAX or set(rows["step"].tolist()) != {batch.step}:
+    if batch.step > STEP_MAX or set(unpacked.steps) != {batch.step}:
         return False
     if len(instruments) != rows.size or not bars_are_valid(batch, spec, rules):
         return False
@@ -74,6 +75,7 @@ def decisions_are_valid(
         return False
     if batch.generation and not batch.opinions and rules >= RULES_OF_SINGLE_ROUND and not signatures:
         return True  # single-round execution
+    voters = members.voter_keys
     peers = {signed.peer for signed in batch.opinions}
     if len(peers) != len(batch.opinions) or batch.proposer in peers or len(peers) + 1 < byzantine_quorum(len(voters)):
         return False

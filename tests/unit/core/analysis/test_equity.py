@@ -31,3 +31,12 @@ def test_an_account_that_lost_everything_has_finite_figures() -> None:
     equity = np.array([100.0, 0.0, -50.0])
     assert step_returns(equity).tolist() == [-1.0, 0.0]
     assert largest_drawdown(equity).fraction == 1.5
+
+
+@pytest.mark.parametrize("start", [1e6, 0.0, -1e6])
+def test_the_loop_for_few_values_equals_the_vectorised_drawdown(start: float) -> None:
+    equity = start + np.random.default_rng(2).integers(-3, 4, 300).cumsum()
+    drawdown = Drawdown()
+    for part in np.array_split(equity, 30):
+        assert drawdown.after_few(part.tolist()) == drawdown.after(part)
+        drawdown = drawdown.after(part)

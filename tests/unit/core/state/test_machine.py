@@ -27,7 +27,7 @@ from core.state.entries import (
     encode_reports,
     report_bytes,
 )
-from core.state.limits import assess
+from core.state.limits import assess_proposals
 from core.state.machine import JUDGED_INDICES_MAX
 from core.state.signed_changes import TradingState
 from core.state.vote_check import ContentVerdict, judge_content, judge_entry, still_matters
@@ -489,7 +489,7 @@ def test_batches_that_wait_together_are_assessed_once_while_the_state_stands() -
     waiting = [
         encode_decisions(batch(proposals(step, (0, Side.BUY, 10, 5000))), Serialization.CAPNP) for step in range(3)
     ]
-    with patch("core.state.machine.assess", wraps=assess) as assessed:
+    with patch("core.state.machine.assess_proposals", wraps=assess_proposals) as assessed:
         assert not any(map(state.payload_is_critical, waiting * 4))
         state.apply(committed(1, waiting[0]))
         assert assessed.call_count == 3
