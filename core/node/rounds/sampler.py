@@ -134,12 +134,12 @@ class RoundSampler(LogFollower):
 
     def wants(self, message: Message) -> bool:
         """Return whether a message should be recorded, and end the pause if the message is a reason to."""
+        if not is_voting(message):
+            return False
         if not self.is_paused:
-            return is_voting(message)
+            return True
         if type(message) is not Application:
             can_skip = is_routine(message)
-        elif message.channel is not _OPINION:
-            return False
         elif message.kind in CHECK_REQUESTS:
             can_skip = asked_ns(message) // _SECOND_NS == self._paused_second
         else:
@@ -147,7 +147,7 @@ class RoundSampler(LogFollower):
         if can_skip and time.perf_counter_ns() < self._paused_until_ns:
             return False
         self.is_paused = False
-        return is_voting(message)
+        return True
 
     def add(self, event: Event) -> None:
         size_bytes = held_bytes(event)

@@ -22,7 +22,19 @@ from core.node.rounds.sampler import EVENTS_PER_VOTER, FOLLOWER_STEPS, SAMPLE_BY
 from core.tracing.rounds.assembly import MESSAGES_MAX
 from core.tracing.rounds.evidence import RoundsResponse
 from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Purpose
-from net.messages import AppendEntries, Application, Channel, Entry, Forward, Message, Phase, Propose, TimeoutNow, Vote
+from net.messages import (
+    AppendEntries,
+    Application,
+    Channel,
+    CommittedEntries,
+    Entry,
+    Forward,
+    Message,
+    Phase,
+    Propose,
+    TimeoutNow,
+    Vote,
+)
 from tests.support.state.machine import make_state
 
 MS = 1_000_000
@@ -281,6 +293,11 @@ def test_a_pause_skips_rounds_until_shortly_before_the_next_second(hosts: Hosts,
 def test_the_next_second_or_an_election_ends_a_pause(paused: RoundSampler, message: Message) -> None:
     assert paused.wants(message)
     assert paused.wants(OPINION)
+
+
+def test_a_heartbeat_does_not_end_a_pause(paused: RoundSampler) -> None:
+    assert not paused.wants(CommittedEntries(1, 9, ()))
+    assert paused.is_paused
 
 
 def test_a_veto_is_noticed_during_a_pause(paused: RoundSampler) -> None:
