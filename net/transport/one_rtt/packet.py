@@ -75,10 +75,26 @@ stream_window_of: Final[Callable[[QuicStream], int]] = attrgetter(
 )
 
 
+def _mask_function(protection: Any) -> Callable[[bytes], bytes]:
+    """Return the function from a sample to its header protection mask. With AES, that is the cipher itself."""
+    mask: Callable[[bytes], bytes] = protection._mask if protection._is_chacha20 else protection._encryptor.update
+    return mask
+
+
 class OneRtt:
     """References to the 1-RTT state that every packet needs, cached because aioquic's dictionary keys hash slowly."""
 
-    __slots__ = ("acknowledges", "crypto", "crypto_sender", "early_data", "receive", "send", "space")
+    __slots__ = (
+        "acknowledges",
+        "crypto",
+        "crypto_sender",
+        "early_data",
+        "receive",
+        "receive_mask",
+        "send",
+        "send_mask",
+        "space",
+    )
 
     def __init__(self, connection: QuicConnection) -> None:
         self.space: Any = connection._spaces[ONE_RTT]
@@ -86,6 +102,9 @@ class OneRtt:
         self.crypto: Any = connection._cryptos[ONE_RTT]
         self.receive: Any = self.crypto.recv
         self.send: Any = self.crypto.send
+        # A key update does not change the header protection keys (RFC 9001 §6).
+        self.receive_mask = _mask_function(self.receive.hp)
+        self.send_mask = _mask_function(self.send.hp)
         self.early_data: Any = connection._cryptos[tls.Epoch.ZERO_RTT].recv
         self.crypto_sender: Any = connection._crypto_streams[ONE_RTT].sender
 
@@ -103,7 +122,7 @@ def open_packet(data: bytes, host_cid: bytes, steady: OneRtt) -> tuple[int, int,
     if data[1:number_at] != host_cid:
         return None
     keys, space = steady.receive, steady.space
-    mask = keys.hp._mask(data[sample_at : sample_at + _SAMPLE_BYTES])
+    mask = steady.receive_mask(data[sample_at : sample_at + _SAMPLE_BYTES])
     first = data[0] ^ (mask[0] & 0x1F)
     if first & _RESERVED_BITS or bool(first & KEY_PHASE_BIT) != bool(keys.key_phase):
         return None
@@ -132,5 +151,5 @@ def seal_packet(first: int, peer_cid: bytes, number: int, frames: bytes, steady:
     aead, header, cut = keys.aead, _HEADERS[len(peer_cid)], number & 0xFFFF
     nonce = (aead._iv ^ number).to_bytes(AEAD_NONCE_LENGTH)
     sealed: bytes = aead._aead.encrypt(nonce, frames, header.pack(first, peer_cid, cut))
-    mask: bytes = keys.hp._mask(sealed[_SAMPLE_AT : _SAMPLE_AT + _SAMPLE_BYTES])
+    mask = steady.send_mask(sealed[_SAMPLE_AT : _SAMPLE_AT + _SAMPLE_BYTES])
     return header.pack(first ^ (mask[0] & 0x1F), peer_cid, cut ^ (mask[1] << 8 | mask[2])) + sealed
