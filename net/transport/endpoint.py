@@ -95,11 +95,16 @@ class Endpoint(PeerLinks):
         Call this before closing, because closing a link loses the data in flight.
         """
         deadline = time.monotonic() + timeout_s
+        self._require_prompt_acks()
         while any(link.queue or link.quic.unacknowledged_bytes() for link in self._links):
             if time.monotonic() > deadline:
                 return False
             await asyncio.sleep(_ACKNOWLEDGED_POLL_S)
         return True
+
+    def _require_prompt_acks(self) -> None:
+        for link in self._links:
+            link.permit_late_acks(False, self.clock())
 
     async def close(self) -> None:
         """Close every link, notifying its peer, and then the socket."""
@@ -273,6 +278,8 @@ class Endpoint(PeerLinks):
         self._emulated.clear()
         self._injected = model
         self._emulates = bool(self.settings.links) or model != PLAIN
+        if self._emulates:
+            self._require_prompt_acks()
 
     def _sender(self, link: Link) -> Callable[[bytes, Address], object]:
         """Return the function that sends `link`'s datagrams: directly, or with the configured delay and loss."""

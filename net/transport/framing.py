@@ -67,7 +67,7 @@ class LinkFrame(IntEnum):
     PROOF = 2
     """The dialler's proof of identity: its role, both ids, and a signature over them and the TLS exporter."""
     WELCOME = 3
-    """The acceptor's response to a valid proof."""
+    """The acceptor's response to a valid proof. Either side repeats it to set a delay (`net.transport.late_acks`)."""
     PING = 4
     PONG = 5
 

@@ -8,6 +8,7 @@ accepts nothing but the HELLO of a resumed session. From then on the two sides a
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from enum import Enum, IntEnum
@@ -21,8 +22,9 @@ from net.messages import Application, Channel, GossipDelta, GossipDigest, Messag
 from net.transport import framing
 from net.transport.framing import FrameError, Framer, LinkFrame
 from net.transport.http import HTTP3_ALPN, Http3Server
+from net.transport.late_acks import LATE_ACK_S, LateAcks
 from net.transport.settings import TransportSettings
-from net.transport.udp import Address
+from net.transport.udp import Address, is_loopback
 
 CONTROL_STREAM: Final = 0
 """The dialler's first bidirectional stream. It carries link frames, and all messages if multiplexing is off."""
@@ -86,6 +88,7 @@ _ORDERED: Final = frozenset({StreamKind.ORDER, StreamKind.TELEMETRY, StreamKind.
 """Kinds whose receivers rely on the order: a late "venue is down" must not overwrite "venue is connected"."""
 _FIRST_ROUND_STREAM: Final = len(StreamKind)
 _STREAM_IN_USE_S: Final = 3.0
+_PING_TURN_S: Final = 0.02
 
 
 class HandshakeRefusal:
@@ -162,8 +165,11 @@ class Link:
         "_framers",
         "_hello_heard",
         "_host",
+        "_late_acks",
+        "_message_heard_at",
         "_multiplexed",
         "_newest_packet",
+        "_permits_late_acks",
         "_streams",
         "_written_at",
         "address",
@@ -223,7 +229,8 @@ class Link:
         """Accepting side: the owner of the ticket that resumed this connection; empty after a full handshake."""
         self.dirty = False
         self.timer: asyncio.TimerHandle | None = None
-        self.timer_at = 0.0
+        self.timer_at = math.inf
+        """When the connection's deadlines are next checked. `timer` is None while that is after the next sweep."""
         self.started_at = now
         self.first_word_at = 0.0
         self.first_message_at = 0.0
@@ -242,6 +249,9 @@ class Link:
         self.unacknowledged_bytes = 0
         self.datagrams_sent = self.datagrams_received = self.bytes_sent = self.bytes_received = 0
         self._hello_heard = False
+        self._late_acks = quic if isinstance(quic, LateAcks) and is_loopback(address) else None
+        self._permits_late_acks = False
+        self._message_heard_at = 0.0
         self._newest_packet = -1
         self._framers: dict[int, Framer] = {}
         self._streams: dict[int, int] = {}
@@ -323,6 +333,7 @@ class Link:
         try:
             for body in framer.feed(data):
                 if self.state is UP and body[0] > _LINK_FRAME_MAX and self.peer is not None:
+                    self._message_heard_at = self.last_heard_at
                     self._host.deliver(self.peer, body)
                 elif self.state is UP:
                     self._on_frame(body)
@@ -366,6 +377,8 @@ class Link:
             self.round_trip_s = self._host.clock() - framing.parse_clock(body)
         elif body[0] != LinkFrame.WELCOME:
             raise FrameError(f"the peer sent an unexpected link frame of type {body[0]}")
+        elif self._late_acks is not None:
+            self._late_acks.hold_acks(framing.parse_clock(body), self._host.clock())
 
     def _on_frame_of_acceptor(self, body: bytes) -> None:
         """Handle a frame that the dialling side receives during the handshake. Any frame other than a PONG means that
@@ -521,7 +534,7 @@ class Link:
 
     def rests(self) -> bool:
         """Return whether the datagram just received needs neither a transmission nor an earlier timer."""
-        if self.state is not UP or self.queue or self.timer is None:
+        if self.state is not UP or self.queue:
             return False
         return self.quic.rests_until(self.timer_at)
 
@@ -529,11 +542,31 @@ class Link:
 
     def ping_if_idle(self, now: float, heartbeat_s: float) -> None:
         """Send a ping after `heartbeat_s` without sending, and every 5 * `heartbeat_s` to measure the round trip."""
-        idle_s = now - max(self.last_ping_at, self.last_sent_at)
-        if idle_s >= heartbeat_s or now - self.last_ping_at >= 5 * heartbeat_s:
+        # The side that pinged last waits a little longer. The sides then take turns, and need no extra measurements.
+        turn_s = min(_PING_TURN_S, heartbeat_s / 5)
+        idle_s = now - max(self.last_ping_at + turn_s, self.last_sent_at)
+        is_measurement_due = now - self.last_ping_at >= 5 * heartbeat_s
+        if is_measurement_due or (idle_s >= heartbeat_s and not self._acknowledge_message(now)):
             self.last_ping_at = now
             self.quic.renew_keys()
             self.write_control(framing.clock_frame(LinkFrame.PING, now))
+
+    def _acknowledge_message(self, now: float) -> bool:
+        """Send the held acknowledgement of a message, if any, as a heartbeat that needs no response."""
+        if self._late_acks is None or self._message_heard_at <= self.last_sent_at:
+            return False
+        self._host.mark_dirty(self)
+        return self._late_acks.release_ack(now)
+
+    def permit_late_acks(self, is_wanted: bool, now: float) -> None:
+        """Permit late acknowledgements if that `is_wanted` and this is a lossless loopback link; else forbid them."""
+        if self._late_acks is None or self.state is not UP:
+            return
+        permits = is_wanted and self._late_acks.is_lossless(now)
+        if permits != self._permits_late_acks:
+            self._permits_late_acks = permits
+            self._late_acks.expect_late_acks(permits)
+            self.write_control(framing.clock_frame(LinkFrame.WELCOME, LATE_ACK_S if permits else 0.0))
 
     def close(self, reason: str, *, refused: bool) -> None:
         """Close the link, and send `reason` to the peer."""

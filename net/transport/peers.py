@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import time
 from collections import Counter
@@ -347,22 +348,34 @@ class PeerLinks:
     def _arm_timer(self, link: Link) -> None:
         """Set the link's timer lazily: it is only moved earlier, and sets itself again if it fires too soon."""
         assert self._loop is not None
-        if link.timer is not None and link.quic.rests_until(link.timer_at):
+        if link.quic.rests_until(link.timer_at):
             return
         due = link.quic.get_timer()
-        if due is None or (link.timer is not None and due >= link.timer_at - 1e-6):
+        if due is None or due >= link.timer_at - 1e-6:
             return
         if link.timer is not None:
             link.timer.cancel()
+            link.timer = None
         link.timer_at = due
+        if due > self._sweep_due_at:
+            return  # Most such deadlines are gone by then, so the last sweep before it sets the timer.
         delay_s = max(0.0, due - self.clock())
         # Do not round the pacer's microsecond delays: a millisecond per packet would slow a long message.
         if delay_s >= _PACING_S:
             delay_s = in_whole_milliseconds(delay_s)
         link.timer = self._loop.call_later(delay_s, self._timer_fired, link)
 
+    def _reset_timer(self, link: Link) -> None:
+        """Set the link's timer to its connection's present deadline, even if that is later."""
+        if link.timer is not None:
+            link.timer.cancel()
+            link.timer = None
+        link.timer_at = math.inf
+        self._arm_timer(link)
+
     def _timer_fired(self, link: Link) -> None:
         link.timer = None
+        link.timer_at = math.inf
         due = link.quic.get_timer()
         if due is None:
             return
@@ -371,6 +384,7 @@ class PeerLinks:
             self._arm_timer(link)
             return
         link.quic.handle_timer(now=max(due, now))
+        self._flush_due = True
         self._handle_events(link)
         self.mark_dirty(link)
         self.flush()
@@ -382,6 +396,9 @@ class PeerLinks:
         period_s = self._sweep_period_s()
         self._sweep_due_at = self.clock() + period_s
         self._sweep_timer = self._loop.call_later(period_s, self._sweep)
+        for link in self._links:
+            if link.timer is None and link.timer_at <= self._sweep_due_at:
+                self._reset_timer(link)
 
     def _sweep_period_s(self) -> float:
         return self.settings.heartbeat_s / 2
@@ -391,6 +408,7 @@ class PeerLinks:
         now = self.clock()
         late_s = now - self._sweep_due_at
         settings = self.settings
+        self._flush_due = True
         for link in list(self._links):
             if late_s > settings.heartbeat_s / 2:
                 # This process stalled, so the peers' packets are still unread. Do not count that time as their silence.
@@ -398,6 +416,7 @@ class PeerLinks:
                 link.started_at += late_s
             if link.state is UP:
                 self._check_heartbeat(link, now)
+                link.permit_late_acks(not self._emulates, now)
             elif link.dials:
                 answered = link.datagrams_received > 0
                 if now - link.started_at > (settings.handshake_s if answered else settings.unanswered_dial_s):

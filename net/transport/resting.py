@@ -68,9 +68,7 @@ class RestingEndpoint(Endpoint):
                 continue
             due = link.quic.get_timer()
             if due is not None and due > link.timer_at:
-                link.timer.cancel()
-                link.timer = None
-                self._arm_timer(link)
+                self._reset_timer(link)
 
     def _sweep_period_s(self) -> float:
         usual_s = super()._sweep_period_s()

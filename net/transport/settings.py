@@ -61,7 +61,7 @@ class TransportSettings:
     """Maximum number of unacknowledged bytes per link; further messages wait in the queue."""
     frame_bytes_max: int = 16 << 20
     ack_delay_s: float = 0.02
-    """How long an acknowledgement waits to be included in a reply."""
+    """How long an acknowledgement waits to be included in a reply, unless the peer permits a longer wait."""
     loopback_datagram_bytes: int = 4_096
     datagram_bytes: int = 1_200
     """Maximum UDP payload size on paths other than loopback, and on a loopback that loses large datagrams."""

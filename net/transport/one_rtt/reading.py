@@ -28,6 +28,7 @@ from aioquic.quic.recovery import MAX_ACK_RANGES
 from aioquic.quic.stream import StreamFinishedError
 
 from net.transport.connection import LinkConnection
+from net.transport.late_acks import LATE_ACK_S, LOSSLESS_PACKETS, LOSSLESS_S
 from net.transport.one_rtt.packet import (
     ACK_FRAME,
     ACK_TYPE,
@@ -81,6 +82,10 @@ class ReadingConnection(LinkConnection):
     """The total of received stream bytes beyond which MAX_DATA must be raised; valid only while `_plain` is set."""
     _local_max_data_consumed = 0
     """Bytes delivered to the application. aioquic defines this field itself from 1.8 on."""
+    _ack_hold_s = 0.0
+    """The time that the peer permits an acknowledgement to wait beyond the usual delay."""
+    _prompt_ack_s = math.inf
+    """The peer's own limit on its acknowledgement delay; infinite until this side first permits a longer one."""
 
     def _confirm_handshake(self) -> None:
         super()._confirm_handshake()
@@ -95,7 +100,38 @@ class ReadingConnection(LinkConnection):
         """Process a datagram, on the fast path if possible, else through aioquic. `now` is in seconds."""
         if not self._read_short(data, addr, now):
             self._plain = False
+            self._stop_holding_ack(now)
             super().receive_datagram(data, addr, now)
+
+    # The methods of `LateAcks`
+
+    def is_lossless(self, now: float) -> bool:
+        control: Any = self._loss._cc
+        lost_at: float = control._congestion_recovery_start_time
+        if self._packet_number < LOSSLESS_PACKETS or (lost_at > 0 and now - lost_at < LOSSLESS_S):
+            return False
+        return self._loss.congestion_window > (PACKETS_UNACKNOWLEDGED_MAX + 1) * self._max_datagram_size
+
+    def expect_late_acks(self, is_expected: bool) -> None:
+        self._prompt_ack_s = min(self._prompt_ack_s, self._loss.max_ack_delay)
+        self._loss.max_ack_delay = self._prompt_ack_s + (LATE_ACK_S if is_expected else 0.0)
+
+    def hold_acks(self, delay_s: float, now: float) -> None:
+        self._stop_holding_ack(now)
+        self._ack_hold_s = max(0.0, min(delay_s, LATE_ACK_S) - self._ack_delay)
+
+    def release_ack(self, now: float) -> bool:
+        if not self._ack_hold_s or self._one_rtt is None or self._one_rtt.space.ack_at is None:
+            return False
+        self._one_rtt.space.ack_at = now
+        return True
+
+    def _stop_holding_ack(self, now: float) -> None:
+        """Limit a pending acknowledgement to the usual delay."""
+        if self._one_rtt is not None and self._one_rtt.space.ack_at is not None:
+            self._one_rtt.space.ack_at = min(self._one_rtt.space.ack_at, now + self._ack_delay)
+
+    # Reading
 
     def _reads_plainly(self, steady: OneRtt) -> bool:
         """Return whether the connection's state allows reading a packet on the fast path."""
@@ -136,6 +172,7 @@ class ReadingConnection(LinkConnection):
         if now >= self._idle_restart_at:
             self._restart_idle_timer(now)
         self._ack_eliciting_sent_since_receipt = False
+        follows_gap = number > space.largest_received_packet + 1
         space.largest_received_packet = number
         space.largest_received_time = now
         acknowledges = steady.acknowledges
@@ -147,9 +184,12 @@ class ReadingConnection(LinkConnection):
                 space.ack_queue.shift()
         space.received_packets.add(number)
         if eliciting and space.ack_at is None:
-            space.ack_at, self._acknowledge_from = now + self._ack_delay, number + PACKETS_UNACKNOWLEDGED_MAX
+            space.ack_at = now + self._ack_delay + self._ack_hold_s
+            self._acknowledge_from = number + PACKETS_UNACKNOWLEDGED_MAX
         elif eliciting and number >= self._acknowledge_from:
             space.ack_at = now
+        if follows_gap or not self._plain:
+            self._stop_holding_ack(now)  # The peer may be waiting for news of a loss, or for a raised limit.
         return True
 
     def _restart_idle_timer(self, now: float) -> None:
@@ -313,7 +353,9 @@ class ReadingConnection(LinkConnection):
                 handler(ACKED, *arguments)
         if newest is None:
             return
-        if eliciting and newest.packet_number == largest and now - self._round_trip_measured_at >= every_s:
+        # A held acknowledgement would inflate the estimate, since its delay is not always subtracted.
+        is_sample = eliciting and newest.packet_number == largest and delay_s <= self._prompt_ack_s
+        if is_sample and now - self._round_trip_measured_at >= every_s:
             self._round_trip_measured_at = now
             _measure_round_trip(loss, now - newest.sent_time, delay_s, now)
         if sent and next(iter(sent)) < space.largest_acked_packet:

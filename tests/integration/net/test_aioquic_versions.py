@@ -16,6 +16,7 @@ from tests.support.paths import REPOSITORY
 
 TESTS = (
     "tests/unit/net/transport/test_one_rtt.py",
+    "tests/unit/net/transport/test_late_acks.py",
     "tests/integration/net/test_quic_attacks.py::test_this_aioquic_is_known_and_has_the_private_fields_that_one_file_touches",
     "tests/integration/net/test_quic.py::test_24_mebibytes_pass_over_one_link",
     "tests/integration/net/test_quic_reconnect.py",
