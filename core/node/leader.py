@@ -118,6 +118,8 @@ class LeaderLoop:
         self._retry_step_s = 0.0
         self._pressed_ns = 0
         """Timestamp of the last change of the trading state that the pace has taken into account."""
+        self._flatten_awaits_orders = False
+        """Whether `flatten` started a step while orders were open, so that their fills need another step."""
         self._settlement = Settlement(
             state=parts.state,
             orders=parts.orders,
@@ -444,13 +446,17 @@ class LeaderLoop:
     async def _wait_for_slow_pace(self) -> bool:
         """Wait for a part of a long pause between cycles, without delaying operators. Return whether it is nearly over.
 
-        A recording has no prices between its steps, so `flatten` starts the next step at once.
+        A recording has no prices between its steps, so `flatten` starts the next step at once. If orders were open
+        then, it starts one more when they have ended.
         """
         if self._pressed_ns != self._state.trading_pressed_ns:
             self._pressed_ns = self._state.trading_pressed_ns
             change = self._state.trading_change
+            self._flatten_awaits_orders = False
             if change is not None and change.closing and not self._state.exits_between_bars:
-                self._pacer.due_s = min(self._pacer.due_s, time.monotonic())
+                self._start_step_for_flatten()
+        elif self._flatten_awaits_orders and not self._state.open_decisions:
+            self._start_step_for_flatten()
         if self._pacer.due_s - time.monotonic() <= SLOW_PACE_S:
             return True
         self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
@@ -460,6 +466,10 @@ class LeaderLoop:
         await self._send_exits()
         await self._woken.sleep(min(SLOW_PACE_S / 2, self._exits.pause_s))
         return False
+
+    def _start_step_for_flatten(self) -> None:
+        self._flatten_awaits_orders = bool(self._state.open_decisions)
+        self._pacer.due_s = min(self._pacer.due_s, time.monotonic())
 
     async def _keep_pace(self) -> None:
         """Wait until the setting `pace` allows the next cycle."""
