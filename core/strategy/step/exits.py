@@ -97,7 +97,7 @@ class RefusedExits:
                 elif veto and not self._is_being_closed(at):
                     self._count(at, _veto_text(veto))
         for order, code, veto in part.ended:
-            if not self._is_exit(order.instrument, order.side) or REPORT_STATES[code] not in _REFUSERS:
+            if REPORT_STATES[code] not in _REFUSERS or not self._is_exit(order.instrument, order.side):
                 self.instruments.pop(order.instrument, None)
             elif not (self._is_being_closed(order.instrument) or isinstance(order.batch(), ExitBatch)):
                 self._count(order.instrument, _veto_text(veto) if veto else _REFUSERS[REPORT_STATES[code]])
