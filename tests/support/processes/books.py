@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
+from itertools import chain
 
+from core.gateway.guard import GuardError, requests_in
 from core.report.node_book import NodeBook, replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
 from core.venue.events import OrderAccepted, Traded
 from core.venue.journal import read_events
 from core.venue.process import journal_path
+from net.consensus.membership import majority
+from net.consensus.payload_batch import payloads_of
 
 
 def check_books(session: Session, *, settled: bool = True) -> NodeBook:
@@ -25,13 +30,14 @@ def check_books(session: Session, *, settled: bool = True) -> NodeBook:
     events = list(read_events(journal_path(session.folder("venue"))))
     orders = [event for event in events if isinstance(event, OrderAccepted)]
     assert [name for name, n in Counter(order.client_order_id for order in orders).items() if n > 1] == []
+    terms = {} if settled else _unmarked_terms(books)
+    for name, decision in longest.decisions.items():
+        terms[name] = (decision.instrument, decision.side, decision.quantity, decision.limit_price)
     for order in orders:
-        decision = longest.decisions[order.client_order_id]
-        lots = decision.quantity
-        if decision.side > 0 and not longest.state.limits.short_max_bps:  # `verify` has checked any cut to the cash
+        instrument, side, lots, limit = terms[order.client_order_id]
+        if side > 0 and not longest.state.limits.short_max_bps:  # `verify` has checked any cut to the cash
             lots = min(lots, order.quantity_lots)
-        terms = (decision.instrument, decision.side, lots, decision.limit_price, decision.step)
-        assert (order.instrument, order.side, order.quantity_lots, order.price_ticks) == terms[:4]
+        assert (order.instrument, order.side, order.quantity_lots, order.price_ticks) == (instrument, side, lots, limit)
     by_id = {order.order_id: order for order in orders}
     traded: Counter[int] = Counter()
     for event in events:
@@ -46,3 +52,24 @@ def check_books(session: Session, *, settled: bool = True) -> NodeBook:
     never_sent = set(longest.decisions) - at_venue
     assert not never_sent & set(longest.state.open_decisions), "an open decision never reached the venue"
     return longest
+
+
+def _unmarked_terms(books: list[NodeBook]) -> dict[str, tuple[int, int, int, int]]:
+    """Return the terms of the orders in entries that most logs hold, but that none has marked as committed.
+
+    A log writes that mark with its next entry, so a swarm that is stopped within a cycle can lack the last one.
+    """
+    marked_index = max(book.state.applied_index for book in books)
+    requests = []
+    for book in books:
+        for (epoch, index), entries in book.undecided.items():
+            if index <= marked_index:
+                continue
+            for payload in chain.from_iterable(map(payloads_of, entries)):
+                with suppress(GuardError):  # The payload holds no decisions.
+                    requests += requests_in(epoch, index, payload).values()
+    return {
+        each.client_order_id: (each.instrument, each.side, each.quantity_lots, each.limit_ticks)
+        for each in requests
+        if sum(book.holds_undecided(each) for book in books) >= majority(len(books))
+    }
