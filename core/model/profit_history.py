@@ -80,7 +80,8 @@ class ProfitSampler(msgspec.Struct):
         kept, dropped = np.where(np.isnan(points[::2]), points[1::2], points[::2]), points[1::2]
         kept[1:, 2] = np.fmax(kept[1:, 2], dropped[:-1, 2])
         self.drawdown = float(np.fmax.reduce(dropped[-1:, 2], initial=self.drawdown))
-        self.stride, self.packed = 2 * self.stride, kept.astype(_POINT.base).tobytes()
+        self.stride *= 2
+        self.packed = kept.astype(_POINT.base).tobytes()
 
 
 def _pack(point: Sequence[float]) -> bytes:
