@@ -41,6 +41,7 @@ from . import marks
 from .recording import Recorder
 from .sampler import Sampler
 from .spans import OUTSIDE, Cycle, Role, Span, now_ns, time_ns
+from .system.descriptors import move_to_high_number
 from .watch import available_evidence
 
 TYPE_CHECKING = False
@@ -64,7 +65,8 @@ class Link:
         self.flags = getattr(_socket, "MSG_NOSIGNAL", 0)  # The program may have restored SIGPIPE's default.
         self.unsent = bytearray()
         self.received = b""
-        self.socket = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        descriptor = move_to_high_number(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM).detach())
+        self.socket = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM, 0, descriptor)
         self.inode = os.fstat(self.socket.fileno()).st_ino
         try:  # noqa: SIM105
             self.socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, 1 << 20)

@@ -6,12 +6,10 @@ import os
 import sys
 from _stat import S_ISFIFO, S_ISREG, S_ISSOCK
 from enum import IntEnum
-from errno import EBADF, ESPIPE
-from functools import partial
 from itertools import takewhile
 
-from .hooking.atomic import CALL
 from .stacks import Frame, attribute, awaited_by, awaiting_frames
+from .system.descriptors import read_file
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -131,18 +129,7 @@ class Places:
 def read_task_file(native_id: int, name: str, size: int = 200, offset: int = 0) -> bytes:
     """Return a part of a thread's file in Linux's /proc, or no bytes if it cannot be read."""
     try:
-        # After a plain call, a signal handler could raise before the descriptor is stored, and so leave it open.
-        file = CALL[partial(os.open, f"/proc/self/task/{native_id}/{name}", os.O_RDONLY)]
-        is_ours = True
-        try:
-            return os.pread(file, size, offset)
-        except OSError as error:
-            # A daemon may have closed all descriptors meanwhile, and reused this number for a socket or a log.
-            is_ours = error.errno not in (EBADF, ESPIPE)
-            raise
-        finally:
-            if is_ours:
-                os.close(file)
+        return read_file(f"/proc/self/task/{native_id}/{name}", size, offset)
     except (TimeoutError, InterruptedError):  # These come from a signal handler of the program.
         raise
     except (OSError, OverflowError):

@@ -253,6 +253,24 @@ def test_a_program_that_closes_all_descriptors_gets_no_bytes_in_its_files(tmp_pa
     assert run(tmp_path, source).stdout == "[]\n"
 
 
+def test_a_socket_with_the_number_of_the_probes_connection_is_neither_written_nor_closed(tmp_path: Path) -> None:
+    source = """
+        import gc, os, select, socket, time
+        def step(): pass
+        probe = next(each for each in gc.get_objects() if type(each).__name__ == "Probe")
+        near, far = socket.socketpair()
+        with probe.lock:
+            connection = probe.reporter.link.socket
+            os.dup2(near.fileno(), connection.fileno())
+        near.close()
+        while connection.fileno() >= 0:
+            step()
+            time.sleep(0.01)
+        print(select.select([far], [], [], 0)[0])
+    """
+    assert run(tmp_path, source).stdout == "[]\n"
+
+
 def test_a_listener_that_reads_nothing_blocks_nothing_and_drops_are_counted(tmp_path: Path) -> None:
     source = """
         import sys

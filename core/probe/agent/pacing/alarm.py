@@ -12,6 +12,7 @@ import time
 from _struct import calcsize, pack
 
 from ..spans import now_ns
+from ..system.libc import c_function
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,14 +24,6 @@ STEP_NS = 5_000_000
 _SETTING = pack("4l", 0, 0, 0, DELAY_NS)
 """A `struct itimerspec` without a period."""
 _POLLIN = 1
-
-
-def _c_function(name: str, keeps_lock: bool = True) -> Any:
-    """Return a function of the C library. The package `ctypes` would import modules that the program may hide."""
-    ctypes = __import__("_ctypes")
-    flags = ctypes.FUNCFLAG_CDECL | (ctypes.FUNCFLAG_PYTHONAPI if keeps_lock else 0)
-    kind = type(ctypes.CFuncPtr)(name, (ctypes.CFuncPtr,), {"_flags_": flags})
-    return kind(ctypes.dlsym(ctypes.dlopen(None), name))
 
 
 class Alarm:
@@ -55,10 +48,10 @@ class Alarm:
         """Start the timer, which cannot be postponed beyond `latest_ns`. Return False if there is no timer."""
         if self._is_supported and self._descriptor < 0:
             try:
-                self._set_time = _c_function("timerfd_settime")
-                self._get_time = _c_function("timerfd_gettime")
-                self._poll = _c_function("poll", keeps_lock=False)
-                self._descriptor = _c_function("timerfd_create")(time.CLOCK_MONOTONIC, os.O_CLOEXEC)
+                self._set_time = c_function("timerfd_settime")
+                self._get_time = c_function("timerfd_gettime")
+                self._poll = c_function("poll", keeps_lock=False)
+                self._descriptor = c_function("timerfd_create")(time.CLOCK_MONOTONIC, os.O_CLOEXEC)
             except Exception:  # Python was built without ctypes, or an audit hook forbids it.
                 self._is_supported = False
         if self._is_supported:

@@ -9,6 +9,7 @@ import threading
 import time
 from collections import defaultdict
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -150,6 +151,21 @@ def test_a_network_library_explains_its_own_waits_but_not_those_of_a_handler():
 
 def test_a_descriptor_that_the_program_has_reused_stays_open(monkeypatch):
     with socket.socket() as reused:
-        monkeypatch.setattr("core.probe.agent.waits.CALL", defaultdict(reused.fileno))
+        monkeypatch.setattr("core.probe.agent.system.descriptors.CALL", defaultdict(reused.fileno))
         assert read_task_file(1, "stat") == b""
         assert reused.getsockname()[1] == 0
+
+
+@needs_proc
+def test_a_descriptor_that_is_reused_after_the_read_stays_open(monkeypatch):
+    numbers = []
+
+    def read_and_reuse(number, size, offset):
+        with open(__file__) as file:
+            numbers.append(os.dup2(file.fileno(), number))
+        return b"1 2 3"
+
+    monkeypatch.setattr("core.probe.agent.system.descriptors.os", SimpleNamespace(open=os.open, pread=read_and_reuse))
+    assert read_task_file(threading.get_native_id(), "stat") == b""
+    with open(numbers[0]) as reused:
+        assert "def read_and_reuse" in reused.read()

@@ -1,0 +1,1 @@
+"""Access to the operating system that must not disturb the program."""

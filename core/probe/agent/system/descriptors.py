@@ -1,0 +1,81 @@
+"""Uses descriptors in a program that may close them at any moment and reuse their numbers, as a daemon does.
+
+Every function of `os` releases the interpreter lock, so the program could do that between a check and the next call.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from errno import EBADF, ESPIPE
+from functools import partial
+from itertools import compress
+
+from ..hooking.atomic import CALL
+from .libc import c_function
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+HIGH_NUMBER = 56
+"""Growing the table beyond its first 64 descriptors would pause a program with threads for milliseconds."""
+_MARK = os.O_RDONLY | os.O_DSYNC | os.O_NONBLOCK
+"""The flags that identify the probe's files. A program has no reason to synchronise writes to a file that it reads."""
+_MARK_BITS = _MARK | os.O_ACCMODE
+_F_GETFL = 3
+_F_DUPFD_CLOEXEC = 1030
+
+
+def _load_functions() -> tuple[Any, Any]:
+    """Return `fcntl` and `close` of the C library, or twice None if the probe's files cannot be identified here."""
+    if sys.platform != "linux":
+        return None, None
+    try:
+        fcntl = c_function("fcntl")
+        close = c_function("close")
+        file = c_function("open")(b"/proc/self/stat", _MARK)
+        keeps_mark = fcntl(file, _F_GETFL) & _MARK_BITS == _MARK  # A sandbox that emulates Linux may drop flags.
+        close(file)
+    except Exception:  # Python was built without ctypes, or an audit hook forbids it.
+        return None, None
+    return (fcntl, close) if keeps_mark else (None, None)
+
+
+_fcntl, _close = _load_functions()
+
+
+def _closer(opened: list[int]) -> Iterator[Any]:
+    """Return an iterator that closes the one file in `opened` if it has the mark. It runs only C code."""
+    if _fcntl is None:
+        return map(os.close, opened)
+    flags = map(_fcntl, opened, (_F_GETFL,))
+    has_mark = map(_MARK.__eq__, map(_MARK_BITS.__and__, flags))
+    return map(_close, compress(opened, has_mark))
+
+
+def read_file(path: str, size: int, offset: int) -> bytes:
+    """Return a part of a file, or no bytes if those may have come from a file of the program."""
+    opened: list[int] = []
+    closer = _closer(opened)
+    try:
+        # After a plain call, a signal handler could raise before the descriptor is stored, and so leave it open.
+        opened += (CALL[partial(os.open, path, _MARK)],)
+        data = os.pread(opened[0], size, offset)
+    except OSError as error:
+        if error.errno in (EBADF, ESPIPE):  # This is the only sign of a reused number if there is no `_fcntl`.
+            del opened[:]
+        raise
+    finally:
+        closed = [*closer]
+    return data if closed else b""
+
+
+def move_to_high_number(descriptor: int) -> int:
+    """Return the new number of a lasting descriptor. New files get the lowest free number, so it is reused late."""
+    moved: int = -1 if _fcntl is None else _fcntl(descriptor, _F_DUPFD_CLOEXEC, HIGH_NUMBER)
+    if moved < 0:
+        return descriptor
+    _close(descriptor)
+    return moved
