@@ -125,6 +125,11 @@ class Run:
 
 async def collect(benchmark: Rows, rows: list[Row]) -> list[Row]:
     """Append the rows of `benchmark` to `rows` as they arrive, and return that list."""
-    async for case in benchmark:
-        rows += case
+    try:
+        async for case in benchmark:
+            rows += case
+    except Exception:
+        # Ctrl-C also ends a child process for which the benchmark blocks. Report the interrupt, not that failure.
+        await asyncio.sleep(0)
+        raise
     return rows

@@ -50,6 +50,12 @@ class Installation:
         except subprocess.TimeoutExpired:
             raise SessionError(f"`{' '.join(command)}` did not finish within {TIMEOUT_S} s") from None
         if done.returncode:
+            package = module.partition(".")[0]
+            if f"No module named '{package}'" in done.stderr:
+                raise SessionError(
+                    f"tradetui is not installed for {command[0]}: install the release to measure with "
+                    f"`{command[0]} -m pip install FOLDER_OR_WHEEL`, or give another virtual environment"
+                )
             raise SessionError(f"`{' '.join(command)}` exited with code {done.returncode}: {done.stderr[-400:]}")
         return done.stdout
 

@@ -20,9 +20,12 @@ async def run_swarm(directory: Path, values: dict[str, Any]) -> None:
     """Run a swarm with the settings `values` until standard input closes. Print `started` once it is launched."""
     settings = load_settings(**values)
     started = start_swarm(settings, owned=True, session=create_session(settings, directory))
-    print("started", flush=True)
-    await asyncio.to_thread(sys.stdin.read)
-    await started.stop()
+    try:
+        print("started", flush=True)
+        await asyncio.to_thread(sys.stdin.read)
+    finally:
+        # Also after Ctrl-C: the benchmark removes the swarm's folder as soon as this process has exited.
+        await started.stop()
 
 
 if __name__ == "__main__":

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import json
+import signal
 import subprocess
 import sys
+import venv
 from collections import Counter
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from rich.console import Console
 
-from core.bench.installation import python_of
+from core.bench.harness import Rows, Run
+from core.bench.installation import Installation, python_of
 from core.bench.latency import measure
 from core.bench.latency.measure import BAR_NS, Client, first_orders_ms, rows_of
 from core.bench.published.document import PublishError, read_document, to_markdown
 from core.bench.rows import Row
-from core.bench.speed import cycles
+from core.bench.speed import cycles, swarm_process
 from core.bench.speed.calls import Cost, counting_environment, read_calls
+from core.runtime.session import SessionError
 from core.runtime.settings import ConfigError
 from tests.support.paths import REPOSITORY
 
@@ -173,3 +178,34 @@ def test_a_block_without_orders_is_extended_to_the_next_order(
 ) -> None:
     monkeypatch.setattr(measure, "_arrivals_ns", lambda venue: [bar * BAR_NS + 5_000_000 for bar in bars_with_orders])
     assert asyncio.run(measure._time_bars(Mock(), 10, 4)) == [5.0] * count
+
+
+def test_an_environment_without_tradetui_gets_a_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    venv.create(tmp_path, symlinks=True)
+    with pytest.raises(SessionError, match=r"tradetui is not installed for .* -m pip install"):
+        Installation("other", python_of(str(tmp_path))).compile_kernels()
+
+
+def test_a_child_that_ctrl_c_ended_is_not_reported_as_a_failure() -> None:
+    async def benchmark() -> Rows:
+        yield []
+        signal.raise_signal(signal.SIGINT)
+        raise SessionError("the child exited with code -2")
+
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            Run(Console(quiet=True)).execute(benchmark(), None)
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def test_an_interrupted_worker_waits_for_its_swarm_to_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    started = AsyncMock()
+    monkeypatch.setattr(swarm_process, "create_session", Mock())
+    monkeypatch.setattr(swarm_process, "start_swarm", Mock(return_value=started))
+    monkeypatch.setattr(asyncio, "to_thread", AsyncMock(side_effect=asyncio.CancelledError))
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(swarm_process.run_swarm(tmp_path, {}))
+    started.stop.assert_awaited_once()
