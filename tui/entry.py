@@ -25,6 +25,15 @@ _YOUNG_OBJECTS_MAX: Final = 50_000
 """With the default of 700, garbage collection takes a seventh of the time of our imports."""
 
 
+def _replace_closed_streams() -> None:
+    """Treat `>&-` like `>/dev/null`. Otherwise the stream is None, and the next opened file gets its descriptor."""
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            descriptor = os.open(os.devnull, os.O_RDWR)  # the lowest free descriptor, which is the stream's own
+            os.set_inheritable(descriptor, True)
+            setattr(sys, name, os.fdopen(descriptor, mode, encoding="utf-8", closefd=False))
+
+
 def _halt_first() -> None:
     """Halt the gateways for `tradetui kill` before the rest of the program loads. Garbage collection and BLAS threads
     are turned off for this, because they would make it about a sixth slower."""
@@ -92,6 +101,7 @@ def _run(command: str, words: list[str]) -> None:
 def main() -> None:
     if sys.platform == "win32":  # The imports that follow need `fcntl` and `termios`.
         sys.exit("tradetui does not run on Windows: install WSL 2 with `wsl --install`, and install tradetui there.")
+    _replace_closed_streams()
     words = sys.argv[1:]
     if words in (["--help"], ["-h"], ["help"]):
         with contextlib.suppress(OSError, ValueError, AttributeError):  # the full command reports a failed write

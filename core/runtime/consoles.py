@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import os
 import re
+import select
 import signal
 import sys
 from collections.abc import Iterable, Iterator
@@ -97,6 +98,16 @@ class ResultsConsole(PlainConsole):
 def remarks(console: Console) -> Console:
     """Return the console for progress, remarks and errors that accompany results printed to `console`."""
     return console.remarks() if isinstance(console, ResultsConsole) else console
+
+
+def is_broken_output(error: Exception) -> bool:
+    """Return whether `error` comes from printing after the reader of standard output has closed the pipe."""
+    # A strategy's exception arrives as text, possibly from another process.
+    if not isinstance(error, BrokenPipeError) and BrokenPipeError.__name__ not in str(error):
+        return False
+    poll = select.poll()
+    poll.register(1, select.POLLOUT)
+    return any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0))
 
 
 def print_error(error: object, console: Console) -> None:

@@ -16,7 +16,7 @@ from core.commands.usage.completion import add_completion_command
 from core.commands.usage.help import add_help_command
 from core.commands.usage.overview import COMMANDS, DESCRIPTION, GROUPS, USAGE
 from core.commands.usage.parser import CommandChoice, CommandParser
-from core.runtime.consoles import ResultsConsole, show_every_character
+from core.runtime.consoles import ResultsConsole, is_broken_output, show_every_character
 from tui.cli.monitor import add_monitor_arguments, attach_elsewhere, must_have_terminal, open_monitor
 from tui.cli.profile import profile_with_monitor
 
@@ -123,6 +123,8 @@ def main() -> None:
         except KeyboardInterrupt:
             code = 130
         except Exception as error:
+            if is_broken_output(error):
+                console.on_broken_pipe()
             code = report_failure(error, console)
         sys.exit(code)
     finally:

@@ -356,3 +356,45 @@ def test_an_experiment_checks_its_arguments_before_a_swarm_starts(
     code, _, err = said(capsys, monkeypatch, "experiment", *words)
     assert code == 2
     assert answer in err
+
+
+def backtest_command(folder: Path, statement: str) -> list[str]:
+    """Return the command that backtests a strategy which runs `statement` at each bar."""
+    strategy = folder / "own.py"
+    strategy.write_text(
+        "from tradetui import Strategy, Targets\n"
+        "class Own(Strategy):\n"
+        "    def signals(self, market):\n"
+        f"        {statement}\n"
+        "        return Targets([0] * len(market))\n",
+        encoding="utf-8",
+    )
+    return [sys.executable, "-m", "tui.entry", "backtest", f"--strategy={strategy}"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("closing", [">&-", "<&- >&- 2>&-"])
+def test_a_command_runs_with_closed_streams(tmp_path: Path, closing: str) -> None:
+    result = tmp_path / "result.json"
+    command = [*backtest_command(tmp_path, "print('bar')"), f"--json={result}"]
+    done = subprocess.run(["sh", "-c", f'"$@" {closing}', "sh", *command], capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert result.read_bytes().startswith(b"{")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("statement", "has_reader", "code"),
+    [("print('x' * 1000)", False, 141), ("raise ValueError", False, 2), ("raise BrokenPipeError", True, 2)],
+)
+def test_a_strategy_is_blamed_only_for_its_own_failure(
+    tmp_path: Path, statement: str, has_reader: bool, code: int
+) -> None:
+    command = backtest_command(tmp_path, statement)
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as writer:
+        assert writer.stdout is not None
+        assert writer.stderr is not None
+        if not has_reader:
+            writer.stdout.close()
+        assert (b"Error" in writer.stderr.read()) is (code == 2)
+        assert writer.wait() == code
