@@ -15,11 +15,11 @@ from core.model.records import Severity
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.state.entries import encode_rules_update
 from core.state.machine import SwarmState
-from core.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, VenueRules, decode_update
+from core.state.venue_rules import NoteKind, RuleNote, RulesUpdate, TickStop, decode_update
 
 RETRY_S: Final = 0.1
 NOTICE_MS: Final = 60_000
-"""How long monitors show a change of order rules. A stopped instrument is shown until it trades again."""
+"""How long monitors show a note at most, while it is true. A stopped instrument is shown until it trades again."""
 
 
 class RulesRelay:
@@ -75,8 +75,23 @@ class RulesRelay:
         self._last_note = notes[-1].number
 
 
-def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[RuleNotice, ...] | None:
+def _is_outdated(note: RuleNote, state: SwarmState) -> bool:
+    """Return whether a note reports dust, a stop or a resumption that no longer applies."""
+    at = note.instrument
+    rules = state.venue_rules
+    if note.kind is not NoteKind.RULES:
+        current = _dust(at, state.portfolio.positions.item(at), rules.instruments[at], state.spec)
+        return current != _dust(at, note.lots, note.after, state.spec)
+    if not (note.before.status or note.after.status or note.stop_before or note.stop_after):
+        return False
+    later = (each for each in rules.notes if each.instrument == at and each.number > note.number)
+    return any((each.after.status, each.stop_after) != (note.after.status, note.stop_after) for each in later)
+
+
+def rule_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | None:
     """Return the notices about order rules that monitors should show now; None if no gateway has sent rules."""
+    rules = state.venue_rules
+    spec = state.spec
     if not rules.instruments:
         return None
     latest = {note.instrument: note for note in rules.notes if note.kind is NoteKind.RULES}
@@ -85,6 +100,8 @@ def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[Rule
         at = note.instrument
         is_lasting = latest.get(at) is note and rules.grids[at].is_stopped
         if note.kind is NoteKind.REMAINDER or not (is_lasting or now_ms - note.time_ms < NOTICE_MS):
+            continue
+        if latest.get(at) is not note and _is_outdated(note, state):
             continue
         symbol = spec.instruments[at].symbol
         kind = f"dust of {symbol}" if note.kind is NoteKind.DUST else f"order rules of {symbol}, change {note.number}"
@@ -97,7 +114,7 @@ def rule_notices(rules: VenueRules, spec: MarketSpec, now_ms: int) -> tuple[Rule
 def current_notices(state: SwarmState, now_ms: int) -> tuple[RuleNotice, ...] | None:
     """Return `rule_notices`, and a notice without an alert for each position that is too small for `flatten`."""
     rules, spec = state.venue_rules, state.spec
-    if (notices := rule_notices(rules, spec, now_ms)) is None:
+    if (notices := rule_notices(state, now_ms)) is None:
         return None
     if state.exits_between_bars:  # the gateway then judges dust, at the current quote
         return notices

@@ -6,6 +6,10 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
+import numpy as np
+import pytest
+
+from core.model.proposals import PROPOSAL_DTYPE
 from core.node.agreement import LeadershipLostError
 from core.node.gateways.rules_relay import NOTICE_MS, RulesRelay, current_notices, rule_notices
 from core.runtime.session import GATEWAY_ID
@@ -34,7 +38,7 @@ class Leadership:
 
 
 def shown(state: SwarmState, after_ms: int = 0) -> list[tuple[str, str]]:
-    return [(each.kind, each.text) for each in rule_notices(state.venue_rules, state.spec, READ_MS + after_ms) or ()]
+    return [(each.kind, each.text) for each in rule_notices(state, READ_MS + after_ms) or ()]
 
 
 def test_a_follower_commits_an_update_once_it_leads_and_logs_it_once() -> None:
@@ -56,7 +60,7 @@ def test_a_follower_commits_an_update_once_it_leads_and_logs_it_once() -> None:
 
 def test_a_change_is_shown_for_a_minute_and_a_stop_until_it_ends() -> None:
     state = make_state()
-    assert rule_notices(state.venue_rules, SPEC, READ_MS) is None
+    assert rule_notices(state, READ_MS) is None
     publish(state, rules(value="5"), rules())
     publish(state, rules(value="1"), rules(status="BREAK"))
     stop = ("order rules of BBB, change 2", "BBB: the venue takes no orders (BREAK), so none are proposed")
@@ -89,3 +93,24 @@ def test_dust_is_named_for_as_long_as_flatten_cannot_close_it() -> None:
     assert [(each.kind, each.text) for each in current_notices(state, READ_MS + NOTICE_MS) or ()] == [
         ("", "AAA: the position of 4 is dust and is left alone: an order needs a value of 50 or more")
     ]
+
+
+def test_a_stop_and_a_resumption_replace_each_other_at_once() -> None:
+    state = make_state()
+    stop = "BBB: the venue takes no orders (BREAK), so none are proposed"
+    for status, expected in (("BREAK", stop), ("", "BBB: it is traded again"), ("BREAK", stop)):
+        publish(state, rules(), rules(status=status))
+        assert [text for _, text in shown(state)] == [expected]
+
+
+@pytest.mark.parametrize(("bought", "value_min"), [(-4, "50"), (10, "50"), (0, "1")])
+def test_a_note_about_dust_ends_when_the_position_or_the_minimum_changes(bought: int, value_min: str) -> None:
+    state = make_state()
+    publish(state, rules(value="50"), rules())
+    state.marks[:] = 1_000
+    state.portfolio.transfer(0, 4, 0, 1_000)
+    state.venue_rules.decided(np.zeros(1, PROPOSAL_DTYPE), state.portfolio, state.marks, 0, READ_MS)
+    assert "dust of AAA" in dict(shown(state))
+    state.portfolio.transfer(0, bought, 0, 1_000)
+    publish(state, rules(value=value_min), rules())
+    assert "dust of AAA" not in dict(shown(state))
