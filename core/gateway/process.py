@@ -400,6 +400,7 @@ def _gateway_settings(settings: Settings, folder: Path, clock: ExchangeClock | N
         starts_with_account=settings.rules >= RULES_OF_WHOLE_ACCOUNT and not is_outside_fix,
         keeps_holdings=settings.existing_holdings == "keep",
         keeps_cash=settings.capital > 0,
+        injected_delay_ms=settings.venue_latency_ms + settings.venue_jitter_ms,
     )
 
 

@@ -48,6 +48,13 @@ class GatewaySettings:
     """Whether the account's holdings beyond the swarm's positions are the user's, and stay out of the books."""
     keeps_cash: bool = False
     """Whether the account's cash beyond the swarm's cash is the user's, and stays out of the books."""
+    injected_delay_ms: float = 0.0
+    """The longest injected delay of a response of the venue."""
+
+    @property
+    def connect_timeout_ms(self) -> float:
+        """The time allowed for opening a connection, which takes several requests in turn."""
+        return self.answer_timeout_ms + 3 * self.injected_delay_ms
 
     def now_ms(self) -> int:
         """Return the Unix time on the clock that is used for signing requests and checking deadlines."""

@@ -443,6 +443,11 @@ def promptness_lines(cycles: Sequence[CycleRecord], settings: Settings) -> list[
                 f"of {fills.orders:,} orders, {fills.expired:,} expired before they reached the venue and "
                 f"{fills.waiting:,} had no known end; each counts with at least its lifetime"
             )
+        if fills.expired:
+            lines.append(
+                f"orders expire after about {settings.order_lifetime_s:g} s; if the venue is slow, raise "
+                "order_lifetime_s or orders_in_flight"
+            )
     if (pace := summarise_pace(cycles)) is not None:
         lines.append(
             f"pace {settings.pace}: reached {pace.steps_per_s:.3g} steps per second; the median step was "

@@ -148,7 +148,7 @@ class Settings(BaseSettings):
     fix_logon: Literal["signature", "password", "none"] = "signature"
     """FIX authentication: `signature` (as tradetui's venue expects), `password` (with Username), or `none`."""
     fix_heartbeat_s: Annotated[int, Field(ge=1, le=3_600)] = 1
-    """Heartbeat interval of the FIX session; many venues require 30."""
+    """Heartbeat interval of the FIX session; many venues require 30. A longer injected venue delay replaces it."""
     fix_reset: bool = False
     """Reset sequence numbers to 1 at each FIX Logon (ResetSeqNumFlag)."""
     fix_questions: str = "orders,trades,positions,securities"
@@ -156,7 +156,8 @@ class Settings(BaseSettings):
     fix_order_fields: str = ""
     """Extra fields for every FIX order, such as `1=ACCOUNT,21=1`."""
     venue_latency_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
-    """Injected delay of every venue response; shown with every result."""
+    """Injected delay of every venue response; shown with every result. With several seconds, connecting takes up to
+    a minute, and queued orders expire unless you raise `order_lifetime_s`."""
     venue_jitter_ms: Annotated[float, Field(ge=0, le=10_000)] = 0.0
     """Maximum injected random delay, added to `venue_latency_ms`; shown with every result."""
     venue_reject_rate: Annotated[float, Field(ge=0, le=1)] = 0.0

@@ -9,6 +9,7 @@ from statistics import mean
 import pytest
 
 from core.analysis.fills import summarise_fills, summarise_pace
+from core.launch.run import promptness_lines
 from core.model.spans import INDEX
 from core.state.signed_changes import TradingState
 from core.venue.events import OrderAccepted
@@ -188,3 +189,18 @@ def test_lateness_adds_up_while_the_pace_cannot_be_kept(tmp_path):
     elapsed_ms = (cycles[-1].started_ns - cycles[0].started_ns) / 1e6
     assert pace.steps_per_s < 2
     assert pace.late_last_ms == pytest.approx(elapsed_ms - 500, abs=5)
+
+
+@pytest.mark.parametrize("protocol", ["binance", "fix"])
+def test_the_gateway_connects_and_trades_with_the_longest_injected_latency(tmp_path, protocol):
+    market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
+    swarm = trade(tmp_path, 1, toggles="optimised", gateway_protocol=protocol, venue_latency_ms=10_000, **market)
+    # The other orders expire while they wait for the first responses.
+    assert swarm.snapshot().orders_filled_total == swarm.session.settings().orders_in_flight
+
+
+def test_the_summary_says_what_to_do_about_expired_orders(tmp_path):
+    market = {"data": str(flat_market(tmp_path)), "strategy": strategy(tmp_path)}
+    swarm = trade(tmp_path, 1, toggles="optimised,-c,-p", venue_latency_ms=200, order_lifetime_s=3, **market)
+    lines = promptness_lines(list(swarm.client.cycles), swarm.session.settings())
+    assert "raise order_lifetime_s" in lines[-1]

@@ -129,7 +129,7 @@ class CcxtConnector:
             if self._ways.needs_rising_nonce:
                 self._nonces.apply_to(exchange)
             sign_within_deadlines(exchange, self._settings.recv_window_ms if self.enforces_deadlines else None)
-            async with asyncio.timeout(self._settings.answer_timeout_ms / 1e3 + (0 if self.replays else GREETING_S)):
+            async with asyncio.timeout(self._settings.connect_timeout_ms / 1e3 + (0 if self.replays else GREETING_S)):
                 await self._check_clock(exchange)
                 await self._read_fee_price(exchange)
                 symbols = self._markets.listed if self._ways.each_symbol else (None,)

@@ -8,6 +8,7 @@ did not arrive has expired by then.
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import time
 from asyncio import Future
@@ -91,7 +92,7 @@ class FixConnector:
             questions = frozenset(QUESTIONS if asks_account else (ORDERS,))
             counterparty = Counterparty(target=target, questions=questions)
         self._party = counterparty
-        self._dialer = Dialer(endpoint, settings.answer_timeout_ms, tls)
+        self._dialer = Dialer(endpoint, settings.connect_timeout_ms, tls)
         self._credentials = credentials
         self._scale = scale
         self._settings = settings
@@ -116,11 +117,14 @@ class FixConnector:
 
     def _new_session(self) -> FixSession:
         party = self._party
+        heartbeat_s = party.heartbeat_s or max(1, round(self._settings.heartbeat_ms / 1e3))
+        # An injected delay also holds back the Logon and the heartbeats, and must not look like a dead connection.
+        heartbeat_s = max(heartbeat_s, math.ceil(self._settings.injected_delay_ms / 1e3))
         identity = SessionIdentity(
             party.sender,
             party.target,
             initiates=True,
-            heartbeat_s=party.heartbeat_s or max(1, round(self._settings.heartbeat_ms / 1e3)),
+            heartbeat_s=heartbeat_s,
             reset_on_logon=party.resets or self._must_reset,
             resends=False,
         )
