@@ -109,7 +109,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("R R", "resume trading",
             "resume trading (press twice), like `tradetui resume`. Any operator can use it, even while another is in"
             " control", "resume"),
-        Key("F y", "close all positions",
+        Key("F y", "close positions",
             "close all positions and then only reduce, like `tradetui flatten`; confirm with y", "flatten"),
         Key("T", "guided tour",
             "run the swarm through b, s, m, the remaining optimisations and the loss of its leader in about 80 s,"
@@ -132,7 +132,7 @@ KEY_GROUPS: Final[dict[str, tuple[Key, ...]]] = {
         Key("f", "inject a fault",
             "inject a fault into a node: kill, pause, isolate or slow it, or make it lie; figures are labelled with"
             " the fault", "inject_fault"),
-        Key("i", "inject a condition",
+        Key("i", "inject condition",
             "inject distance between the nodes, packet loss or a slow exchange into the whole swarm, to see when each"
             " toggle pays. Each condition has its own statistics. Refused with an outside venue", "inject_condition"),
         Key("C", "control",
@@ -314,7 +314,7 @@ SCREENS: Final[dict[str, Rows]] = {
         ("Byzantine delays", "The opinions take two delays, or none of their own with o. The votes take four through "
          "the leader. Over slow links the nodes broadcast them instead, which takes three delays and more messages. "
          "Each node chooses from its round-trip times and the number of voters."),
-        ("Two modes", "After m, the last vote of the previous mode stays above the new one, on the same scale. Both "
+        ("Two votes", "After m or o, the last vote before the change stays above the new one, on the same scale. Both "
          "are single samples; run an experiment (a) to measure the difference. For 30 s after a change of leader, the "
          "election takes the upper place, with its own scale. Tab turns to the nodes, links, faults and events, and "
          "to the last election."),

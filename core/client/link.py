@@ -348,7 +348,7 @@ class SwarmLink:
         return tracer
 
     async def rounds(self) -> MeasuredRounds:
-        """Fetch the latest measured round of voting, the last one in another mode, and the last election."""
+        """Fetch the latest measured round of voting, the last one with another procedure, and the last election."""
         return await self._rounds.read()
 
     async def trace(self) -> SwarmTrace:

@@ -16,7 +16,7 @@ from core.model.messages import Control
 from core.runtime.session import GATEWAY_ID
 from core.tracing.rounds.assembly import ClockOffset, assemble
 from core.tracing.rounds.evidence import Header, RoundsRequest, RoundsResponse, Sample, SampleId
-from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Round
+from core.tracing.rounds.model import Absence, LaneState, MeasuredRounds, Procedure, Round
 
 TIMEOUT_S: Final = 1.5
 AGE_MIN_NS: Final = 250_000_000
@@ -67,10 +67,11 @@ class RoundReader:
             if latest is not None:
                 if latest.leader in responses:
                     veto = responses[latest.leader].veto
-                others = [each for each in trading if each.toggles.consensus is not latest.mode]
+                procedure = Procedure.of(latest.toggles)
+                others = [each for each in trading if Procedure.of(each.toggles) != procedure]
                 previous = await self._first_ready(each for each in others if each.unix_ns < latest.started_unix_ns)
-                known = (each for each in (last.latest, last.previous) if each and each.mode is not latest.mode)
-                previous = previous or next(known, None)
+                known = (each for each in (last.latest, last.previous) if each is not None)
+                previous = previous or next((each for each in known if Procedure.of(each.toggles) != procedure), None)
             election = await self._first_ready(each for each in headers if each.batch is None)
             election = _newer(election, last.election, responses)
             absence = Absence.NOT_YET if responses else Absence.UNREACHABLE

@@ -15,7 +15,7 @@ import duckdb
 import msgspec
 
 from core.model.records import SwarmSnapshot
-from core.tracing.rounds.model import Absence, MeasuredRounds
+from core.tracing.rounds.model import Absence, MeasuredRounds, Procedure
 
 ROUNDS_TABLE: Final = "voting_rounds"
 INTERVAL_S: Final = 10.0
@@ -60,13 +60,13 @@ class RoundsTable:
 
 
 class RoundSchedule:
-    """Fetches the rounds every `INTERVAL_S` while cycles run, and sooner after a change of the mode or the leader."""
+    """Fetches the rounds every `INTERVAL_S` while cycles run, and sooner after a change of procedure or leader."""
 
     def __init__(self, fetch: Callable[[], Awaitable[MeasuredRounds]], keep: Callable[[MeasuredRounds], None]) -> None:
         self._fetch = fetch
         self._keep = keep
         self._last_cycle = 0
-        self._epoch_and_term = (0, 0)
+        self._situation: tuple[int, int, Procedure] | None = None
         self._due_s = 0.0
         self._kept: MeasuredRounds | None = None
         self._task: asyncio.Task[None] | None = None
@@ -76,10 +76,11 @@ class RoundSchedule:
         if is_fetching or not snapshot.cycles:
             return
         record = snapshot.cycles[-1]
-        is_due = time.monotonic() >= self._due_s or (record.epoch, record.term) != self._epoch_and_term
+        situation = (record.epoch, record.term, Procedure.of(record.toggles))
+        is_due = time.monotonic() >= self._due_s or situation != self._situation
         if is_due and record.cycle > self._last_cycle:
             self._last_cycle = record.cycle
-            self._epoch_and_term = (record.epoch, record.term)
+            self._situation = situation
             self._due_s = time.monotonic() + INTERVAL_S
             self._task = asyncio.create_task(self._fetch_soon())
 

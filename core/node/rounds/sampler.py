@@ -21,7 +21,6 @@ import numpy as np
 
 from core.model.messages import Control, application
 from core.model.proposals import PROPOSAL_DTYPE
-from core.model.toggles import Consensus
 from core.node.followers import LogFollower
 from core.node.opinions import asked_ns
 from core.node.rounds.events import (
@@ -51,7 +50,7 @@ from core.tracing.rounds.evidence import (
     SampleId,
     WorkRow,
 )
-from core.tracing.rounds.model import ELECTION_KINDS, LatestVeto, WorkKind
+from core.tracing.rounds.model import ELECTION_KINDS, LatestVeto, Procedure, WorkKind
 from net.messages import Application, Channel, Committed, Message
 
 EVENTS_PER_VOTER: Final = 64
@@ -60,7 +59,7 @@ EVENTS_BEFORE_ELECTION: Final = 128
 EVENTS_BEFORE_REQUEST: Final = 16
 """A sample begins before its request, because the log entry may overtake the request."""
 SAMPLES_KEPT: Final = 4
-SAMPLES_KEPT_OF_OTHER_MODE: Final = 2
+SAMPLES_KEPT_OF_OTHER_PROCEDURE: Final = 2
 SAMPLE_BYTES_MAX: Final = 4 << 20
 """The limit on the `held_bytes` of one sample, and of the recent events."""
 FOLLOWER_STEPS: Final = 4
@@ -272,18 +271,16 @@ class RoundSampler(LogFollower):
         self._open = [each for each in self._captures.values() if each.full_at_ns is None]
 
     def _drop_old_samples(self) -> None:
-        """Keep the last election, and the last trading rounds of each mode. Strays displace only each other."""
-        room: dict[Consensus | None, int] = dict.fromkeys(Consensus, SAMPLES_KEPT_OF_OTHER_MODE)
-        room[self._state.toggles.consensus] = SAMPLES_KEPT
-        room[None] = 1
+        """Keep the last election, and the last trading rounds of each procedure. Strays displace only each other."""
+        room: dict[Procedure | None, int] = {Procedure.of(self._state.toggles): SAMPLES_KEPT, None: 1}
         strays = [each for each in self._captures.values() if each.is_stray]
         for capture in strays[:-1]:
             del self._captures[capture.header.id]
         for capture in reversed([each for each in self._captures.values() if not each.is_stray]):
             header = capture.header
-            mode = None if header.batch is None else header.toggles.consensus
-            room[mode] -= 1
-            if room[mode] < 0:
+            procedure = None if header.batch is None else Procedure.of(header.toggles)
+            room[procedure] = room.get(procedure, SAMPLES_KEPT_OF_OTHER_PROCEDURE) - 1
+            if room[procedure] < 0:
                 del self._captures[header.id]
 
     # Reading

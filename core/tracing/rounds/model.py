@@ -126,6 +126,17 @@ class Lane(msgspec.Struct, frozen=True):
     """Whether the node had an injected fault when the round began."""
 
 
+class Procedure(msgspec.Struct, frozen=True):
+    """The toggles that determine the steps of a round."""
+
+    mode: Consensus
+    is_optimistic: bool
+
+    @classmethod
+    def of(cls, toggles: Toggles) -> Procedure:
+        return cls(toggles.consensus, toggles.optimistic_execution)
+
+
 class Round(msgspec.Struct, frozen=True, kw_only=True):
     """The decision on one batch of proposals, from the request for opinions to the commit, or one election."""
 
@@ -186,7 +197,7 @@ class MeasuredRounds(msgspec.Struct, frozen=True):
 
     latest: Round | None = None
     previous: Round | None = None
-    """The last round in another consensus mode than that of `latest`."""
+    """The last round with another `Procedure` than that of `latest`."""
     election: Round | None = None
     """The last election that a node has won."""
     absence: Absence = Absence.NOT_YET

@@ -16,6 +16,7 @@ from core.model.conditions import Condition
 from core.model.proposals import Veto
 from core.model.records import SLOW_MS, Fault
 from core.model.toggles import Consensus
+from core.node.rounds.sampler import SAMPLES_KEPT
 from core.recorder.process import recording_file
 from core.recorder.recording import SessionRecording
 from core.recorder.replay import Replay
@@ -203,5 +204,18 @@ def test_the_last_round_of_each_mode_outlasts_a_pause_although_no_monitor_asked(
             assert (rounds.latest.step, rounds.latest.delays) == (swarm.client.cycles[-1].step, 4)
             assert (rounds.previous.mode, rounds.previous.delays) == (Consensus.BFT, 6)
             assert {lane.state for lane in (*rounds.previous.lanes, *rounds.latest.lanes)} == {LaneState.MEASURED}
+
+    asyncio.run(trade())
+
+
+def test_the_vote_before_optimistic_execution_is_kept_for_a_screen_that_opens_later(tmp_path: Path) -> None:
+    async def trade() -> None:
+        async with virtual_swarm(tmp_path, toggles="b", pace="1/s", link=f"delay={LINK_MS}ms") as swarm:
+            await swarm.cycles(4)  # the nodes measure their links before they broadcast
+            await swarm.client.press("o")
+            await swarm.cycles(SAMPLES_KEPT + 1)
+            await next_round(swarm, lambda found: found.delays == 3)
+            previous = (await swarm.client.rounds()).previous
+            assert (previous.delays, previous.toggles.optimistic_execution) == (5, False)
 
     asyncio.run(trade())

@@ -90,3 +90,17 @@ def test_the_tour_opens_the_help_that_it_tells_of():
         assert isinstance(app.screen, HelpScreen)
 
     drive(SIZES[0], body)
+
+
+@pytest.mark.slow
+def test_no_label_of_a_key_is_cut_in_a_small_window():
+    async def body(app, client, pilot):
+        await pilot.press("question_mark")
+        await pilot.pause()
+        text = screen_text(app)
+        app.screen.action_scroll(12)
+        await pilot.pause()
+        text += screen_text(app)
+        assert [key.short for keys in KEY_GROUPS.values() for key in keys if key.short not in text] == []
+
+    drive((80, 24), body)

@@ -1,4 +1,4 @@
-"""The panel that shows the latest vote, below the previous mode's vote or a recent election."""
+"""The panel that shows the latest vote, below the last vote before `m` or `o`, or a recent election."""
 
 from __future__ import annotations
 
@@ -45,6 +45,8 @@ class VotePanel(Panel):
         rounds = self._rounds(view)
         if rounds and rounds[0].is_election:
             return "The last election" if len(rounds) == 1 else "The last election, and one sampled vote"
+        if len(rounds) == 2 and rounds[0].mode is rounds[1].mode:
+            return "Sampled votes with and without optimistic execution, on the same scale"
         if len(rounds) == 2:
             return "One sampled vote before the mode changed and one after, on the same scale"
         return "One sampled vote"

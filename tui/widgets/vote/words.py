@@ -1,4 +1,4 @@
-"""Puts measured rounds into words: their counts, what stands out about each node, and why two modes differ."""
+"""Puts measured rounds into words: their counts, what stands out about each node, and why two votes differ."""
 
 from __future__ import annotations
 
@@ -36,7 +36,11 @@ def title(vote: Round, now_ns: int, width: int) -> Row:
     if vote.is_election:
         name = f"Election of node {vote.leader}"
     delays = "delays unknown" if vote.delays is None else _counted(vote.delays, "message delay")
-    head = (Part(f" {name} ", "consensus-label"), Part(f" {delays}, {_message_count(vote)}", "strong"))
+    label = Part(f" {name} ", "consensus-label")
+    counts = Part(f" {delays}, {_message_count(vote)}", "strong")
+    head = (label, counts)
+    if vote.toggles.optimistic_execution and not vote.is_election:
+        head = (Part(f" {name}, optimistic ", "consensus-label"), counts)
     if vote.length_ns is not None:
         length = Part(duration(vote.length_ns / 1e6), "strong")
     else:
@@ -48,7 +52,7 @@ def title(vote: Round, now_ns: int, width: int) -> Row:
         tail = (Part(", ", "strong"), length, Part(" with a fault", "warning"), ago)
     extras = _extras(vote)
     rows = [(*head, Part(f" ({', '.join(each)})" if each else ""), *tail) for each in (extras, extras[:1], extras[:0])]
-    return first_fitting(width, (*rows[0], Part(subject, "muted")), *rows)
+    return first_fitting(width, (*rows[0], Part(subject, "muted")), *rows, (label, counts, *tail))
 
 
 def _has_fault(vote: Round) -> bool:
@@ -205,12 +209,16 @@ def explanation(vote: Round, mode_key: str) -> Row:
 
 
 def _other_change(previous: Round, latest: Round) -> str:
-    """Name what differs between two rounds besides the mode; empty if nothing is known to."""
+    """Name what differs between two rounds besides the mode or, within one mode, `o`; empty if nothing does."""
     if _has_fault(previous) or _has_fault(latest):
         return "A fault was injected"
     if previous.condition is not latest.condition:
         return f"The condition changed too, from {previous.condition} to {latest.condition}"
-    if replace(previous.toggles, consensus=latest.mode) != latest.toggles:
+    if previous.mode is latest.mode:
+        expected = replace(previous.toggles, optimistic_execution=latest.toggles.optimistic_execution)
+    else:
+        expected = replace(previous.toggles, consensus=latest.mode)
+    if expected != latest.toggles:
         return "Other toggles changed too"
     if [lane.node for lane in previous.lanes] != [lane.node for lane in latest.lanes]:
         return "The members changed too"
@@ -219,15 +227,36 @@ def _other_change(previous: Round, latest: Round) -> str:
     return ""
 
 
+def _delay_counts(previous: Round, latest: Round) -> Part:
+    return Part(f"Message delays: {previous.delays} before, {latest.delays} now. ", "strong")
+
+
+def _optimistic_comparison(previous: Round, latest: Round) -> Row:
+    """Explain how two rounds of one mode differ, of which one had optimistic execution."""
+    ordinary, optimistic = sorted((previous, latest), key=lambda vote: vote.toggles.optimistic_execution)
+    if _is_critical(ordinary) != _is_critical(optimistic):
+        caveat = "Only one of these votes is critical, and therefore needs signed votes."
+    elif _is_broadcast(ordinary) != _is_broadcast(optimistic):
+        caveat = "Only one of these votes was broadcast, which also saves a delay."
+    elif (optimistic.delays or 0) >= (ordinary.delays or 0):
+        caveat = "Optimistic execution saved no delay in this sample."
+    else:
+        answer = f"Optimistic execution needs {optimistic.delays} message delays instead of {ordinary.delays}. "
+        return Part(answer, "strong"), Part("The nodes check the decisions while they vote.")
+    return _delay_counts(previous, latest), Part(caveat, "warning")
+
+
 def comparison(previous: Round, latest: Round, *, has_fault: bool) -> Row:
-    """Explain how the rounds of two modes differ. Two samples cannot show which mode is faster."""
+    """Explain how the rounds before and after `m` or `o` differ. Two samples cannot show which setting is faster."""
     fewer, more = sorted((latest, previous), key=lambda vote: vote.delays or 0)
     if fewer.delays is None or more.delays is None or fewer.length_ns is None or more.length_ns is None:
         return (Part("One of these votes was not measured completely, so they cannot be compared."),)
     change = "A fault is injected" if has_fault else _other_change(previous, latest)
     if change:
-        counts = f"Message delays: {previous.delays} before, {latest.delays} now. "
-        return Part(counts, "strong"), Part(f"{change}, so these votes do not compare the modes alone.", "warning")
+        aim = "show optimistic execution" if previous.mode is latest.mode else "compare the modes"
+        return _delay_counts(previous, latest), Part(f"{change}, so these votes do not {aim} alone.", "warning")
+    if previous.mode is latest.mode:
+        return _optimistic_comparison(previous, latest)
     if fewer.delays == more.delays:
         answer = f"Both votes wait for {fewer.delays} message delays. "
     else:

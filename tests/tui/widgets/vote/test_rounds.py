@@ -234,3 +234,20 @@ def test_the_latest_of_two_large_votes_takes_the_spare_rows():
     text = drawn(196, 43, latest=invented_round(RAFT.toggles, START_NS, nodes=10), previous=previous)
     rows = [at for at, line in enumerate(text.split("\n")) if line.startswith(("node 8", "node 9"))]
     assert (rows[1] - rows[0], rows[3] - rows[2]) == (1, 2)
+
+
+@pytest.mark.parametrize("order", [("previous", "latest"), ("latest", "previous")])
+@pytest.mark.parametrize(
+    ("changes", "sentence"),
+    [
+        ({}, "Optimistic execution needs 4 message delays instead of 6. The nodes check"),
+        ({"delays": 6}, "saved no delay in this sample"),
+        ({"toggles": pressed(pressed(BASELINE, "o"), "b")}, "Other toggles changed too"),
+        ({"messages": tuple(replace(each, receiver=each.sender ^ 1) for each in BYZANTINE.messages)}, "was broadcast"),
+    ],
+)
+def test_votes_with_and_without_optimistic_execution_are_compared(order, changes, sentence):
+    optimistic = replace(BYZANTINE, **{"toggles": pressed(BASELINE, "o"), "delays": 4} | changes)
+    text = drawn(**dict(zip(order, (BYZANTINE, optimistic), strict=True)))
+    assert sentence in text
+    assert text.count("Byzantine, optimistic") == 1
