@@ -237,9 +237,9 @@ class SessionRecording:
         self._db.begin()
         if cycles:
             self._insert("cycles", columns_of(cycles, self.tree))
+        if moments:
+            self._insert_states(moments)
         for moment in moments:
-            state = _with_tree(replace(moment.state, cycles=(), events=(), orders=()), _STORED_APART)
-            self._db.execute("INSERT INTO states VALUES (?, ?)", (state.taken_ns, pack_snapshot(state)))
             for event in moment.events:
                 self._db.execute("INSERT INTO events VALUES (?, ?, ?, ?)", tuple(asdict(event).values()))
         if orders:
@@ -255,6 +255,14 @@ class SessionRecording:
             self._states_in_memory = 0
             self._db.close()
             self._db = self._connect()
+
+    def _insert_states(self, moments: Sequence[Moment]) -> None:
+        values: list[int | bytes] = []
+        for moment in moments:
+            state = _with_tree(replace(moment.state, cycles=(), events=(), orders=()), _STORED_APART)
+            values += (state.taken_ns, pack_snapshot(state))
+        marks = ", ".join(["(?, ?)"] * len(moments))
+        self._db.execute(f"INSERT INTO states VALUES {marks}", values)
 
     def _wal_bytes(self) -> int:
         return self._beside(WAL).stat().st_size if self._beside(WAL).exists() else 0

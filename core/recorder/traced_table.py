@@ -65,7 +65,7 @@ def store_traced(database: duckdb.DuckDBPyConnection, traced: Iterable[TracedCyc
         fresh.pop(cycle, None)
     if not (rows := [_row(fresh[cycle]) for cycle in sorted(fresh)]):
         return
-    stored = {name for (name,) in database.execute(_STORED_COLUMNS).fetchall()}
+    stored = set(database.table(TRACED_TABLE).columns)
     for name in _COLUMNS:
         if name not in stored:  # An earlier release, which knew fewer causes, created the table.
             database.execute(f'ALTER TABLE {TRACED_TABLE} ADD COLUMN "{name}" {_COLUMNS[name]}')
