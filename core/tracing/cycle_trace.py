@@ -7,12 +7,13 @@ its response, and its timestamps are converted through Unix time.
 from __future__ import annotations
 
 import json
+import struct
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import IntEnum
-from itertools import chain, takewhile
+from itertools import takewhile
 from typing import Any, Final
 
 import numpy as np
@@ -29,6 +30,7 @@ APART_NS = 1_000_000_000
 """Monotonic clocks that differ by less than this count as one machine's. Those of two machines differ by far more."""
 GATEWAY_PID, VENUE_PID = 100, 101
 """Process ids in the Chrome trace; a node uses its node number."""
+_ACTIVITY_ROW: Final = struct.Struct("<3q")
 
 
 class Work(IntEnum):
@@ -181,11 +183,20 @@ class TraceBuffer:
         if newer:
             told["newer_spans"] = newer
         if self.activity:
-            rows = np.fromiter(chain.from_iterable(self.activity), "<i8").reshape(-1, 3)
             since_ns = max([after_ns, *(kept[0][2] for kept in (self.work, self.activity) if len(kept) == WORK_KEPT)])
-            told["activity"] = [since_ns, rows[rows[:, 2] > after_ns].tobytes()]
+            told["activity"] = [since_ns, self._packed_activity(after_ns)]
         own = {c.cycle: [list(each) for each in c.own] for c in self.cycles if c.own and c.end_ns > after_ns}
         return told | {"own": own} if own else told
+
+    def _packed_activity(self, after_ns: int) -> bytes:
+        """Return the rows of `activity` that ended after `after_ns`, without visiting the many older ones."""
+        rows = []
+        for kind, start_ns, end_ns in reversed(self.activity):
+            if end_ns > after_ns:
+                rows.append(_ACTIVITY_ROW.pack(kind, start_ns, end_ns))
+            elif kind != OFF_CPU:  # All other kinds are recorded as they end, and so are in order.
+                break
+        return b"".join(reversed(rows))
 
 
 def clock_now() -> dict[str, int]:

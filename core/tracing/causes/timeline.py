@@ -60,6 +60,7 @@ class Piece(NamedTuple):
 
 
 _UNKNOWN: Final = Label(CycleCause.UNKNOWN)
+_COMPUTING: Final = Label(CycleCause.COMPUTING)
 _QUEUED: Final = Label(CycleCause.CPU_QUEUE)
 
 
@@ -165,6 +166,8 @@ def _interpolated(readings: Sequence[Reading], values: list[int]) -> list[int]:
 def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Reading]) -> tuple[Label, Label, Label]:
     """Return the labels of a slice's three amounts. `following` are the first samples from the slice's end on."""
     ends = [each for each in (part.after, part.before) if each.wait]
+    if not ends and not _waits_for_gil(part):  # Most slices lie between two of the thread's own readings.
+        return _COMPUTING, _UNSAMPLED, _QUEUED
     active = [each for each in ends if each.wait is not Wait.IDLE and (each.task or not each.awaiting)]
     running = next((each for each in active if each.wait is Wait.RUNNING), None)
     if running is None and part.amounts_ns[_CPU] >= part.amounts_ns[_BLOCKED]:
@@ -180,8 +183,7 @@ def _labels(part: _Slice, following: Sequence[Reading], last_idle: dict[int, Rea
             return labelled(idle, CAUSE_OF_WAIT.get(idle.wait, CycleCause.UNKNOWN), idle.wait)
         return Label(CycleCause.EVENT_LOOP, sample.where, sample.task)
 
-    computing = CycleCause.COMPUTING
-    of_cpu = Label(computing) if running is None else labelled(running, computing, Wait.RUNNING)
+    of_cpu = _COMPUTING if running is None else labelled(running, CycleCause.COMPUTING, Wait.RUNNING)
     rival = next((each for each in (*ends, *following) if each.rival), None)
     if _waits_for_gil(part):
         of_blocked = Label(CycleCause.GIL, *((rival.rival_where, rival.rival) if rival else ()))
