@@ -38,6 +38,9 @@ The streams last as long as the link, because opening a stream costs more than s
 each open stream adds to the cost of every packet.
 """
 APPLICATION_ERROR: Final = 1
+_BEATS_PER_MEASUREMENT: Final = 5
+_LOOPBACK_BEATS_PER_MEASUREMENT: Final = 20
+"""On a lossless loopback link without injected delay, the round-trip time is only shown, and decides nothing."""
 _LINK_FRAME_MAX: Final = 15
 _ROUTING_EVENTS: Final = (events.ConnectionIdIssued, events.ConnectionIdRetired)
 
@@ -171,6 +174,7 @@ class Link:
         "_newest_packet",
         "_permits_late_acks",
         "_streams",
+        "_was_lossless_at_ping",
         "_written_at",
         "address",
         "bytes_received",
@@ -251,6 +255,7 @@ class Link:
         self._hello_heard = False
         self._late_acks = quic if isinstance(quic, LateAcks) and is_loopback(address) else None
         self._permits_late_acks = False
+        self._was_lossless_at_ping = False
         self._message_heard_at = 0.0
         self._newest_packet = -1
         self._framers: dict[int, Framer] = {}
@@ -541,13 +546,16 @@ class Link:
     # Heartbeat and closing
 
     def ping_if_idle(self, now: float, heartbeat_s: float) -> None:
-        """Send a ping after `heartbeat_s` without sending, and every 5 * `heartbeat_s` to measure the round trip."""
+        """Send a ping after `heartbeat_s` without sending, and now and then to measure the round trip."""
         # The side that pinged last waits a little longer. The sides then take turns, and need no extra measurements.
         turn_s = min(_PING_TURN_S, heartbeat_s / 5)
         idle_s = now - max(self.last_ping_at + turn_s, self.last_sent_at)
-        is_measurement_due = now - self.last_ping_at >= 5 * heartbeat_s
+        is_settled = self._permits_late_acks and self._was_lossless_at_ping
+        beats = _LOOPBACK_BEATS_PER_MEASUREMENT if is_settled else _BEATS_PER_MEASUREMENT
+        is_measurement_due = now - self.last_ping_at >= beats * heartbeat_s
         if is_measurement_due or (idle_s >= heartbeat_s and not self._acknowledge_message(now)):
             self.last_ping_at = now
+            self._was_lossless_at_ping = self._permits_late_acks
             self.quic.renew_keys()
             self.write_control(framing.clock_frame(LinkFrame.PING, now))
 

@@ -10,7 +10,7 @@ from net.consensus.replica.core import Replica
 from net.transport.endpoint import Endpoint
 
 REPORT_INTERVAL_S: Final = 0.5
-"""A busy link measures its round-trip time about this often."""
+"""A busy link between hosts measures its round-trip time about this often."""
 
 
 async def report_round_trips_forever(endpoint: Endpoint, replica: Replica) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from net.identity import Identity, Roster, RosterEntry
 from net.messages import Message, TimeoutNow
+from net.transport import framing
 from net.transport.fast_path import PLAIN_LIBRARIES
 from net.transport.settings import TransportSettings
 from net.transport.udp import LinkModel, parse_links
@@ -43,6 +44,15 @@ class Pair:
             assert self.sender.send(1, MESSAGE)
             await asyncio.sleep(0.03)
         return self.receiver.datagrams_sent - before
+
+    async def count_pings(self, seconds: float) -> int:
+        """Keep both directions busy, and return the number of pings that both ends send."""
+        with patch.object(framing, "clock_frame", wraps=framing.clock_frame) as frames:
+            for _ in range(round(seconds / 0.02)):
+                assert self.sender.send(1, MESSAGE)
+                assert self.receiver.send(0, MESSAGE)
+                await asyncio.sleep(0.02)
+        return sum(call.args[0] is framing.LinkFrame.PING for call in frames.call_args_list)
 
     async def recovery_s(self) -> float:
         """Lose the packet of one message, and return the time until the message arrives."""
@@ -123,5 +133,19 @@ def test_a_leaving_process_does_not_wait_for_a_held_acknowledgement() -> None:
             pair.sender.send(1, MESSAGE)
             assert await pair.sender.delivered(60.0)
             assert pair.sender.clock() - start_s < 0.03
+
+    run_virtually(run())
+
+
+def test_a_busy_loopback_link_seldom_measures_its_round_trip_but_follows_an_injected_delay() -> None:
+    async def run() -> None:
+        async with linked() as pair:
+            assert 2 <= await pair.count_pings(seconds=4.0) <= 4
+            pair.sender.inject(LinkModel(delay_s=0.02))
+            await pair.count_pings(seconds=0.7)
+            assert pair.sender.links()[0].round_trip_ms >= 19
+            pair.sender.inject(LinkModel())
+            await pair.count_pings(seconds=0.7)
+            assert pair.sender.links()[0].round_trip_ms < 5
 
     run_virtually(run())
