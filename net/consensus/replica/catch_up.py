@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from net.consensus.certificate import CertificateError, entry_digest, verify_certificate
 from net.consensus.effects import Effect, Evidence, RestoreState, RewriteLog, Send, Stranded
 from net.consensus.epoch import Epoch
@@ -24,6 +26,9 @@ from net.messages import (
     SnapshotChunk,
 )
 from net.storage.records import WarrantRecord
+
+EARLY_BEAT_FRACTION: Final = 0.7
+"""After this fraction of its interval, a heartbeat leaves with the next entries, and so needs no packets of its own."""
 
 
 class ReplicaCatchUp:
@@ -64,11 +69,21 @@ class ReplicaCatchUp:
 
     def next_deadline(self) -> float | None:
         """Return the time at which `beat` or `seek_leader` must be called next."""
-        beat_at = None if self._log.bft is None else self._heartbeat_at + self._settings.heartbeat_interval_s
+        beat_at = self._beat_at
         seek_at = self._seek_at
         if seek_at is None or beat_at is None:
             return beat_at if seek_at is None else seek_at
         return min(beat_at, seek_at)
+
+    @property
+    def _beat_at(self) -> float | None:
+        log = self._log
+        if log.bft is None:
+            return None
+        if log.raft is not None and log.bft.leader != log.node:
+            # This node sends no heartbeats, but its Byzantine core relies on an occasional tick.
+            return self._heartbeat_at + self._settings.election_timeout_min_s
+        return self._heartbeat_at + self._settings.heartbeat_interval_s
 
     @property
     def _seek_at(self) -> float | None:
@@ -90,8 +105,17 @@ class ReplicaCatchUp:
 
     def beat(self, now: float) -> None:
         """Broadcast the commit index as a Byzantine heartbeat if one is due. Non-leaders do so less often."""
+        self._beat_after(self._settings.heartbeat_interval_s, now)
+
+    def beat_with_entries(self, now: float) -> None:
+        """In auto mode, send a heartbeat that is nearly due. Call this just before the leader proposes entries."""
         log = self._log
-        if log.bft is None or now < self._heartbeat_at + self._settings.heartbeat_interval_s:
+        if log.raft is not None and log.bft is not None and log.bft.leader == log.node:
+            self._beat_after(EARLY_BEAT_FRACTION * self._settings.heartbeat_interval_s, now)
+
+    def _beat_after(self, interval_s: float, now: float) -> None:
+        log = self._log
+        if log.bft is None or now < self._heartbeat_at + interval_s:
             return
         self._heartbeat_at = now
         if log.bft.leader == log.node or (log.raft is None and log.bft.take_rare_beat()):

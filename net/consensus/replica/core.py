@@ -373,6 +373,8 @@ class Replica:
 
     def propose(self, payloads: Sequence[bytes], now: float) -> list[Effect]:
         """Submit `payloads` in order. If too many are pending, submit none and raise `TooManySubmissions`."""
+        if self._cores.is_pipelined:
+            self._catch_up.beat_with_entries(now)
         self._ordering.submit([(EntryKind.DATA, payload) for payload in payloads], now)
         return self._finish(now)
 

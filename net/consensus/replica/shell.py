@@ -42,7 +42,8 @@ LATE_S: Final = 0.05
 """A timer that fires this late indicates that the process was stalled."""
 READ_FIRST_S: Final = 0.005
 """How long to read waiting messages after a stall, before the core's overdue timers fire."""
-IMMINENT_S: Final = 0.002
+IMMINENT_S: Final = 0.04
+"""A timer that would fire too early within this time is moved. That costs less than a needless tick."""
 
 
 class Wire(Protocol):

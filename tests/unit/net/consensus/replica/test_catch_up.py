@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from net.consensus.effects import Send
+from net.consensus.effects import Effect, Send
 from net.consensus.replica.history import Fetches, is_full
 from net.consensus.settings import ConsensusSettings
 from net.messages import (
@@ -182,3 +182,31 @@ def test_entries_before_an_old_checkpoint_are_freed_and_a_laggard_still_catches_
     assert [each.first_index for each in histories] == [9, 9, 9]
     cluster.boot(LAGGARD)
     assert cluster.run(cluster.now + 5.0, lambda: has_caught_up(cluster))
+
+
+def test_in_auto_mode_a_heartbeat_that_is_nearly_due_leaves_with_the_entries() -> None:
+    cluster = Cluster(4, 1, Mode.AUTO)
+    cluster.run(0.5)
+    leader = cluster.nodes[0].replica
+    interval_s = ConsensusSettings().heartbeat_interval_s
+    beat_s = cluster.now + interval_s
+
+    def heartbeats(effects: list[Effect]) -> int:
+        return sum(isinstance(each, Send) and isinstance(each.message, CommittedEntries) for each in effects)
+
+    leader.set_pipelined(True, cluster.now)
+    assert heartbeats(leader.tick(beat_s)) == 3
+    assert heartbeats(leader.propose([b"first"], beat_s + 0.4 * interval_s)) == 0
+    assert heartbeats(leader.propose([b"second"], beat_s + 0.8 * interval_s)) == 3
+    assert heartbeats(leader.tick(beat_s + 1.1 * interval_s)) == 0
+    assert heartbeats(leader.tick(beat_s + 1.9 * interval_s)) == 3
+
+
+def test_in_auto_mode_a_follower_does_not_wake_for_heartbeats_that_it_never_sends() -> None:
+    cluster = Cluster(4, 1, Mode.AUTO)
+    cluster.run(0.5)
+    follower = cluster.nodes[1].replica
+    follower.tick(cluster.now)
+    deadline_s = follower.next_deadline()
+    assert deadline_s is not None
+    assert deadline_s > cluster.now + 2 * ConsensusSettings().heartbeat_interval_s
