@@ -32,6 +32,7 @@ from core.node.leadership.reports import REPORTS_TIMEOUT_S as REPORTS_TIMEOUT_S
 from core.node.leadership.resending import PROOFS_TIMEOUT_S as PROOFS_TIMEOUT_S
 from core.node.leadership.resending import Resender, decisions_to_resend
 from core.node.leadership.rest import Rest
+from core.node.leadership.slow_pace import SLOW_PACE_S, SlowPace
 from core.node.leadership.toggle_changes import CHANGES_QUEUED_MAX as CHANGES_QUEUED_MAX
 from core.node.leadership.toggle_changes import SWITCH_TIMEOUT_S as SWITCH_TIMEOUT_S
 from core.node.leadership.toggle_changes import NotLeadingError as NotLeadingError
@@ -57,8 +58,6 @@ from core.tracing.hangs.leader import LeaderHangs
 CHECK_INTERVAL_S = 0.05
 TROUBLE_AGAIN_S = 1.0
 """Delay before orders are sent again to a gateway that could not accept them."""
-SLOW_PACE_S = 1.0
-"""The longest time that the setting `pace` may delay an operator's change."""
 CONDITION_TIMEOUT_S = 5.0
 LAP_END_TIMEOUT_S = 5.0
 """Longest wait for open orders before the recording restarts; without it a resting order could block forever."""
@@ -95,6 +94,7 @@ class LeaderLoop:
         self._is_lockstep = is_lockstep
         self._slowdown = slowdown
         self._pacer = Pacer(parse_pace(settings.pace).seconds_per_step)
+        self._slow_pace = SlowPace(parts.state, self._pacer)
         self._task: asyncio.Task[None] | None = None
         self._late_ms: float | None = None
         """How far the current cycle started behind the pace; None without a pace."""
@@ -116,10 +116,6 @@ class LeaderLoop:
         self.hangs = LeaderHangs()
         self._woken = Wakeup()
         self._retry_step_s = 0.0
-        self._pressed_ns = 0
-        """Timestamp of the last change of the trading state that the pace has taken into account."""
-        self._flatten_awaits_orders = False
-        """Whether `flatten` started a step while orders were open, so that their fills need another step."""
         self._settlement = Settlement(
             state=parts.state,
             orders=parts.orders,
@@ -394,7 +390,8 @@ class LeaderLoop:
         """Return when the next cycle may start."""
         while True:
             await self._wait_until_trading()
-            if self._pacer.interval_s > SLOW_PACE_S and not await self._wait_for_slow_pace():
+            if self._slow_pace.must_wait():
+                await self._wait_for_slow_pace()
                 continue
             await self._keep_pace()
             if not self._slowdown.must_pause():
@@ -443,33 +440,14 @@ class LeaderLoop:
             return CHECK_INTERVAL_S
         return min(REPORTS_INTERVAL_S, self._exits.pause_s)
 
-    async def _wait_for_slow_pace(self) -> bool:
-        """Wait for a part of a long pause between cycles, without delaying operators. Return whether it is nearly over.
-
-        A recording has no prices between its steps, so `flatten` starts the next step at once. If orders were open
-        then, it starts one more when they have ended.
-        """
-        if self._pressed_ns != self._state.trading_pressed_ns:
-            self._pressed_ns = self._state.trading_pressed_ns
-            change = self._state.trading_change
-            self._flatten_awaits_orders = False
-            if change is not None and change.closing and not self._state.exits_between_bars:
-                self._start_step_for_flatten()
-        elif self._flatten_awaits_orders and not self._state.open_decisions:
-            self._start_step_for_flatten()
-        if self._pacer.due_s - time.monotonic() <= SLOW_PACE_S:
-            return True
+    async def _wait_for_slow_pace(self) -> None:
+        """Wait for a part of a long pause between cycles, without delaying operators, reports or exits."""
         self.activity = f"{Duty.LEADING}, pace {self._settings.pace}"
         self._cycle.forget_last()
         self._woken.clear()
         await self._reports.poll()
         await self._send_exits()
         await self._woken.sleep(min(SLOW_PACE_S / 2, self._exits.pause_s))
-        return False
-
-    def _start_step_for_flatten(self) -> None:
-        self._flatten_awaits_orders = bool(self._state.open_decisions)
-        self._pacer.due_s = min(self._pacer.due_s, time.monotonic())
 
     async def _keep_pace(self) -> None:
         """Wait until the setting `pace` allows the next cycle."""
