@@ -207,6 +207,11 @@ class Agreement:
     def leader(self) -> int | None:
         return self._replica.leader
 
+    @property
+    def network_delay_s(self) -> float | None:
+        """The one-way delay to a quorum without waits for a busy CPU, or None if it is not measured yet."""
+        return self._replica.log.route.delay_s
+
     def leads(self) -> bool:
         return self._replica.leader == self._node
 

@@ -17,3 +17,6 @@ class LogFollower:
 
     def on_restore(self) -> None:
         """React to a snapshot that has just replaced the state."""
+
+    def on_leader_change(self) -> None:
+        """React to a new term or view, or to the loss of the leader."""

@@ -483,6 +483,8 @@ class LivePrices(Prices):
         own, punctuality = self._own_cause(step, instrument), self._feed.punctuality
         if own == proposed:
             return own
+        if self.bar_check.has_confirmed(step, instrument, proposed):
+            return Cause(proposed)  # the state changed while the leader was computing
         is_punctual = punctuality.is_awaited(step, instrument) and punctuality.was_on_time(step, instrument)
         if proposed == Cause.NO_BAR and not own and not is_punctual:
             return Cause.NO_BAR  # the bar is here now, but the leader did not have to wait for it

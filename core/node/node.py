@@ -204,7 +204,7 @@ class Node(FormerNodeMethods):
             clock_ns=self._trader.clock_ns,
             is_lockstep=self._is_lockstep,
         )
-        self._gate: VoteGate = VoteGate(self._state, self._opinions, voter=lambda: self._agreement)
+        self._gate: VoteGate = VoteGate(self._state, self._opinions, voter=lambda: self._agreement, event=self._event)
 
     def _build_consensus(self, chain: RosterChain) -> None:
         """Open the log on disk, and recover the replica from it."""
@@ -247,6 +247,7 @@ class Node(FormerNodeMethods):
             tracer=self._tracer,
             gate=self._gate,
             settings=self._settings,
+            event=self._event,
         )
         self._orders = NodeOrders(
             endpoint=self._endpoint,
@@ -342,6 +343,7 @@ class Node(FormerNodeMethods):
         self._observer = NodeObserver(
             boundary=self._boundary,
             watch=self._watch,
+            gate=self._gate,
             signals=self._trader.signals,
             rounds=self._rounds,
             members=self._members,

@@ -223,6 +223,8 @@ class ConsensusObserver:
         self._orders.gateway_lost(f"the state was restored at entry {index}")
 
     def leader_changed(self, leader: int | None, term: int) -> None:
+        for follower in self.followers:
+            follower.on_leader_change()
         if leader == self._node:
             mode = self._replica.mode
             # A Byzantine leader that restarts has given up its view, so do not report it as the leader.

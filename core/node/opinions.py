@@ -85,6 +85,8 @@ class Responses(NamedTuple):
 
     opinions: tuple[SignedOpinions, ...] = ()
     wait_s: float = 0.0
+    start_s: float = 0.0
+    """The monotonic time of the request."""
 
 
 class Request:
@@ -352,7 +354,8 @@ class Opinions:
 
     def _end_where_enough(self, request: Request) -> None:
         if len(request.answers) >= max(self._quorum - 1, request.awaited) and not request.done.done():
-            self.latest = Responses(tuple(request.answers.values()), time.monotonic() - request.start_s)
+            wait_s = time.monotonic() - request.start_s
+            self.latest = Responses(tuple(request.answers.values()), wait_s, request.start_s)
             request.done.set_result(self.latest.opinions)
 
 

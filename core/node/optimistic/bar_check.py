@@ -2,6 +2,10 @@
 
 The check is needed because a single round commits the bars before any opinion arrives. When a step closes, each
 follower sends the leader a digest of its own bars. The digests travel while the leader computes its proposals.
+
+A digest also covers the instruments' states, which can change before the proposals arrive: the very bar that suggests a
+halt, or its end, makes every node read the exchange's listings. So a follower accepts the states that it has confirmed,
+and the change takes effect at the next step.
 """
 
 from __future__ import annotations
@@ -9,12 +13,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import math
+import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from core.model.proposals import BAR_DTYPE
 from core.node.opinions import OpinionKind
 from core.state.machine import SwarmState
 from net.messages import Application, Channel
@@ -23,6 +30,14 @@ WAIT_S: Final = 0.05
 """How long the leader waits for digests. The wait costs little, because a peer without bars could not judge either."""
 DELAY_MAX_S: Final = 0.25
 """The longest delay of the links that is added to `WAIT_S`."""
+BINDING_S: Final = 10.0
+"""How long a follower accepts the states in its digest. The leader relies on a digest for half as long."""
+
+
+class _Confirmation(NamedTuple):
+    step: int
+    digest: bytes
+    received_s: float
 
 
 class BarCheck:
@@ -32,17 +47,29 @@ class BarCheck:
         """`bars_at(step)` returns this node's own bars of all instruments, BAR_DTYPE."""
         self._state = state
         self._bars_at = bars_at
-        self._heard: dict[int, tuple[int, bytes]] = {}
-        """The latest step and digest of each peer."""
+        self._heard: dict[int, _Confirmation] = {}
+        """The latest confirmation of each peer."""
         self._arrived = asyncio.Event()
+        self._sent: NDArray[np.void] = np.zeros(0, BAR_DTYPE)
+        """The bars in this node's latest digest."""
+        self._sent_s = -math.inf
 
     def message(self, step: int) -> Application:
         """Return what a follower sends to the leader when it has the bars of `step`."""
-        return Application(Channel.OPINION, OpinionKind.BARS_DIGEST, 0, step, 0, b"", self._digest(step))
+        self._sent = self._bars_at(step)
+        self._sent_s = time.monotonic()
+        return Application(Channel.OPINION, OpinionKind.BARS_DIGEST, 0, step, 0, b"", _digest(self._sent))
+
+    def has_confirmed(self, step: int, instrument: int, cause: int) -> bool:
+        """Return whether this node's digest of `step` gave the instrument this `Cause`, and is still binding."""
+        if time.monotonic() > self._sent_s + BINDING_S:
+            return False
+        is_wanted = (self._sent["step"] == step) & (self._sent["instrument"] == instrument)
+        return any(max(0, -volume) == cause for volume in self._sent["volume"][is_wanted].tolist())
 
     def deliver(self, sender: int, message: Application) -> None:
         if sender in self._state.membership.voters:
-            self._heard[sender] = message.step, message.body
+            self._heard[sender] = _Confirmation(message.step, message.body, time.monotonic())
             self._arrived.set()
 
     async def is_confirmed(self, step: int, delay_s: float = 0.0) -> bool:
@@ -50,14 +77,19 @@ class BarCheck:
         if int(self._state.decided_step.min()) != step - 1:
             return False
         needed = self._state.opinion_quorum - 1
-        own = (step, self._digest(step))
+        own = _digest(self._bars_at(step))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WAIT_S + min(delay_s, DELAY_MAX_S)):
-                while len(heard := [each for each in self._heard.values() if each[0] == step]) < needed:
+                while len(heard := self._recent_digests(step)) < needed:
                     self._arrived.clear()
                     await self._arrived.wait()
                 return heard.count(own) == len(heard)
         return False
 
-    def _digest(self, step: int) -> bytes:
-        return hashlib.sha256(self._bars_at(step).tobytes()).digest()
+    def _recent_digests(self, step: int) -> list[bytes]:
+        oldest_s = time.monotonic() - BINDING_S / 2
+        return [each.digest for each in self._heard.values() if each.step == step and each.received_s >= oldest_s]
+
+
+def _digest(bars: NDArray[np.void]) -> bytes:
+    return hashlib.sha256(bars.tobytes()).digest()

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import math
 import time
-from typing import Final
+from collections.abc import Callable
+from typing import Final, Protocol
 
 from core.model.proposals import Veto
+from core.model.records import Severity
 from core.model.toggles import Consensus, Toggles
 from core.node.agreement import Decided, progress_timeout_s
 from core.node.opinions import Opinions
+from core.node.optimistic.notices import Notices
 from core.node.optimistic.single_round import Log, Prepare, SingleRound
 from core.node.optimistic.veto_budget import VetoBudget
 from core.node.optimistic.vote_gate import VoteGate, is_dispute
@@ -23,7 +26,20 @@ from core.state.machine import SwarmState
 from core.tracing.tracer import CycleTracer
 
 RETRY_AFTER_S: Final = 60.0
-"""How long a node takes two rounds after one of its single rounds has failed."""
+"""How long a node takes two rounds after one of its single rounds has failed, and at most after a slow round."""
+QUICK_CYCLES: Final = 10
+"""Cycles without a slow round that end the fallback sooner. An overloaded swarm has a quick round now and then."""
+_FAILED: Final = (
+    f"the single round did not finish; if this node leads in the next {RETRY_AFTER_S:g} s, it takes two rounds"
+)
+_SLOW: Final = "taking two rounds while the nodes respond slowly; if this recurs, check their load and links"
+
+
+class ByzantineLog(Log, Protocol):
+    @property
+    def network_delay_s(self) -> float | None: ...
+
+    def leads(self) -> bool: ...
 
 
 class ByzantineRound(SingleRound):
@@ -34,15 +50,23 @@ class ByzantineRound(SingleRound):
         state: SwarmState,
         opinions: Opinions,
         *,
-        log: Log,
+        log: ByzantineLog,
         tracer: CycleTracer,
         gate: VoteGate,
         settings: Settings,
+        event: Callable[[Severity, str], None],
     ) -> None:
         super().__init__(state, opinions, log=log, tracer=tracer)
         self._gate = gate
-        self._judging_max_s = progress_timeout_s(settings) / 2
+        self._consensus = log
+        self._notices = Notices(event)
+        self._timeout_s = progress_timeout_s(settings)
         self._retry_at_s = -math.inf
+        self._failed_step = -1
+        self._slow_until_s = -math.inf
+        self._slow_until_cycle = 0
+        self._slow_strategy_step = -1
+        """The last step at which the strategy was slow on this node. Slow peers are then no sign of overload."""
         self.veto_budget = VetoBudget()
         """This node's own budget, updated by `LeaderWatch`. It is never reset, so it is spent before a follower's."""
 
@@ -52,20 +76,57 @@ class ByzantineRound(SingleRound):
     def suits(self, batch: DecisionBatch, payload: bytes, toggles: Toggles, *, strategy_s: float) -> bool:
         if toggles.consensus is not Consensus.BFT:
             return super().suits(batch, payload, toggles, strategy_s=strategy_s)
+        if strategy_s > self._timeout_s / 2:
+            self._slow_strategy_step = batch.step
+            return False
+        now_s = time.monotonic()
+        if now_s < self._retry_at_s:
+            self._notices.report(Severity.WARNING, self._failed_step, _FAILED)
+            return False
+        if now_s < self._slow_until_s and self._state.cycles_done < self._slow_until_cycle:
+            self._notices.report(Severity.INFO, batch.step, _SLOW)
+            return False
         if self.veto_budget.is_spent:
             return False
         is_live = self._state.spec.is_live
         latest = self._opinions.latest
-        if time.monotonic() < self._retry_at_s or strategy_s + latest.wait_s > self._judging_max_s:
+        if strategy_s + latest.wait_s > self._timeout_s / 2:
             return False
         if is_live and Veto.PRICE_BAND in batch.limit_vetoes:
             return False
         return not any(is_dispute(each.opinions, is_live=is_live) for each in latest.opinions)
 
     async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
+        start_s = time.monotonic()
         try:
-            return await super().decide(batch, payloads, prepare)
+            decided = await super().decide(batch, payloads, prepare)
         except BaseException:  # losing the view cancels the task
             if self._gate.is_active:
                 self._retry_at_s = time.monotonic() + RETRY_AFTER_S
+                self._failed_step = batch.step
+                if not self._consensus.leads():  # Otherwise the node may be stopping, so `suits` reports it.
+                    self._notices.report(Severity.WARNING, batch.step, _FAILED)
             raise
+        self._note_duration(start_s, delays=3)
+        return decided
+
+    def decided_in_two_rounds(self, batch: DecisionBatch) -> None:
+        super().decided_in_two_rounds(batch)
+        if batch.step != self._slow_strategy_step:
+            self._note_duration(self._opinions.latest.start_s, delays=5)
+
+    def _note_duration(self, start_s: float, *, delays: int) -> None:
+        """Fall back to two rounds if a batch that needed `delays` message delays was slow for another reason.
+
+        A single round must fit both the judging and the votes into the progress timeout. It is too risky once the nodes
+        use half of the time that its three message delays leave them.
+        """
+        delay_s = self._consensus.network_delay_s
+        if delay_s is None or not self._gate.is_active:
+            return
+        now_s = time.monotonic()
+        working_s = now_s - start_s - delays * delay_s
+        available_s = self._timeout_s - 3 * delay_s
+        if working_s > available_s / 2:
+            self._slow_until_s = now_s + RETRY_AFTER_S
+            self._slow_until_cycle = self._state.cycles_done + QUICK_CYCLES

@@ -13,8 +13,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.model.proposals import PROPOSAL_DTYPE, Veto
+from core.model.records import Severity
 from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND
+from core.node.followers import LogFollower
 from core.node.opinions import OpinionKind, Opinions
+from core.node.optimistic.notices import Notices
 from core.state.entries import DecisionBatch, ExitBatch, PayloadError, decode
 from core.state.exits import PRICE_VETOES
 from core.state.machine import SwarmState
@@ -26,12 +29,25 @@ from net.messages import Application, EntryKind, Mode
 _RECORDED_DISPUTES: Final = frozenset({Veto.BAR_DIFFERS, Veto.CLOCK_SKEW})
 _LIVE_DISPUTES: Final = _RECORDED_DISPUTES | PRICE_VETOES
 _REQUESTS: Final = frozenset({OpinionKind.REQUEST, OpinionKind.REQUEST_AFTER, OpinionKind.RECALL})
+_REASONS: Final = {
+    Veto.BAR_DIFFERS: "the leader's bars differ from this node's; check both feeds",
+    Veto.CLOCK_SKEW: "the proposals came late, or the leader's clock differs; check the load and the clocks",
+    Veto.PRICE_BAND: "a limit price is too far from this node's prices; check the feeds and the strategy",
+    Veto.STALE_DATA: "this node's feed is past that step; check the leader's load",
+}
+_NOT_JUDGED: Final = (
+    "this node had not judged the proposals when the view ended; if this recurs, check its load and feed"
+)
 
 
 def is_dispute(opinions: NDArray[np.void], *, is_live: bool) -> bool:
     """Return whether a node's opinions, OPINION_DTYPE[k], hold a veto that must act before the batch is applied."""
+    return bool(_disputes_in(opinions, is_live=is_live))
+
+
+def _disputes_in(opinions: NDArray[np.void], *, is_live: bool) -> frozenset[int]:
     disputes = _LIVE_DISPUTES if is_live else _RECORDED_DISPUTES
-    return not disputes.isdisjoint(opinions["veto"].tolist())
+    return disputes.intersection(opinions["veto"].tolist())
 
 
 class Voter(Protocol):
@@ -50,15 +66,20 @@ class Voter(Protocol):
     def validate_again(self) -> None: ...
 
 
-class VoteGate:
-    """Decides which batches of decisions a node may propose, judge and vote for."""
+class VoteGate(LogFollower):
+    """Decides which batches of decisions a node may propose, judge and vote for, and reports why it abstains."""
 
-    def __init__(self, state: SwarmState, opinions: Opinions, voter: Callable[[], Voter]) -> None:
+    def __init__(
+        self, state: SwarmState, opinions: Opinions, voter: Callable[[], Voter], event: Callable[[Severity, str], None]
+    ) -> None:
         """`voter` is a function because the replica is built with this gate."""
         self._state = state
         self._opinions = opinions
         self._voter = voter
+        self._notices = Notices(event)
         self._has_abstained = False
+        self._unjudged_step: int | None = None
+        """The step of a batch whose vote waits for this node's opinions. A short wait is normal."""
 
     @property
     def is_active(self) -> bool:
@@ -86,9 +107,29 @@ class VoteGate:
         if batch.proposer != voter.leader:
             return ContentVerdict.REFUSE
         if batch.opinions or isinstance(batch, ExitBatch) or self._vouches_for(batch):
+            self._unjudged_step = None
             return ContentVerdict.ACCEPT
-        self._has_abstained = True
+        self._abstain(batch)
         return ContentVerdict.WAIT
+
+    def _abstain(self, batch: DecisionBatch) -> None:
+        self._has_abstained = True
+        own = self._opinions.given_on(batch)
+        if own is None:
+            self._unjudged_step = batch.step
+            return
+        self._unjudged_step = None
+        for veto in sorted(_disputes_in(own, is_live=self._state.spec.is_live)):
+            self._report(batch.step, _REASONS[Veto(veto)])
+
+    def on_leader_change(self) -> None:
+        step = self._unjudged_step
+        self._unjudged_step = None
+        if step is not None and step > int(self._state.decided_step.max()):
+            self._report(step, _NOT_JUDGED)
+
+    def _report(self, step: int, reason: str) -> None:
+        self._notices.report(Severity.WARNING, step, f"abstained from the single round: {reason}")
 
     def _vouches_for(self, batch: DecisionBatch) -> bool:
         state = self._state

@@ -25,6 +25,7 @@ from core.node.members.following import NodeMembers
 from core.node.observer import ConsensusObserver
 from core.node.optimistic.single_round import SingleRound
 from core.node.optimistic.verified_opinions import VerifiedOpinions
+from core.node.optimistic.vote_gate import VoteGate
 from core.node.orders.condition_boundary import ConditionBoundary
 from core.node.orders.fill_timer import FillTimer
 from core.node.parts.lasting_risk import LastingRisk
@@ -208,13 +209,14 @@ class NodeObserver(ConsensusObserver):
         resignation: ResignationPolicy,
         boundary: ConditionBoundary,
         watch: LeaderWatch,
+        gate: VoteGate,
         rounds: RoundSampler,
         signals: SignalKeeper,
         **observer_arguments: Any,
     ) -> None:
         super().__init__(**observer_arguments)
         self.on_members = members.follow_log
-        self.followers += [resignation, watch, boundary, rounds, signals]
+        self.followers += [resignation, watch, gate, boundary, rounds, signals]
 
 
 class NodePages(ControlPages):

@@ -16,6 +16,7 @@ async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWi
     state = parts.state
     prices = parts.prices
     assert isinstance(prices, LivePrices)
+    previous = -1
     async for step in prices.arrivals():
         leader = parts.agreement.leader
         if leader is None or parts.agreement.leads():
@@ -23,8 +24,11 @@ async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWi
         if parts.single_round is not None and parts.single_round.is_on(state.toggles):
             wire.send(leader, prices.bar_check.message(step))
             wire.flush()
-        # The feed cannot go back, so it stays at a step until that step is decided.
-        if state.is_decided(trader.step) and not trader.needs_books:
+        # The feed cannot go back, so it stays at a step until that step is decided. Nor may it pass over the previous
+        # step: a leader that is behind may still propose that one, and this node would have to veto it as stale.
+        may_advance = state.is_decided(max(trader.step, previous))
+        previous = step
+        if may_advance and not trader.needs_books:
             start_ns = time.perf_counter_ns()
             prices.prepare(step)
             await trader.foresee(step)

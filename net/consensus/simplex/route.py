@@ -41,6 +41,8 @@ class VoteRoute:
 
     def __init__(self) -> None:
         self.broadcasts = False
+        self.delay_s: float | None = None
+        """The network's one-way delay to a quorum, or None while too few links are measured."""
         self._round_trips_s: dict[int, deque[float]] = {}
         self._blocks: deque[int] = deque(maxlen=SAMPLES_KEPT)
 
@@ -58,13 +60,13 @@ class VoteRoute:
         if blocks:
             self._blocks.append(blocks)
         self._record({peer: round_trips_s[peer] for peer in voters if peer in round_trips_s})
-        delay_s = self._quorum_delay_s(len(voters), limits_s)
-        if delay_s is None:
+        self.delay_s = self._quorum_delay_s(len(voters), limits_s)
+        if self.delay_s is None:
             return
         threshold_s = broadcast_cost_s(len(voters), max(self._blocks, default=1))
         if self.broadcasts:
             threshold_s *= HYSTERESIS
-        self.broadcasts = delay_s > threshold_s
+        self.broadcasts = self.delay_s > threshold_s
 
     def _record(self, round_trips_s: Mapping[int, float]) -> None:
         for peer in self._round_trips_s.keys() - round_trips_s.keys():

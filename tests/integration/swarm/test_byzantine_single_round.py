@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
 from statistics import mean
+from typing import Any
 
 import pytest
 
 from core.model.records import CycleRecord
+from core.node.cycle import CycleRunner
+from core.node.optimistic.byzantine_round import QUICK_CYCLES
 from core.node.optimistic.vote_gate import VoteGate
 from core.report.node_book import NodeBook, replay_node
 from core.report.verify import verify
 from core.runtime.session import Session
+from core.strategy.trader import Trader
+from core.venue.process import Venue
 from tests.support.market.in_turn import flat_market
 from tests.support.paths import REPOSITORY
 from tests.support.processes.books import check_books
 from tests.support.venue.exchange_session import running_exchange
-from tests.support.virtual.swarm import virtual_swarm
+from tests.support.virtual.swarm import VirtualSwarm, virtual_swarm
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.virtual
@@ -109,18 +116,44 @@ def test_three_nodes_return_to_one_round_after_their_leader_is_lost(tmp_path: Pa
     assert {each.proposer for each in batches if not each.opinions} == {first, (first + 1) % 4}
 
 
-def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
-    data = str(flat_market(tmp_path))
-    strategy = tmp_path / "resize.py"
-    strategy.write_text(RESIZES_EACH_BAR, encoding="utf-8")
-    flags = {"strategy": str(strategy), "toggles": ONE_ROUND, "link": "delay=60ms", "step": "1s"}
+def resizing_strategy(folder: Path) -> str:
+    path = folder / "resize.py"
+    path.write_text(RESIZES_EACH_BAR, encoding="utf-8")
+    return str(path)
 
+
+@asynccontextmanager
+async def live_swarm(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, link: str
+) -> AsyncIterator[tuple[Venue, VirtualSwarm]]:
+    monkeypatch.setenv("TRADETUI_HOME", str(folder / "home"))
+    data = str(flat_market(folder))
+    flags = {"strategy": resizing_strategy(folder), "toggles": ONE_ROUND, "link": link, "step": "1s"}
+    async with (
+        running_exchange(folder / "exchange", "--bar", "1s", "--data", data) as (venue, address),
+        virtual_swarm(folder, market="binance:S00,S01", market_address=f"http://{address}", **flags) as swarm,
+    ):
+        yield venue, swarm
+
+
+def delay_method(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, delay_s: Callable[[Any, int], float]) -> None:
+    """Make an asynchronous method of a step take `delay_s(instance, step)` longer."""
+    method = getattr(owner, name)
+
+    async def delayed(instance: Any, step: int) -> Any:
+        await asyncio.sleep(delay_s(instance, step))
+        return await method(instance, step)
+
+    monkeypatch.setattr(owner, name, delayed)
+
+
+def terms_of(swarm: VirtualSwarm) -> set[int]:
+    return {each.term for each in swarm.client.cycles}
+
+
+def test_live_bars_take_one_round_over_slow_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> Session:
-        async with (
-            running_exchange(tmp_path / "exchange", "--bar", "1s", "--data", data) as (_, address),
-            virtual_swarm(tmp_path, market="binance:S00,S01", market_address=f"http://{address}", **flags) as swarm,
-        ):
+        async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (_, swarm):
             await swarm.cycles(8)
             await swarm.rest()
         return swarm.session
@@ -143,3 +176,63 @@ def test_trading_continues_while_nodes_abstain(
     )
     _, book = trade(tmp_path, 10, toggles=ONE_ROUND)
     assert {each.batch().proposer for each in book.decisions.values()} == leaders
+
+
+def test_a_halt_and_its_end_during_the_analysis_keep_the_leader(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run() -> VirtualSwarm:
+        async with live_swarm(tmp_path, monkeypatch, "delay=20ms") as (venue, swarm):
+            await swarm.cycles(2)
+            delay_method(monkeypatch, CycleRunner, "_propose", lambda cycle, step: 0.3)
+            venue.control.inject("halt S01")
+            await swarm.told("S01 is halted from step")
+            await swarm.cycles(3)
+            venue.control.inject("resume S01")
+            await swarm.told("S01 is trading from step")
+            await swarm.rest()
+        return swarm
+
+    swarm = asyncio.run(run())
+    assert len(terms_of(swarm)) == 1
+    assert verify(swarm.session).findings == []
+    assert single_round_share(replay_node(swarm.session, 0)) > 0.5
+
+
+def test_a_leader_that_proposes_as_the_next_bar_closes_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> set[int]:
+        async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (_, swarm):
+            await swarm.cycles(3)
+            delay_method(monkeypatch, CycleRunner, "_propose", lambda cycle, step: cycle._prices.left_s(step) - 0.01)
+            await swarm.cycles(4, timeout_s=10)
+            return terms_of(swarm)
+
+    assert len(asyncio.run(run())) == 1
+
+
+def test_a_leader_keeps_two_rounds_until_an_overload_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    judging_s = {5: 0.6, 7: 1.5}
+    delay_method(monkeypatch, Trader, "foresee", lambda trader, step: judging_s.get(step, 0.0))
+    flags = {"strategy": resizing_strategy(tmp_path), "toggles": ONE_ROUND, "link": "delay=20ms"}
+
+    async def run() -> VirtualSwarm:
+        async with virtual_swarm(tmp_path, **flags) as swarm:
+            await swarm.cycles(10 + QUICK_CYCLES)
+            assert len(terms_of(swarm)) == 1
+            await swarm.told("step 6: taking two rounds while the nodes respond slowly")
+            await swarm.rest()
+        return swarm
+
+    decisions = check_books(asyncio.run(run()).session).decisions.values()
+    assert {each.step for each in decisions if each.batch().opinions} == {0, *range(6, 8 + QUICK_CYCLES)}
+
+
+def test_both_sides_report_a_single_round_that_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    delay_method(monkeypatch, Trader, "foresee", lambda trader, step: 1.5 if step == 3 else 0.0)
+
+    async def run() -> None:
+        async with virtual_swarm(tmp_path, strategy=resizing_strategy(tmp_path), toggles=ONE_ROUND, cycles=5) as swarm:
+            await swarm.told("step 3: abstained from the single round: this node had not judged the proposals")
+            await swarm.told("step 3: the single round did not finish")
+
+    asyncio.run(run())

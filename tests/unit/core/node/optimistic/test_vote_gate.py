@@ -54,7 +54,8 @@ class Node:
         )
         epoch = SimpleNamespace(mode=Mode.BFT, rules=5, fast_path=False)
         self.voter = Mock(epoch=epoch, leader=0, leads=lambda: node == 0)
-        self.gate = VoteGate(self.state, self.opinions, lambda: self.voter)
+        self.events: list[str] = []
+        self.gate = VoteGate(self.state, self.opinions, lambda: self.voter, lambda _, text: self.events.append(text))
 
     def signed(self, peer: int, veto: Veto = Veto.NONE) -> SignedOpinions:
         rows = np.array([(self.batch.step, 1.0, 0, 1, veto)], OPINION_DTYPE)
@@ -173,8 +174,9 @@ def test_forged_opinions_in_the_log_are_not_shown() -> None:
 def test_the_leader_takes_two_rounds_after_a_dispute_a_slow_response_or_a_failure() -> None:
     leader = Node(0)
     log = Mock(agree=AsyncMock(side_effect=LeadershipLostError))
+    event = Mock()
     single = ByzantineRound(
-        leader.state, leader.opinions, log=log, tracer=CycleTracer(), gate=leader.gate, settings=Settings()
+        leader.state, leader.opinions, log=log, tracer=CycleTracer(), gate=leader.gate, settings=Settings(), event=event
     )
 
     def suits(latest: Responses, strategy_s: float = 0.0) -> bool:
@@ -186,4 +188,68 @@ def test_the_leader_takes_two_rounds_after_a_dispute_a_slow_response_or_a_failur
     assert not suits(Responses(wait_s=0.3), strategy_s=0.3)
     with pytest.raises(LeadershipLostError):
         asyncio.run(single.decide(leader.batch, [encoded(leader.batch)], None))
+    event.assert_not_called()  # The node still leads, so it may only be stopping.
     assert not suits(Responses())
+    assert "in the next 60 s, it takes two rounds" in event.call_args.args[1]
+
+
+@pytest.mark.parametrize(
+    ("delay_s", "strategy_s", "took_s", "is_slow"),
+    [(0.02, 0.0, 0.5, False), (0.02, 0.0, 0.6, True), (0.2, 0.0, 1.1, False), (0.02, 2.0, 2.1, False)],
+    ids=["quick", "overloaded", "distant", "slow strategy"],
+)
+def test_only_unexplained_slowness_keeps_two_rounds_and_for_at_most_a_minute(
+    monkeypatch: pytest.MonkeyPatch, delay_s: float, strategy_s: float, took_s: float, is_slow: bool
+) -> None:
+    clock = Mock(return_value=0.0)
+    monkeypatch.setattr("core.node.optimistic.byzantine_round.time", Mock(monotonic=clock))
+    leader = Node(0)
+    log = Mock(network_delay_s=delay_s)
+    single = ByzantineRound(
+        leader.state,
+        leader.opinions,
+        log=log,
+        tracer=CycleTracer(),
+        gate=leader.gate,
+        settings=Settings(),
+        event=Mock(),
+    )
+    single.suits(leader.batch, b"", TOGGLES, strategy_s=strategy_s)
+    clock.return_value = took_s
+    single.decided_in_two_rounds(leader.batch)
+    assert single.suits(leader.batch, b"", TOGGLES, strategy_s=0.0) is not is_slow
+    clock.return_value += 60
+    assert single.suits(leader.batch, b"", TOGGLES, strategy_s=0.0)
+
+
+@pytest.mark.parametrize(
+    ("veto", "reason"),
+    [
+        (Veto.BAR_DIFFERS, "bars differ"),
+        (Veto.CLOCK_SKEW, "clock"),
+        (Veto.PRICE_BAND, "limit price"),
+        (Veto.STALE_DATA, "past that step"),
+    ],
+)
+def test_a_dispute_is_reported_once_with_its_reason(veto: Veto, reason: str) -> None:
+    node = Node(veto=veto)
+    node.state.spec = Mock(is_live=True)
+    node.judge()
+    node.verdict()
+    node.verdict()
+    node.gate.on_leader_change()
+    (text,) = node.events
+    assert reason in text
+
+
+def test_a_wait_is_not_reported_if_the_node_voted_or_was_not_needed() -> None:
+    voted = Node()
+    voted.verdict()
+    voted.judge()
+    voted.verdict()
+    not_needed = Node()
+    not_needed.verdict()
+    not_needed.log.apply(encoded(not_needed.batch))
+    for node in (voted, not_needed):
+        node.gate.on_leader_change()
+        assert node.events == []
