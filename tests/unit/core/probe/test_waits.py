@@ -161,11 +161,11 @@ def test_a_descriptor_that_is_reused_after_the_read_stays_open(monkeypatch):
     numbers = []
 
     def read_and_reuse(number, size, offset):
-        with open(__file__) as file:
+        with open(__file__, "rb") as file:
             numbers.append(os.dup2(file.fileno(), number))
         return b"1 2 3"
 
     monkeypatch.setattr("core.probe.agent.system.descriptors.os", SimpleNamespace(open=os.open, pread=read_and_reuse))
     assert read_task_file(threading.get_native_id(), "stat") == b""
-    with open(numbers[0]) as reused:
+    with open(numbers[0], encoding="utf-8") as reused:
         assert "def read_and_reuse" in reused.read()
