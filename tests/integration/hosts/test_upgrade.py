@@ -21,9 +21,11 @@ from core.client.client import running_epoch
 from core.commands.hosts.admitting import admit
 from core.commands.swarm.members import begin_rules
 from core.model.rules import NEWEST_RULES
+from core.node.optimistic.byzantine_round import RETRY_AFTER_S
 from core.report.node_book import replay_node
 from core.runtime.consoles import PlainConsole
 from core.runtime.session import Session, gateway_name
+from net.storage.log import LogDamaged
 from tests.support.paths import REPOSITORY
 from tests.support.processes.joined_hosts import (
     PATIENCE_S,
@@ -158,7 +160,26 @@ def test_a_hand_spread_swarm_is_upgraded_under_load(tmp_path: Path, old_release:
     asyncio.run(upgrade(tmp_path, old_release, toggles))
 
 
-async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str, rules: int) -> int:
+async def single_round_is_logged(host: Session, copy: Path) -> None:
+    """Wait for a single-round order in the log of node 0. After a slow or failed round, a leader takes two rounds."""
+
+    def is_logged() -> bool:
+        shutil.copy(host.folder("node-0") / "log", copy)
+        try:
+            decisions = replay_node(host, 0, copy).decisions.values()
+        except LogDamaged:  # The node wrote while its log was being copied.
+            return False
+        return any(not each.batch().opinions for each in decisions)
+
+    deadline_s = time.monotonic() + 5 * RETRY_AFTER_S
+    while not await asyncio.to_thread(is_logged):
+        assert time.monotonic() < deadline_s, "no order was decided in a single round"
+        await asyncio.sleep(5)  # Frequent replays would add to the load that prevents a single round.
+
+
+async def upgrade_joined_hosts(
+    folder: Path, release: Path, toggles: str, rules: int, *, awaits_single_round: bool = False
+) -> int:
     """Upgrade a swarm that starts under `rules`, and return the first epoch of the new rules."""
     async with trading_site(folder) as (processes, exchange, settings):
         chosen = json.dumps(settings | {"venue_keys": str(exchange.keys_file), "toggles": toggles, "pace": "5/s"})
@@ -204,6 +225,8 @@ async def upgrade_joined_hosts(folder: Path, release: Path, toggles: str, rules:
             await orders_arrive(exchange, "under the new rules")
             upgraded = await running_epoch(client)
             assert upgraded.rules == NEWEST_RULES
+            if awaits_single_round:
+                await single_round_is_logged(hosts["node-0"], folder / "log-copy")
 
             processes.kill(await active_gateway())
             await orders_arrive(exchange, "from the standby")
@@ -226,7 +249,7 @@ def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, rel
 def test_a_byzantine_swarm_of_release_0_4_takes_one_round_once_it_is_upgraded(
     tmp_path: Path, release_0_4: Path
 ) -> None:
-    epoch = asyncio.run(upgrade_joined_hosts(tmp_path, release_0_4, "b,s,o,x,p,c", rules=4))
+    epoch = asyncio.run(upgrade_joined_hosts(tmp_path, release_0_4, "b,s,o,x,p,c", rules=4, awaits_single_round=True))
     decisions = replay_node(Session(tmp_path / "founder-0"), 0).decisions.values()
     assert any(each.committed.epoch < epoch for each in decisions)
     assert {each.committed.epoch for each in decisions if not each.batch().opinions} == {epoch}
