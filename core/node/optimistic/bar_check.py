@@ -13,15 +13,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-import math
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from core.model.proposals import BAR_DTYPE
 from core.node.opinions import OpinionKind
 from core.state.machine import SwarmState
 from net.messages import Application, Channel
@@ -32,12 +31,19 @@ DELAY_MAX_S: Final = 0.25
 """The longest delay of the links that is added to `WAIT_S`."""
 BINDING_S: Final = 10.0
 """How long a follower accepts the states in its digest. The leader relies on a digest for half as long."""
+SENT_KEPT: Final = 2
+"""The proposals of a late leader can cross the digest of the next step."""
 
 
 class _Confirmation(NamedTuple):
     step: int
     digest: bytes
     received_s: float
+
+
+class _Sent(NamedTuple):
+    bars: NDArray[np.void]
+    binding_until_s: float
 
 
 class BarCheck:
@@ -50,22 +56,22 @@ class BarCheck:
         self._heard: dict[int, _Confirmation] = {}
         """The latest confirmation of each peer."""
         self._arrived = asyncio.Event()
-        self._sent: NDArray[np.void] = np.zeros(0, BAR_DTYPE)
-        """The bars in this node's latest digest."""
-        self._sent_s = -math.inf
+        self._sent: deque[_Sent] = deque(maxlen=SENT_KEPT)
+        """The bars in this node's latest digests."""
 
     def message(self, step: int) -> Application:
         """Return what a follower sends to the leader when it has the bars of `step`."""
-        self._sent = self._bars_at(step)
-        self._sent_s = time.monotonic()
-        return Application(Channel.OPINION, OpinionKind.BARS_DIGEST, 0, step, 0, b"", _digest(self._sent))
+        bars = self._bars_at(step)
+        self._sent.append(_Sent(bars, time.monotonic() + BINDING_S))
+        return Application(Channel.OPINION, OpinionKind.BARS_DIGEST, 0, step, 0, b"", _digest(bars))
 
     def has_confirmed(self, step: int, instrument: int, cause: int) -> bool:
         """Return whether this node's digest of `step` gave the instrument this `Cause`, and is still binding."""
-        if time.monotonic() > self._sent_s + BINDING_S:
-            return False
-        is_wanted = (self._sent["step"] == step) & (self._sent["instrument"] == instrument)
-        return any(max(0, -volume) == cause for volume in self._sent["volume"][is_wanted].tolist())
+        for bars, binding_until_s in reversed(self._sent):
+            is_wanted = (bars["step"] == step) & (bars["instrument"] == instrument)
+            if is_wanted.any() and time.monotonic() <= binding_until_s:
+                return max(0, -int(bars["volume"][is_wanted][0])) == cause
+        return False
 
     def deliver(self, sender: int, message: Application) -> None:
         if sender in self._state.membership.voters:

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import time
+from typing import Final
 
 from core.node.faults import FaultyWire
 from core.node.leadership.trading_parts import TradingParts
 from core.node.live_prices import LivePrices
 from core.strategy.trader import Trader
 from core.tracing.cycle_trace import TraceBuffer, Work
+
+MISSED_STEPS_MAX: Final = 2
+"""After this many undecided steps in a row, the leader takes two rounds, and gives up a step when the next one ends."""
 
 
 async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWire, trace: TraceBuffer) -> None:
@@ -28,7 +32,10 @@ async def prepare_forever(parts: TradingParts, trader: Trader, *, wire: FaultyWi
         # step: a leader that is behind may still propose that one, and this node would have to veto it as stale.
         may_advance = state.is_decided(max(trader.step, previous))
         previous = step
-        if may_advance and not trader.needs_books:
+        # A slow strategy may not fit into a bar twice. Waiting for the leader's request would then miss every step.
+        missed_steps = step - 1 - max(state.decided_step.tolist())
+        must_advance = missed_steps >= MISSED_STEPS_MAX and trader.takes_time
+        if (may_advance or must_advance) and not trader.needs_books:
             start_ns = time.perf_counter_ns()
             prices.prepare(step)
             await trader.foresee(step)

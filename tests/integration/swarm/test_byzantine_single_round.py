@@ -236,3 +236,55 @@ def test_both_sides_report_a_single_round_that_fails(tmp_path: Path, monkeypatch
             await swarm.told("step 3: the single round did not finish")
 
     asyncio.run(run())
+
+
+def test_a_halt_keeps_a_leader_whose_proposals_cross_the_next_digests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    propose = CycleRunner._propose
+    late_steps = []
+
+    async def propose_late_after_a_halt(cycle: Any, step: int) -> Any:
+        prices = cycle._prices
+        await asyncio.sleep(0.3)
+        if prices._causes(step) != prices._own_causes(step):
+            late_steps.append(step)
+            await asyncio.sleep(prices.left_s(step) - 0.01)
+        return await propose(cycle, step)
+
+    async def run() -> set[int]:
+        async with live_swarm(tmp_path, monkeypatch, "delay=60ms") as (venue, swarm):
+            await swarm.cycles(3)
+            monkeypatch.setattr(CycleRunner, "_propose", propose_late_after_a_halt)
+            venue.control.inject("halt S01")
+            await swarm.told("S01 is halted from step")
+            await swarm.cycles(1)
+            return terms_of(swarm)
+
+    assert len(asyncio.run(run())) == 1
+    assert late_steps
+
+
+def test_a_strategy_that_takes_most_of_a_bar_trades_again_after_a_missed_step(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    strategy_s = 0.6
+    ready_s: dict[tuple[Trader, int], float] = {}
+
+    def remaining_s(trader: Trader, step: int) -> float:
+        """A follower runs the strategy once per step, and for one step at a time."""
+        now_s = asyncio.get_running_loop().time()
+        start_s = max(now_s, ready_s.get((trader, step - 1), now_s))
+        return ready_s.setdefault((trader, step), start_s + strategy_s) - now_s
+
+    async def run() -> None:
+        async with live_swarm(tmp_path, monkeypatch, "delay=20ms") as (_, swarm):
+            await swarm.cycles(2)
+            missed = swarm.client.cycles[-1].step + 3
+            monkeypatch.setattr(Trader, "takes_time", True)
+            delay_method(monkeypatch, Trader, "foresee", remaining_s)
+            delay_method(monkeypatch, CycleRunner, "_propose", lambda _, step: 1.5 if step == missed else strategy_s)
+            await swarm.told(f"step {missed} skipped")
+            await swarm.cycles(3, timeout_s=12)
+
+    asyncio.run(run())
