@@ -10,6 +10,7 @@ from core.analysis.stages import MATCHING, stage_times_ms
 from core.cores import usable_cores
 from core.model.conditions import Condition
 from core.model.records import CycleRecord, SwarmSnapshot
+from core.model.rules import RULES_OF_BYZANTINE_SINGLE_ROUND
 from core.model.toggles import Consensus, DtwKernel
 
 LOAD_CYCLES: Final = 30
@@ -88,6 +89,13 @@ def _is_lossy(snapshot: SwarmSnapshot) -> bool:
     return snapshot.condition is Condition.LOSSY_LINK or "loss" in str(snapshot.settings.get("link", ""))
 
 
+def _has_byzantine_single_round(snapshot: SwarmSnapshot) -> bool:
+    """Return whether the settings ensure the single round. They do not show a later upgrade of the rules."""
+    rules = snapshot.settings.get("rules")
+    has_rules = isinstance(rules, int) and rules >= RULES_OF_BYZANTINE_SINGLE_ROUND
+    return has_rules and not snapshot.settings.get("fast_path")
+
+
 def _obstacle(key: str, snapshot: SwarmSnapshot) -> str:
     """Explain what keeps the toggle of `key` from saving time under every injected condition; empty if nothing does."""
     toggles, recent = snapshot.toggles, snapshot.cycles[-LOAD_CYCLES:]
@@ -101,8 +109,8 @@ def _obstacle(key: str, snapshot: SwarmSnapshot) -> str:
         return "Parallel orders need several orders at once; the latest cycles sent at most one each."
     if key == "b" and max((each.decisions_committed + each.decisions_denied for each in recent), default=0) == 1:
         return "Batching helps only with several instruments; this swarm trades one."
-    if key == "o" and toggles.consensus is Consensus.BFT:
-        return "In Byzantine mode this saves little; with Raft or auto (m) it saves a round trip."
+    if key == "o" and toggles.consensus is Consensus.BFT and not _has_byzantine_single_round(snapshot):
+        return "This needs Raft or auto (m), or version 5 of the rules without fast_path."
     if key == "d" and recent and not any(stage_times_ms(MATCHING, recent)):
         return "The kernel matters only to a strategy that matches patterns; this one does not."
     is_pruning = key == "d" and toggles.dtw_kernel in (DtwKernel.TOPK, DtwKernel.AUTO)
