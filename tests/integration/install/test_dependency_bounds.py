@@ -36,7 +36,7 @@ def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     if request.param == "highest":
         # The newest ccxt pins its own dependencies, so uv prefers an older one. pip takes the newest.
         uv(*install, "--upgrade-package", "ccxt", "ccxt")
-    uv(*install, build_wheel(folder / "dist"), "pytest<9", "pytest-timeout", "hypothesis")
+    uv(*install, build_wheel(folder / "dist"), "pytest<9", "pytest-timeout", "hypothesis", "greenlet")
     run([python.with_name("tradetui"), "doctor", "--warm"], timeout_s=900, **outside(folder))
     return python
 
