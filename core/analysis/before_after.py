@@ -435,7 +435,7 @@ def _figures(before: _Run, now: _Run, keys: Sequence[str]) -> KeyFigures | None:
     second = now.shown
     if not second[-1].tree.is_swarm:
         return None
-    stage = stage_of_keys(keys, now.toggles, first)
+    stage = stage_of_keys(keys, first)
     found = stage_timing(stage, first, second)
     if min(len(before.timed), len(now.timed)) < EARLY_CYCLES:
         found = replace(found, interval=None)

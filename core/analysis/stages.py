@@ -12,7 +12,6 @@ from core.analysis.what_if import ACTS_ON
 from core.model.loop import SWARM_SPANS, UNTIMED, SpanTree
 from core.model.records import CycleRecord
 from core.model.spans import INDEX, PARENT, ROOT
-from core.model.toggles import Consensus, Toggles
 
 
 class Group(StrEnum):
@@ -89,14 +88,14 @@ def stage_of_span(name: str) -> Stage:
     return STAGES.get(name, STRATEGY)
 
 
-def stage_of_keys(keys: Sequence[str], toggles: Toggles, before: Sequence[CycleRecord]) -> Stage:
+def stage_of_keys(keys: Sequence[str], before: Sequence[CycleRecord]) -> Stage:
     """Return the stage of the cycle that the toggles `keys` affect.
 
     If they affect several stages, return the stage that took longest in the cycles `before`.
     """
 
     def of(key: str) -> Stage:
-        if key == "z" or (key == "o" and toggles.consensus is not Consensus.BFT):  # these save round trips
+        if key in ("o", "z"):  # these save round trips
             return CONSENSUS
         span = ACTS_ON.get(key, (STRATEGY.span,))[0]  # the user's own switches act on the strategy
         return {ENCODING.span: ENCODING, VOTING.span: VOTING}.get(span) or stage_of_span(span)

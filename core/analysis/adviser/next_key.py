@@ -12,7 +12,7 @@ from core.analysis.fills import fill_times_ms
 from core.analysis.prediction.cycle_model import KERNEL_SAVING, after_key, fit_model
 from core.analysis.statistics import SpanTable
 from core.model.records import CycleRecord, SwarmSnapshot
-from core.model.toggles import BASELINE, FIELD_OF_KEY, Consensus, DtwKernel, Toggles, pressed
+from core.model.toggles import BASELINE, FIELD_OF_KEY, DtwKernel, Toggles, pressed
 
 PURPOSES: Final = {
     "b": "batch the votes",
@@ -110,8 +110,6 @@ def estimate_gains(
         if not is_off(model.toggles, key):
             continue
         if unmet_condition(key, replace(snapshot, toggles=pressed(model.toggles, key), cycles=trading)):
-            continue
-        if key == "o" and model.toggles.consensus is Consensus.BFT:  # the model has no estimate for this round
             continue
         if key == "c" and is_lockstep:  # the wait would move to the next cycle, and come before its orders
             continue

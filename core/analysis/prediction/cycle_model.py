@@ -18,7 +18,7 @@ from typing import Final
 from core.analysis.statistics import SpanTable
 from core.model.records import CycleRecord
 from core.model.spans import INDEX
-from core.model.toggles import Consensus, DtwKernel, Toggles, pressed
+from core.model.toggles import DtwKernel, Toggles, pressed
 
 BATCH_COST: Final = 1.5
 """Time of a round with a whole batch, as a multiple of a round with one proposal."""
@@ -155,7 +155,7 @@ def _deciding_saving_ms(key: str, toggles: Toggles, table: SpanTable) -> float:
         if toggles.optimistic_execution:
             saving_ms += overlap_ms((1.0 - RAFT_SAVING) * votes_ms)
         return saving_ms
-    if key == "o" and toggles.consensus is not Consensus.BFT:
+    if key == "o":
         return overlap_ms(votes_ms)
     if key == "s":
         return min(CODEC_SAVING * own_ms("quic_message_serialization"), coordination_ms / 2)

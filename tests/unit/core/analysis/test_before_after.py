@@ -197,6 +197,10 @@ def test_a_measured_effect_outlives_the_window_of_records():
     assert tracker.update(stream[-20:]).effect is not None
 
 
+def test_o_is_judged_by_the_consensus_in_byzantine_mode():
+    assert EffectTracker().update(pressing("o")).figures.stage.name == "consensus"
+
+
 def test_changed_keys():
     assert changed_keys(BASELINE, BASELINE) == ()
     assert changed_keys(BASELINE, OPTIMISED) == tuple("bsmoxzpc")

@@ -30,7 +30,7 @@ def candidates(name):
 
 @pytest.mark.parametrize("name", combinations())
 def test_the_advised_key_gains_nearly_as_much_as_the_best_that_keeps_fills_prompt(name):
-    key = keys_for(snapshot_of(name))[0]
+    key = keys_for(snapshot_of(name), settings={"pattern_count": 1_000, "rules": 5})[0]
     prompt = [each for each in candidates(name) if measured_gain(name, each, "fill_ms") >= 0.95]
     assert key in prompt
     assert measured_gain(name, key) >= 0.8 * max(measured_gain(name, each) for each in prompt)
@@ -91,3 +91,10 @@ def test_a_new_setting_gets_new_advice_once_enough_cycles_have_run():
         snapshot = snapshot_of(name)
         assert tracker.update(snapshot.cycles[:1], span_table(snapshot.cycles[:1]), snapshot) is None
         assert tracker.update(snapshot.cycles, span_table(snapshot.cycles), snapshot)[0].key == key
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_advised"), [({"rules": 5}, True), ({"rules": 4}, False), ({"rules": 5, "fast_path": True}, False)]
+)
+def test_o_is_advised_in_byzantine_mode_if_it_saves_a_round(settings, is_advised):
+    assert ("o" in keys_for(snapshot_of("b,s,p,c@CONTINENTS"), settings=settings)) is is_advised
