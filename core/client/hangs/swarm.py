@@ -124,4 +124,6 @@ class SwarmHangs:
         self._kept[process, hang.started_ns] = hang
         if is_new:
             self._logged.append((process, hang.started_ns, hang.state))
-            self._add_events([EventRow(time.time_ns(), Severity.INFO, "monitor", hang_text(hang))])
+            # Nodes repeat past hangs. With the hang's own time, a restarted recorder recognises the event.
+            age_ns = round(min(1e6 * hang.ms, time.time_ns() - hang.started_ns))
+            self._add_events([EventRow(hang.started_ns + age_ns, Severity.INFO, "monitor", hang_text(hang))])
