@@ -33,7 +33,7 @@ from core.model.toggles import Toggles
 from core.probe.agent.spans import Role, State
 from core.profiling import wire
 from core.profiling.cycles import load_kernel
-from core.profiling.explanations import NO_PROBE, name_delays, one_sentence, untimed_sentence
+from core.profiling.explanations import DAEMONISED, NO_PROBE, name_delays, one_sentence, untimed_sentence
 from core.profiling.monitors.service import PUSH_INTERVAL_S, MonitorService
 from core.profiling.observation import Observation
 from core.profiling.plan import Plan
@@ -238,10 +238,13 @@ class Collector:
         if seen.dropped:
             warnings.append("some cycles are missing from the figures, because the collector did not keep up")
         is_named, named = bool(self.plan.cycle) and not errors, " or ".join(self.plan.cycle_names)
-        if is_named and has_ended and not seen.cycles:
+        is_daemon = has_ended and not seen.cycles and seen.program is not None and seen.program.left_fork
+        if is_daemon:
+            warnings.append(DAEMONISED)
+        elif is_named and has_ended and not seen.cycles:
             lost = "" if seen.program and seen.program.exited else ", unless in the last moment before it was killed"
             warnings.append(f"the program completed no call of {named}{lost}")
-        is_due = has_ended or age_s > SUGGEST_AFTER_S
+        is_due = not is_daemon and (has_ended or age_s > SUGGEST_AFTER_S)
         waiting = [f"Waiting for the first call of {named}."] * (is_named and not has_ended)
         self.notes = waiting or (seen.suggestions() if is_due and not errors and not is_named else [])
         self._run_parts = seen.run_parts()

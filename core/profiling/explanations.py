@@ -24,6 +24,10 @@ NO_PROBE: Final = (
     "the probe has not entered the program. It needs CPython 3.9 or later on this machine, started without -I, -E or "
     "-S, by a command that passes PYTHONPATH on (sudo, docker and ssh do not)"
 )
+DAEMONISED: Final = (
+    "the program forked and ended before its first cycle, as a daemon does when it detaches; its child may still be "
+    "running, unprofiled. Run the program in the foreground, or attach to the child with --pid (Python 3.14 or later)"
+)
 
 
 def one_sentence(text: str) -> str:

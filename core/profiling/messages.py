@@ -341,6 +341,8 @@ class Decoder:
         """The native id of the probe's thread; 0 while it is unknown."""
         self.switches: tuple[str, ...] = ()
         self.exited = False
+        self.left_fork = False
+        """Whether the process forked, and exited without waiting for a child."""
         self._nodes = np.array([[-1, -1, 0]], np.int64)
         """For each position in the call tree: span, parent span and depth."""
         self._buffer = bytearray()
@@ -410,6 +412,7 @@ class Decoder:
                 return msgspec.convert(head, Notice)
             case "exit":
                 self.exited = True
+                self.left_fork = bool(head.get("left_fork"))
             case _:
                 raise ValueError("unknown type")
         return None

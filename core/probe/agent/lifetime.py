@@ -73,6 +73,15 @@ def watch_forks(before: Callable[[], None], after_in_child: Callable[[], None]) 
     return disable
 
 
+def has_child() -> bool:
+    """Return whether this process is known to have a child that it has not waited for. No child is reaped."""
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except (OSError, AttributeError):  # macOS has `waitid` only from Python 3.13 on.
+        return False
+    return True
+
+
 def weaken_imports() -> None:
     """Stop the probe's modules, which a leftover frame may keep alive, from holding libraries that lead to the program.
 

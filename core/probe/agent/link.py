@@ -22,7 +22,7 @@ not fit into the socket at exit go to the file `unsent-PID` in the probe's folde
     sightings  rows, thread: see `core.profiling.messages.Sightings`
     try       index, report
     notice    text
-    exit
+    exit      left_fork (optional): the process has forked, and ends without waiting for a child
 
 The probe receives one JSON object per line, whose `type` is `switches` (mask), `sample` (seconds, extend),
 `time` (names seen in samples), `untime` (names, reason), `cycle` (a candidate's name or "", is_only) or,

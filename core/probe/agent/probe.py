@@ -20,7 +20,7 @@ from .hangs.lookout import Lookout
 from .hooking.monitoring import MONITOR
 from .hooks import FOLDER, Hook, begin_hooks, end_hooks
 from .installer import Installer
-from .lifetime import OwnThreads, empty_at_shutdown, watch_forks, weaken_imports
+from .lifetime import OwnThreads, empty_at_shutdown, has_child, watch_forks, weaken_imports
 from .link import Link, Reporter
 from .overdue import OverdueSampler
 from .pacing.wakes import Wakes
@@ -64,6 +64,7 @@ class Probe:
         """Held while sending. The program's threads take it only at exit."""
         self.trial_module: Any = None
         self.threads = OwnThreads()
+        self.has_forked = False
         self.has_stranded_thread = False
         """Whether a thread of the probe was cut off while it inspected the program. Its references are never freed."""
 
@@ -157,6 +158,7 @@ class Probe:
         atexit.register(self.at_exit)
 
     def before_fork(self) -> None:
+        self.has_forked = True
         # Python 3.12 warns of forking with threads, and would count the probe's.
         if (
             sys.version_info >= (3, 12)
@@ -268,7 +270,7 @@ class Probe:
         recorder.guarded(self.installer.resolve_all)
         recorder.guarded(self.installer.give_up_waiting, True)
         reporter.report(last=True)
-        link.put("exit")
+        link.put("exit", left_fork=self.has_forked and has_child())
         link.exchange()
         if link.unsent:
             with open(os.path.join(FOLDER, f"unsent-{recorder.pid}"), "wb") as file:

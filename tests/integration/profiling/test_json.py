@@ -282,3 +282,21 @@ def test_every_cycle_of_a_fast_loop_is_counted(profile, tmp_path):
     result = result_in(tmp_path)
     assert result["cycles"] == 500_000
     assert 3_000 <= result["spans"]["bot:score"]["count"] < 500_000
+
+
+@pytest.mark.skipif(not hasattr(os, "waitid"), reason="the probe cannot look for a child")
+@pytest.mark.parametrize("flags", [(), CYCLE])
+def test_a_program_that_detaches_is_told_to_stay_in_the_foreground(profile, tmp_path, flags):
+    bot = write_bot(tmp_path, "if os.fork(): os._exit(0)\nos.setsid()")
+    code, _, errors = profile(*flags, "--", *bot)
+    assert code == 0
+    assert "in the foreground" in errors
+    assert "--pid" in errors
+    assert "--cycle" not in errors
+    assert "completed no call" not in errors
+
+
+@pytest.mark.parametrize("ending", ["if os.fork(): os.wait()", "run(3); os.fork()"])
+def test_a_program_that_forks_a_worker_is_not_taken_for_a_daemon(profile, tmp_path, ending):
+    _, _, errors = profile(*CYCLE, "--", *write_bot(tmp_path, ending))
+    assert "daemon" not in errors
