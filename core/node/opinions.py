@@ -98,6 +98,7 @@ class Request:
         "done",
         "message",
         "other_bars",
+        "proposer",
         "rows",
         "start_s",
         "timer",
@@ -114,6 +115,8 @@ class Request:
         self.accepts: Callable[[SignedOpinions], bool] | None = None
         self.awaited = 0
         """Number of responses to wait for, even if fewer make a quorum. It drops to 0 when the request is repeated."""
+        self.proposer: int | None = None
+        """The node that made the proposals, if it is not the one that asks."""
         self.timer: asyncio.TimerHandle | None = None
         self.done: asyncio.Future[tuple[SignedOpinions, ...]] = asyncio.get_running_loop().create_future()
 
@@ -221,6 +224,8 @@ class Opinions:
         request = self._open(kind, batch.step, batch.proposals, batch.bars, batch.deadline_ms, index)
         request.accepts = lambda signed: is_genuine(signed, batch, verifier)
         request.awaited = len(set(verifier.nodes) - {batch.proposer})
+        if batch.proposer != self._node:
+            request.proposer = batch.proposer
         try:
             self._send(request, self._peers)
             self._take(request, self._node, *self._recalled(request.message))
@@ -353,7 +358,10 @@ class Opinions:
             FLIGHT_RECORDER.quorum_completed(sender)
 
     def _end_where_enough(self, request: Request) -> None:
-        if len(request.answers) >= max(self._quorum - 1, request.awaited) and not request.done.done():
+        # The proposals stand for the proposer's own opinion, unless it has been removed from the voters since.
+        proposer_counts = request.proposer is None or request.proposer in self._peers
+        needed = self._quorum - 1 if proposer_counts else self._quorum
+        if len(request.answers) >= max(needed, request.awaited) and not request.done.done():
             wait_s = time.monotonic() - request.start_s
             self.latest = Responses(tuple(request.answers.values()), wait_s, request.start_s)
             request.done.set_result(self.latest.opinions)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -128,6 +129,27 @@ def test_opinions_are_gathered_again_if_a_voter_joins_before_their_entry_is_comm
         batch = await swarm.decide()
         await swarm.leader.complete(swarm.log.state.open_decisions.values())
         assert swarm.vetoes(batch, swarm.leader) == [0, 0]
+
+    asyncio.run(work())
+
+
+def test_a_repeated_recall_waits_for_a_quorum_without_the_removed_proposer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("core.node.opinions.ASK_AGAIN_S", 0)
+
+    async def work() -> None:
+        swarm = Swarm(Veto.NONE)
+        batch = await swarm.decide()
+        state = swarm.log.state
+        state.membership = Membership((*state.membership.members[1:], Member(4, bytes(32))))
+        voters = Verifier(state.membership.voter_keys)
+        successor = swarm.nodes[1]
+        successor.set_voters((1, 2, 3), state.opinion_quorum)  # the new voter does not respond
+        listening = swarm.nodes
+        swarm.nodes = [Mock()] * 4  # the first request is lost
+        recall = asyncio.create_task(successor.recall(batch, voters, 0))
+        await asyncio.sleep(0)
+        swarm.nodes = listening
+        assert [each.peer for each in await recall] == [1, 2, 3]
 
     asyncio.run(work())
 
