@@ -80,6 +80,7 @@ class VoteGate(LogFollower):
         self._has_abstained = False
         self._unjudged_step: int | None = None
         """The step of a batch whose vote waits for this node's opinions. A short wait is normal."""
+        self._unjudged_epoch = 0
 
     @property
     def is_active(self) -> bool:
@@ -117,6 +118,7 @@ class VoteGate(LogFollower):
         own = self._opinions.given_on(batch)
         if own is None:
             self._unjudged_step = batch.step
+            self._unjudged_epoch = self._voter().epoch.number
             return
         self._unjudged_step = None
         for veto in sorted(_disputes_in(own, is_live=self._state.spec.is_live)):
@@ -125,7 +127,9 @@ class VoteGate(LogFollower):
     def on_leader_change(self) -> None:
         step = self._unjudged_step
         self._unjudged_step = None
-        if step is not None and step > int(self._state.decided_step.max()):
+        if step is None or self._unjudged_epoch != self._voter().epoch.number:
+            return  # The end of an epoch cuts its last round short, however fast this node is.
+        if step > int(self._state.decided_step.max()):
             self._report(step, _NOT_JUDGED)
 
     def _report(self, step: int, reason: str) -> None:

@@ -52,7 +52,7 @@ class Node:
             clock_ns=lambda: (DEADLINE_MS - 1_000) * 1_000_000,
             deadlines=Deadlines(lifetime_ms=1_000, skew_ms=0),
         )
-        epoch = SimpleNamespace(mode=Mode.BFT, rules=5, fast_path=False)
+        epoch = SimpleNamespace(number=1, mode=Mode.BFT, rules=5, fast_path=False)
         self.voter = Mock(epoch=epoch, leader=0, leads=lambda: node == 0)
         self.events: list[str] = []
         self.gate = VoteGate(self.state, self.opinions, lambda: self.voter, lambda _, text: self.events.append(text))
@@ -253,3 +253,12 @@ def test_a_wait_is_not_reported_if_the_node_voted_or_was_not_needed() -> None:
     for node in (voted, not_needed):
         node.gate.on_leader_change()
         assert node.events == []
+
+
+@pytest.mark.parametrize(("epoch", "warnings"), [(1, 1), (2, 0)])
+def test_a_wait_is_reported_at_the_end_of_a_view_but_not_of_an_epoch(epoch: int, warnings: int) -> None:
+    node = Node()
+    node.verdict()
+    node.voter.epoch.number = epoch
+    node.gate.on_leader_change()
+    assert len(node.events) == warnings
