@@ -54,6 +54,7 @@ async def daily_swarm(
             swarm = VirtualSwarm(session, client, RUNNING_MACHINE.get())
             await until(lambda: has_started(swarm.snapshot()), what="the end of the start-up")
             await until(lambda: swarm.snapshot().venue is VenueState.CONNECTED, what="the venue")
+            await until(lambda: swarm.snapshot().leader is not None, what="the leader's status")
             yield swarm, venue
     assert verify(session).findings == []
 
