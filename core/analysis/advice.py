@@ -110,7 +110,9 @@ def _obstacle(key: str, snapshot: SwarmSnapshot) -> str:
     if key == "b" and max((each.decisions_committed + each.decisions_denied for each in recent), default=0) == 1:
         return "Batching helps only with several instruments; this swarm trades one."
     if key == "o" and toggles.consensus is Consensus.BFT and not _has_byzantine_single_round(snapshot):
-        return "This needs Raft or auto (m), or version 5 of the rules without fast_path."
+        if snapshot.settings.get("fast_path"):
+            return "This needs Raft or auto (m), or Byzantine mode without fast_path."
+        return "Unless the rules were upgraded to version 5, this needs Raft or auto (m)."
     if key == "d" and recent and not any(stage_times_ms(MATCHING, recent)):
         return "The kernel matters only to a strategy that matches patterns; this one does not."
     is_pruning = key == "d" and toggles.dtw_kernel in (DtwKernel.TOPK, DtwKernel.AUTO)
