@@ -322,7 +322,9 @@ class LivePrices(Prices):
         answered = self._first_answered = asyncio.get_running_loop().create_future()
         timeout_s = self.left_s(step)
         problem = "skipped: no quorum responded before the next step ended"
-        if deadline_ms and self._market.step_ms >= LONG_BAR_MS:
+        if timeout_s == 0:
+            problem = "skipped: the next bar closed before the proposals were ready; check the strategy and the load"
+        elif deadline_ms and self._market.step_ms >= LONG_BAR_MS:
             timeout_s = min(timeout_s, (deadline_ms - self.now_ms()) / 1e3)
             problem = "is postponed: no quorum responded before its orders expired"
         try:

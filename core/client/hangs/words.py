@@ -84,6 +84,8 @@ def _is_pipe(hang: Hang) -> bool:
 
 
 def _predicate(hang: Hang) -> str:
+    if hang.state is HangState.FAILED and hang.process != PROGRAM:  # The user's strategy need not have raised anything.
+        return "hung for {age}, and was then abandoned"
     if hang.cycle is None and hang.process != PROGRAM:
         return "has been silent for {age}" if hang.state is HangState.OPEN else "was silent for {age}"
     if hang.state is HangState.ENDED and hang.cycle is not None and hang.usual_ms is None:

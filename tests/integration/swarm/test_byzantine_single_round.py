@@ -284,7 +284,7 @@ def test_a_strategy_that_takes_most_of_a_bar_trades_again_after_a_missed_step(
             monkeypatch.setattr(Trader, "takes_time", True)
             delay_method(monkeypatch, Trader, "foresee", remaining_s)
             delay_method(monkeypatch, CycleRunner, "_propose", lambda _, step: 1.5 if step == missed else strategy_s)
-            await swarm.told(f"step {missed} skipped")
+            await swarm.told(f"step {missed} skipped: the next bar closed before the proposals were ready")
             await swarm.cycles(3, timeout_s=12)
 
     asyncio.run(run())

@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from core.client.hangs.words import hang_text
 from core.model.hangs import HangState
 from core.strategy.guarded import GuardedStrategy
 from core.tracing.causes.flight_recorder import FLIGHT_RECORDER
@@ -39,6 +40,7 @@ def test_a_strategy_that_hangs_in_its_thread_is_named(monkeypatch: pytest.Monkey
     asyncio.run(lead())
     # The cycle is over, and nobody has noted its success.
     assert [(each.process, each.cycle, each.state) for each in hangs.latest(2)] == [("node-2", 1, HangState.FAILED)]
+    assert "was then abandoned" in hang_text(hangs.latest(2)[0])
 
 
 @pytest.mark.parametrize(("earlier", "limit_s"), [(None, WARM_UP_S), ("optimised", WARM_UP_S), ("baseline", 1.0)])
