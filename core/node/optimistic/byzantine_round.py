@@ -41,6 +41,8 @@ class ByzantineLog(Log, Protocol):
 
     def leads(self) -> bool: ...
 
+    def place(self) -> tuple[int, int]: ...
+
 
 class ByzantineRound(SingleRound):
     """A `SingleRound` that also runs in Byzantine mode."""
@@ -98,10 +100,12 @@ class ByzantineRound(SingleRound):
 
     async def decide(self, batch: DecisionBatch, payloads: list[bytes], prepare: Prepare | None) -> list[Decided]:
         start_s = time.monotonic()
+        epoch = self._consensus.place()[0]
         try:
             decided = await super().decide(batch, payloads, prepare)
         except BaseException:  # losing the view cancels the task
-            if self._gate.is_active:
+            # A planned change, such as one of the members, starts a new epoch. That is no reason to fall back.
+            if self._gate.is_active and self._consensus.place()[0] == epoch:
                 self._retry_at_s = time.monotonic() + RETRY_AFTER_S
                 self._failed_step = batch.step
                 if not self._consensus.leads():  # Otherwise the node may be stopping, so `suits` reports it.

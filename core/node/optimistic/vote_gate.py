@@ -61,6 +61,8 @@ class Voter(Protocol):
 
     def leads(self) -> bool: ...
 
+    def place(self) -> tuple[int, int]: ...
+
     def is_pending(self, payload: bytes) -> bool: ...
 
     def validate_again(self) -> None: ...
@@ -80,7 +82,8 @@ class VoteGate(LogFollower):
         self._has_abstained = False
         self._unjudged_step: int | None = None
         """The step of a batch whose vote waits for this node's opinions. A short wait is normal."""
-        self._unjudged_epoch = 0
+        self._unjudged_place = (0, 0)
+        """The epoch and view of that batch."""
 
     @property
     def is_active(self) -> bool:
@@ -118,7 +121,7 @@ class VoteGate(LogFollower):
         own = self._opinions.given_on(batch)
         if own is None:
             self._unjudged_step = batch.step
-            self._unjudged_epoch = self._voter().epoch.number
+            self._unjudged_place = self._voter().place()
             return
         self._unjudged_step = None
         for veto in sorted(_disputes_in(own, is_live=self._state.spec.is_live)):
@@ -126,8 +129,13 @@ class VoteGate(LogFollower):
 
     def on_leader_change(self) -> None:
         step = self._unjudged_step
+        if step is None:
+            return
+        epoch, view = self._voter().place()
+        if (epoch, view) == self._unjudged_place:
+            return  # The first proposal of an epoch can arrive before its leader is announced.
         self._unjudged_step = None
-        if step is None or self._unjudged_epoch != self._voter().epoch.number:
+        if epoch != self._unjudged_place[0]:
             return  # The end of an epoch cuts its last round short, however fast this node is.
         if step > int(self._state.decided_step.max()):
             self._report(step, _NOT_JUDGED)

@@ -154,6 +154,8 @@ class MessageRouter:
             self.signals.unsubscribe(peer)
             self.claims.gone(peer)
             self.service.disconnected(peer)
+        elif peer < GATEWAY_ID and peer not in self.agreement.epoch.membership.nodes:
+            self.telemetry.event(Severity.INFO, f"{peer_name(peer)}, which is not a member, has disconnected")
         else:
             self.telemetry.event(Severity.WARNING, f"lost {peer_name(peer)}: {reason}")
 

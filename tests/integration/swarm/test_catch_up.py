@@ -114,6 +114,7 @@ def test_all_four_nodes_are_replaced_one_after_another_while_the_swarm_trades(tm
             assert status_of(swarm, 7).replica.voters == (4, 5, 6, 7)
             wrong = [event for event in swarm.events() if "refused orders" in event or "another state" in event]
             assert wrong == []
+            await swarm.told("node 3, which is not a member, has disconnected")
             return swarm.session
 
     session = asyncio.run(run())

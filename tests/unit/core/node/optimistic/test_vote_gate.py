@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import numpy as np
 import pytest
@@ -52,8 +52,8 @@ class Node:
             clock_ns=lambda: (DEADLINE_MS - 1_000) * 1_000_000,
             deadlines=Deadlines(lifetime_ms=1_000, skew_ms=0),
         )
-        epoch = SimpleNamespace(number=1, mode=Mode.BFT, rules=5, fast_path=False)
-        self.voter = Mock(epoch=epoch, leader=0, leads=lambda: node == 0)
+        epoch = SimpleNamespace(mode=Mode.BFT, rules=5, fast_path=False)
+        self.voter = Mock(epoch=epoch, leader=0, leads=lambda: node == 0, place=lambda: (1, 1))
         self.events: list[str] = []
         self.gate = VoteGate(self.state, self.opinions, lambda: self.voter, lambda _, text: self.events.append(text))
 
@@ -173,7 +173,7 @@ def test_forged_opinions_in_the_log_are_not_shown() -> None:
 
 def test_the_leader_takes_two_rounds_after_a_dispute_a_slow_response_or_a_failure() -> None:
     leader = Node(0)
-    log = Mock(agree=AsyncMock(side_effect=LeadershipLostError))
+    log = Mock(agree=AsyncMock(side_effect=LeadershipLostError), place=lambda: (1, 1))
     event = Mock()
     single = ByzantineRound(
         leader.state, leader.opinions, log=log, tracer=CycleTracer(), gate=leader.gate, settings=Settings(), event=event
@@ -186,6 +186,9 @@ def test_the_leader_takes_two_rounds_after_a_dispute_a_slow_response_or_a_failur
     assert suits(Responses((leader.signed(1, Veto.MEMORY),), wait_s=0.3))
     assert not suits(Responses((leader.signed(1, Veto.BAR_DIFFERS),)))
     assert not suits(Responses(wait_s=0.3), strategy_s=0.3)
+    with patch.object(log, "place", side_effect=[(1, 1), (2, 1)]), pytest.raises(LeadershipLostError):
+        asyncio.run(single.decide(leader.batch, [encoded(leader.batch)], None))
+    assert suits(Responses()), "the end of an epoch is no failure"
     with pytest.raises(LeadershipLostError):
         asyncio.run(single.decide(leader.batch, [encoded(leader.batch)], None))
     event.assert_not_called()  # The node still leads, so it may only be stopping.
@@ -251,14 +254,15 @@ def test_a_wait_is_not_reported_if_the_node_voted_or_was_not_needed() -> None:
     not_needed.verdict()
     not_needed.log.apply(encoded(not_needed.batch))
     for node in (voted, not_needed):
+        node.voter.place = lambda: (1, 2)
         node.gate.on_leader_change()
         assert node.events == []
 
 
-@pytest.mark.parametrize(("epoch", "warnings"), [(1, 1), (2, 0)])
-def test_a_wait_is_reported_at_the_end_of_a_view_but_not_of_an_epoch(epoch: int, warnings: int) -> None:
+@pytest.mark.parametrize(("place", "warnings"), [((1, 2), 1), ((1, 1), 0), ((2, 2), 0)])
+def test_a_wait_is_reported_only_in_a_later_view_of_its_epoch(place: tuple[int, int], warnings: int) -> None:
     node = Node()
     node.verdict()
-    node.voter.epoch.number = epoch
+    node.voter.place = lambda: place
     node.gate.on_leader_change()
     assert len(node.events) == warnings
