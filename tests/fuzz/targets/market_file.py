@@ -19,6 +19,8 @@ from tests.fuzz.mutations import ODD_TEXTS
 
 _NAMES = ("ko.csv", "ko.txt", "ko.jsonl", "ko.json", "ko.csv.gz")
 _ROWS = 400
+_REPEATED_BYTES_MAX = 256 << 10
+"""A long row is repeated less often. The fuzzer's budgets of time and memory are not meant for files of megabytes."""
 _MESSAGE_LENGTH_MAX = 2_000
 _CELLS = (*ODD_TEXTS, "close", "date", "volume", "symbol", "2020-02-30", "0001-01-01", "9999-12-31", "1,5", "[[1]]")
 _MORE = b"\n...\n"
@@ -59,7 +61,8 @@ def _expanded(text: bytes) -> bytes:
     if not more:
         return text
     last, rows = head.rpartition(b"\n")[2], [head]
-    for row in range(1, _ROWS):
+    count = min(_ROWS, _REPEATED_BYTES_MAX // (len(last) + 1))
+    for row in range(1, count):
         day = f"{datetime.fromtimestamp(1_577_923_200 + row * 86_400, UTC):%Y-%m-%d}".encode()
         rows.append(last.replace(b"2020-01-02", day).replace(b"1577923200", b"%d" % (1_577_923_200 + row)))
     return b"\n".join([*rows, tail])
