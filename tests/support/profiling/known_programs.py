@@ -10,12 +10,13 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from tests.support.hosts import sandbox
-from tests.support.installing import empty_environment, uv
+from tests.support.installing import uv
 from tests.support.paths import REPOSITORY
 from tests.support.processes.exchange import exchange_process
 
@@ -32,6 +33,8 @@ PACKAGES = {
     "vnpy": ("vnpy==4.5.0", "vnpy_ctastrategy==1.4.1", "vnpy_sqlite==1.1.3"),
     "ccxt": ("ccxt==4.5.98",),
 }
+PYTHONS = {"jesse": ">=3.11,<3.13"}
+"""Programs that need another Python from PATH. Jesse pins numpy 1.26, which has no wheels for later versions."""
 SYMBOLS = ("AAPL", "AMD", "BAC", "CVX", "GE", "HD", "JNJ", "KO", "MSFT", "XOM")
 FREQTRADE = ("freqtrade", "trade", "-c", "config.json")
 FREQTRADE_TRY = "channel:channel_position=faster:channel_position"
@@ -41,7 +44,9 @@ def environment_of(program: str, folder: Path) -> Path:
     """Return the `bin` folder of an environment with `program`, which is installed into `folder` if necessary."""
     if existing := os.environ.get(f"TRADETUI_TEST_{program.upper()}"):
         return Path(existing).resolve() / "bin"
-    python = empty_environment(folder / f"{program}-venv")
+    environment = folder / f"{program}-venv"
+    uv("venv", "--python", PYTHONS.get(program, sys.executable), environment)
+    python = environment / "bin/python"
     uv("pip", "install", "--python", python, *PACKAGES[program])
     return python.parent
 
