@@ -349,7 +349,7 @@ def _separated(
     separator = declared if declared in _SEPARATORS else _separator(lines)
     rows = list(csv.reader(lines[:_SAMPLE_ROWS], delimiter=separator))
     top = _top(rows, 1 if declared else 0)
-    header = rows[top] if rows else []
+    header = rows[top] if top < len(rows) else []
     if len(header) < 2:
         raise Unrecognised(
             "the file has no columns of prices", "Give a file with columns such as date,instrument,close"
@@ -389,9 +389,11 @@ def _separator(lines: Sequence[str]) -> str:
         except csv.Error:
             continue  # with the wrong separator, a long line exceeds csv's field size limit
         width, count = max(widths.items(), key=lambda item: item[1], default=(0, 0))
+        if width < 2:
+            continue
         # A decimal comma also splits rows consistently, so prefer a separator that fits the header too.
         agrees = any(len(row) == width and not is_value(row[-1]) for row in csv.reader(lines[:10], delimiter=separator))
-        score = count * (2 if agrees else 1) if width > 1 else 0
+        score = count * (2 if agrees else 1)
         if score > most:
             best, most = separator, score
     return best
