@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import compress
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from core.market.choices import Choices
+from core.market.errors import MarketDataError
 from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import closes_at, day, named, rows_of_steps, steps_to_play
 from core.market.files.limits import own_columns_max
@@ -56,7 +58,7 @@ def load_panel(connection: duckdb.DuckDBPyConnection, path: Path, recording: Rec
 
 def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) -> tuple[MarketData, tuple[str, ...]]:
     """Merge unsorted price files into one recording. Also return notices of omitted data. Raises MarketDataError."""
-    symbols = chosen_symbols(files, recording.source, choices)
+    symbols, left_out = _symbols_with_prices(files, recording.source, choices)
     numbers = {symbol: place for place, symbol in enumerate(symbols)}
     names = list(dict.fromkeys(name for prices in files for name in prices.own))
     own = names[: own_columns_max(sum(len(prices.table) for prices in files))]
@@ -126,7 +128,23 @@ def panel_of(files: Sequence[Prices], recording: Recording, choices: Choices) ->
         said += ("each time is taken as a bar's start and moved to its end, as on a live market (times=end keeps it)",)
     ts_ns += shift_ns
     data = finish(recording, symbols=symbols, units=units, ts_ns=ts_ns, events=events, step_label=label, step_text=text)
-    return replace(data, columns=columns, causes=causes, shift_ns=shift_ns), said
+    return replace(data, columns=columns, causes=causes, shift_ns=shift_ns), left_out + said
+
+
+def _symbols_with_prices(files: Sequence[Prices], source: str, choices: Choices) -> tuple[list[str], tuple[str, ...]]:
+    """Return the chosen symbols that have a price, and a notice of the others, such as failed downloads."""
+    priced: set[str] = set()
+    for prices in files:
+        if prices.instrument is None:
+            priced.update(prices.symbols)
+        else:
+            priced.update(compress(prices.symbols, np.bincount(prices.table[prices.instrument])))
+    chosen = chosen_symbols(files, source, choices)
+    symbols = [symbol for symbol in chosen if symbol in priced]
+    empty = [symbol for symbol in chosen if symbol not in priced]
+    if not symbols:
+        raise MarketDataError(source, f"there are no prices of {named(empty)}", "Leave out fewer instruments")
+    return symbols, (f"left out, because they have no prices: {named(empty)}",) if empty else ()
 
 
 def _shift_ns(prices: Prices, table: Table, choices: Choices, longer: Mapping[int, int]) -> int:

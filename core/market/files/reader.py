@@ -445,7 +445,10 @@ class _Reader:
         if self._form.kind is not Kind.WIDE:
             return self._sheet.fetch([time, *(self._value(place, comma) for place in places)])
         cells = self._sheet.fetch([_number("cell", comma)], self._cells(places))[0].reshape(-1, len(places))
-        return [*self._sheet.fetch([time]), *cells.T]
+        (times,) = self._sheet.fetch([time])
+        if len(times) != len(cells):  # With an unclosed quote, DuckDB's last row depends on the selected columns.
+            raise Unrecognised("the file's rows cannot be told apart", "Check that every quotation mark is closed")
+        return [times, *cells.T]
 
     def _cells(self, places: Sequence[int]) -> str:
         """Return SQL for a table with one row (`place`, `cell`) per value in the columns `places`, in row-major order.

@@ -80,6 +80,12 @@ def test_yfinance_with_a_failed_ticker_and_added_columns(tmp_path: Path) -> None
     np.testing.assert_array_equal([data.columns["up"][7], data.columns["rate"][7]], [[np.nan, 1], [7, 7]])
 
 
+def test_rows_of_a_ticker_that_has_no_price_are_left_out(tmp_path: Path) -> None:
+    data = read(write(tmp_path, "date,ticker,close", lambda row: f"{day(row)},BAD,\n{day(row)},KO,10"))
+    assert data.spec.symbols == ("KO",)
+    assert "left out, because they have no prices: BAD" in data.remarks
+
+
 @pytest.mark.parametrize(("line", "problem"), [(VALUES, "no column of dates"), ("", "failed download")])
 def test_yfinance_without_dates_or_rows_is_refused(tmp_path: Path, line: str, problem: str) -> None:
     with pytest.raises(MarketDataError, match=problem):
