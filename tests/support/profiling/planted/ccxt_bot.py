@@ -20,7 +20,7 @@ async def main(address):
         price = trades[-1]["price"]
         decisions.append([slow_score(price + step) > threshold(price + step) for step in range(20)])
         seconds["cycles"] += perf_counter() - began
-        if len(decisions) == 30:
+        if len(decisions) == 120:
             break
     await exchange.close()
 

@@ -16,7 +16,7 @@ class Planted(IStrategy):
     process_only_new_candles = False
 
     def bot_loop_start(self, current_time, **kwargs):
-        if next(cycles) == 8:
+        if next(cycles) == 32:
             raise KeyboardInterrupt
 
     def populate_indicators(self, dataframe, metadata):

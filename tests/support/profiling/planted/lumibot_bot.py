@@ -46,7 +46,7 @@ if "live" in sys.argv:
     broker = fake(Broker, _get_balances_at_broker=(1e5, 0.0, 1e5))("cash", connect_stream=False, data_source=prices)
     trader = Trader(strategies=[Planted(broker=broker)])
     trader.run_all(async_=True)
-    time.sleep(25)
+    time.sleep(100)
     is_stopping = True  # lumibot can hang if it is stopped during an iteration.
     is_idle.wait()
     time.sleep(0.5)
@@ -54,8 +54,8 @@ if "live" in sys.argv:
 else:
     Planted.run_backtest(
         PandasDataBacktesting,
-        datetime(2020, 1, 6),
-        datetime(2022, 4, 1),
+        datetime(2013, 1, 7),
+        datetime(2022, 3, 1),
         pandas_data={STOCK: Data(STOCK, bars("B"), timestep="day")},
         benchmark_asset=None,
         risk_free_rate=0.0,

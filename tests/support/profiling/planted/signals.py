@@ -11,7 +11,9 @@ import os
 from pathlib import Path
 from time import perf_counter
 
-CYCLES = 600
+CYCLES = 2_400
+"""A busy program is sampled about ten times per second. With 600 cycles, chance alone moves a line's share of the cycle
+by two points, and the tests allow three."""
 PRICES = [round(100 + 10 * math.sin(k / 10), 2) for k in range(CYCLES)]
 seconds = {"cycles": 0.0, "function": 0.0, "line": 0.0}
 
@@ -51,7 +53,7 @@ def bars(frequency):
     import pandas as pd
 
     columns = dict.fromkeys(("open", "high", "low", "close"), PRICES) | {"volume": 1e6}
-    return pd.DataFrame(columns, pd.date_range("2020-01-02", periods=CYCLES, freq=frequency))
+    return pd.DataFrame(columns, pd.date_range("2013-01-02", periods=CYCLES, freq=frequency))
 
 
 if "STOPWATCH" in os.environ:

@@ -23,7 +23,7 @@ def handle_data(context, data):
 
 
 if __name__ == "__main__":
-    days = get_calendar("XNYS").sessions_window("2020-01-02", CYCLES)
+    days = get_calendar("XNYS").sessions_window("2013-01-02", CYCLES)
     Path("prices/daily").mkdir(parents=True, exist_ok=True)
     bars("D").set_index(days).to_csv("prices/daily/KO.csv")
     os.environ["CSVDIR"] = "prices"
