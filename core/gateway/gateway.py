@@ -135,6 +135,10 @@ class Gateway(Generic[CertificateT]):
         """Wait until the venue is connected and reconciled. Raises any error that ends the link permanently."""
         await self._link.connected()
 
+    def reconnect_soon(self, reason: str) -> None:
+        """Connect to the venue again, which repeats the checks of a new connection."""
+        self._link.reconnect_soon(reason)
+
     async def drain(self, timeout_s: float) -> list[Order]:
         """Stop sending, wait for the orders in flight, and return those whose outcome is still unknown.
 

@@ -21,6 +21,8 @@ LAST_ORDERS_WAIT_S: Final = 0.003
 """Once the queue is empty, the write waits at most this long for the parallel orders that left it last."""
 EARLY_RUNS_MAX: Final = 2
 """Reconciliations in a row that may come early to settle a difference. More would strain the venue's rate limit."""
+RECONNECT_WAIT_S: Final = 2.0
+"""How long a requested reconnect waits for the responses to orders in flight, which it would put in doubt."""
 
 
 class VenueLink:
@@ -49,6 +51,7 @@ class VenueLink:
         self._on_state = on_state
         self._on_error = on_error
         self._is_lost = False
+        self._reconnect_reason: str | None = None
         self._wake = asyncio.Event()
         self._connected = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -85,6 +88,11 @@ class VenueLink:
         """Reconcile now instead of at the next interval, for example after a change of leader."""
         self._wake.set()
 
+    def reconnect_soon(self, reason: str) -> None:
+        """Replace the current connection, even one that is still being made, once no order awaits a response."""
+        self._reconnect_reason = reason
+        self._wake.set()
+
     async def give_up(self, reason: str) -> None:
         """Close an unusable connection and reconnect."""
         if self.is_connected:
@@ -96,6 +104,7 @@ class VenueLink:
         backoff_ms = settings.backoff_min_ms
         while True:
             self._is_lost = False
+            self._reconnect_reason = None
             self._wake.clear()
             try:
                 await self._connector.connect(self)
@@ -131,7 +140,10 @@ class VenueLink:
             self._on_error(f"the link to the venue did not close: {error!r}")
 
     async def _reconcile_until_lost(self) -> None:
-        """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
+        """Reconcile periodically and on request, while trading.
+
+        Raises ConnectorError if the venue does not respond, or if a reconnect was requested.
+        """
         interval_s, early = self._settings.reconcile_interval_s, 0
         while not self._is_lost:
             retry_s = self._reconciler.retry_s
@@ -143,8 +155,14 @@ class VenueLink:
             if self._wake.is_set():
                 early = 0  # this run may come too soon to confirm anything
             self._wake.clear()
-            if not self._is_lost:
-                await self._reconciler.run(self._placement.under_way)
+            if self._is_lost:
+                return
+            if self._reconnect_reason is not None:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(RECONNECT_WAIT_S):
+                        await self._placement.settled()
+                raise ConnectorError(self._reconnect_reason)
+            await self._reconciler.run(self._placement.under_way)
 
     def _set_state(self, state: VenueState, reason: str) -> None:
         self.state, self.reason = state, reason

@@ -35,8 +35,9 @@ ALONE_CHECKS: Final = 6
 """After this many checks without a reachable node, the gateway steps down and disconnects from the venue, which may
 allow only one connection."""
 CLOCK_JUMP_S: Final = 0.5
-"""A larger jump of this machine's clock makes the gateway step down and reconnect. A connector checks its clock against
-the venue's only on connecting; without that, every order would expire unsent or be rejected."""
+"""A larger jump of this machine's clock makes the gateway reconnect. A connector checks its clock against the venue's
+only on connecting; without that, every order would expire unsent or be rejected. The gateway does not step down,
+because a new generation puts all open orders in doubt, even those that were never sent."""
 
 
 class Failover:
@@ -260,7 +261,7 @@ class Failover:
         if abs(jump_s) > CLOCK_JUMP_S and self.active is not None and self.active.generation:
             text = f"this machine's clock jumped by {jump_s:+,.1f} s; the gateway connects to the venue again"
             self._feed.event(Severity.WARNING, text)
-            self._end(DRAIN_S)
+            self.active.gateway.reconnect_soon("the clocks must be compared again")
 
 
 def _clock_offset_s() -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -20,9 +21,10 @@ from core.venue.process import ReplayedPrices, Venue
 from core.venue.settings import VenueSettings
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.virtual.plugin import ALSO_REAL
+from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.virtual, pytest.mark.timeout(200)]
 
 
 async def resolve(swarm: RunningSwarm, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -30,45 +32,81 @@ async def resolve(swarm: RunningSwarm, *arguments: str) -> subprocess.CompletedP
     return await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=60)
 
 
+@asynccontextmanager
+async def venue_that_loses_the_first_order(folder: Path, monkeypatch: pytest.MonkeyPatch, on_loss=lambda: None):
+    """Yield the settings of a swarm for this venue, and the list of the received orders' ids and symbols."""
+    data = load_market(load_settings().data)
+    scale = MarketScale.of(data.spec.symbols, data.spec.tick_size, data.spec.lot_size)
+    venue = Venue(VenueSettings(folder / "venue", folder / "venue.json"), scale, ReplayedPrices(data))
+    await venue.start()
+    keys, orders = load_credentials(folder / "venue.json"), list[tuple[str, str]]()
+    monkeypatch.setenv("TRADETUI_VENUE_API_KEY", keys.api_key)
+    monkeypatch.setenv("TRADETUI_VENUE_API_SECRET", keys.secret)
+    place = venue.fix._handlers["D"]
+
+    def lose_the_first(connection: FixConnection, owner: int, message: FixMessage) -> None:
+        orders.append((message.text(11), message.text(55)))
+        if len(orders) > 1:
+            place(connection, owner, message)
+        else:
+            on_loss()
+
+    venue.fix._handlers["D"] = lose_the_first
+    address = f"tcp://127.0.0.1:{venue.fix_port}"
+    try:
+        yield {"gateway_protocol": "fix", "venue_address": address, "pace": "5/s", "order_lifetime_s": 3}, orders
+    finally:
+        await venue.stop()
+
+
+@pytest.mark.swarm
 @ALSO_REAL
 def test_a_lost_order_blocks_its_instrument_until_an_operator_resolves_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def work() -> None:
-        data = load_market(load_settings().data)
-        scale = MarketScale.of(data.spec.symbols, data.spec.tick_size, data.spec.lot_size)
-        venue = Venue(VenueSettings(tmp_path / "venue", tmp_path / "venue.json"), scale, ReplayedPrices(data))
-        await venue.start()
-        keys, orders = load_credentials(tmp_path / "venue.json"), list[tuple[str, str]]()
-        monkeypatch.setenv("TRADETUI_VENUE_API_KEY", keys.api_key)
-        monkeypatch.setenv("TRADETUI_VENUE_API_SECRET", keys.secret)
-        place = venue.fix._handlers["D"]
+        async with (
+            venue_that_loses_the_first_order(tmp_path, monkeypatch) as (settings, orders),
+            running_swarm(tmp_path, **settings) as swarm,
+        ):
+            await swarm.told("cannot limit how late an order may arrive")
+            await until(lambda: swarm.snapshot().orders_to_resolve == 1, 60, "the order is in doubt")
+            snapshot, (lost, symbol) = swarm.snapshot(), orders[0]
+            assert "orders in doubt" in [alert.kind for alert in alerts(snapshot, snapshot.taken_ns)]
+            listed = (await resolve(swarm)).stdout
+            assert lost in listed
+            assert "needs an operator" in listed
+            await until(lambda: len(orders) > 20, 60, "other instruments trade")
+            assert [each for _, each in orders].count(symbol) == 1
+            while (done := await resolve(swarm, "--all")).returncode:
+                assert "may still be on its way" in done.stderr
+                await asyncio.sleep(4)
+            assert "closed without a fill" in done.stdout
+            await until(lambda: [each for _, each in orders].count(symbol) > 1, 60, "its instrument trades again")
+            assert [name for name, _ in orders].count(lost) == 1
 
-        def lose_the_first(connection: FixConnection, owner: int, message: FixMessage) -> None:
-            orders.append((message.text(11), message.text(55)))
-            if len(orders) > 1:
-                place(connection, owner, message)
+    asyncio.run(work())
 
-        venue.fix._handlers["D"] = lose_the_first
-        away = {"gateway_protocol": "fix", "venue_address": f"tcp://127.0.0.1:{venue.fix_port}", "pace": "5/s"}
-        try:
-            async with running_swarm(tmp_path, **away, order_lifetime_s=3) as swarm:
-                await swarm.told("cannot limit how late an order may arrive")
-                await until(lambda: swarm.snapshot().orders_to_resolve == 1, 60, "the order is in doubt")
-                snapshot, (lost, symbol) = swarm.snapshot(), orders[0]
-                assert "orders in doubt" in [alert.kind for alert in alerts(snapshot, snapshot.taken_ns)]
-                listed = (await resolve(swarm)).stdout
-                assert lost in listed
-                assert "needs an operator" in listed
-                await until(lambda: len(orders) > 20, 60, "other instruments trade")
-                assert [each for _, each in orders].count(symbol) == 1
-                while (done := await resolve(swarm, "--all")).returncode:
-                    assert "may still be on its way" in done.stderr
-                    await asyncio.sleep(4)
-                assert "closed without a fill" in done.stdout
-                await until(lambda: [each for _, each in orders].count(symbol) > 1, 60, "its instrument trades again")
-                assert [name for name, _ in orders].count(lost) == 1
-        finally:
-            await venue.stop()
+
+@pytest.mark.parametrize(("after_s", "jump_s"), [(1, 1), (4, -3)])
+def test_a_jump_of_the_clock_puts_no_unsent_order_in_doubt(tmp_path, monkeypatch, after_s, jump_s):
+    """The rest of the cycle's orders are decided, and wait behind the lost one, when the clock is set."""
+    machine = RUNNING_MACHINE.get()
+
+    def set_the_clock():
+        asyncio.get_running_loop().call_later(after_s, machine.suspend, jump_s)
+
+    async def work():
+        async with (
+            venue_that_loses_the_first_order(tmp_path, monkeypatch, set_the_clock) as (settings, orders),
+            running_swarm(tmp_path, **settings) as swarm,
+        ):
+            await swarm.told("this machine's clock jumped")
+            # After a jump ahead, the venue may disconnect first, because it shares the clock and misses a heartbeat.
+            await swarm.told("venue is down" if jump_s > 0 else "venue is down: the clocks must be compared again")
+            sent = len(orders)
+            await until(lambda: len(orders) > sent + 20, 60, "other instruments trade")
+            assert swarm.snapshot().orders_to_resolve == 1
+            assert len(set(orders)) == len(orders)
 
     asyncio.run(work())

@@ -105,16 +105,19 @@ def test_a_gateway_with_a_full_disk_leaves_the_job_to_the_other_until_it_has_roo
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("jump_s", "ends"), [(0, False), (3, True), (-3_600, True)])
-def test_a_jump_of_the_clock_ends_the_active_period(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jump_s: int, ends: bool
+@pytest.mark.parametrize(("jump_s", "reconnects"), [(0, False), (3, True), (-3_600, True)])
+def test_a_jump_of_the_clock_makes_the_gateway_reconnect(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, jump_s: int, reconnects: bool
 ) -> None:
     async def work() -> None:
         body, time_ns = GatewayProcess(create_session(load_settings(rules=2), tmp_path / "session")), time.time_ns
         body._failover.active.generation = 1
         monkeypatch.setattr(time, "time_ns", lambda: time_ns() + jump_s * 10**9)
+        reasons = []
+        monkeypatch.setattr(body._failover.active.gateway, "reconnect_soon", reasons.append)
         body._failover._check_clock()
-        assert (body._failover.active is None) is ends
+        assert bool(reasons) is reconnects
+        assert body._failover.active is not None
         await body._failover.close(0.0)
 
     asyncio.run(work())
