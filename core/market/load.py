@@ -120,7 +120,7 @@ def _load_recognised(
         with tempfile.TemporaryDirectory(dir=scratch) as copies:
             sheet = open_sheet(connection, file, Path(copies), budget)
             sheet = with_column_levels(sheet, choices) if has_levels and choices.as_released else sheet
-            prices = read_prices(sheet, choices, rows_most)
+            prices = read_prices(sheet, choices, rows_most, is_stored=traded is not None)
         if prices.instrument is None:
             prices = replace(prices, symbols=(stem(file).upper() if prices.time == "ts_ns" else _symbol_of(file),))
         read.append(prices)

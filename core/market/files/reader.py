@@ -18,6 +18,7 @@ from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.levels import with_column_levels
 from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments, own_columns_max
 from core.market.files.own_columns import has_only_counts, may_be_volume, unadjusted_prices
+from core.market.files.quoting import check_quotes_are_closed, with_quoted_line_breaks
 from core.market.files.recognise import (
     ADJUSTED,
     DUPLICATE_COLUMNS,
@@ -93,8 +94,11 @@ def chosen_symbols(files: Sequence[Prices], source: str, choices: Choices) -> li
     return found
 
 
-def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) -> Prices:
-    """Read a file's rows. Raises MarketDataError if they are invalid, ambiguous or more than `rows_most`."""
+def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize, *, is_stored: bool = False) -> Prices:
+    """Read a file's rows. Raises MarketDataError if they are invalid, ambiguous or more than `rows_most`.
+
+    If `is_stored`, an existing session trades on the file, and must get the rows that it got before.
+    """
     try:
         if sheet.form is None and (sheet.second_names or not choices.as_released):
             sheet = with_column_levels(sheet, choices)
@@ -106,9 +110,9 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize) ->
         raise
     except (duckdb.Error, UnicodeDecodeError) as error:
         if "quoted new lines" in str(error) and sheet.beyond is not None and "parallel" not in sheet.scan:
-            # Quoted line breaks need a single-threaded scan. `replace` is safe: the scan has no name from the file.
-            alone = sheet.scan.replace("null_padding", "parallel = false, null_padding")
-            return read_prices(replace(sheet, scan=alone), choices, rows_most)
+            if not is_stored:
+                check_quotes_are_closed(sheet)
+            return read_prices(with_quoted_line_breaks(sheet), choices, rows_most)
         raise unreadable(sheet.label, error) from error
 
 

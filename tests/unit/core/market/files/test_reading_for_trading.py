@@ -86,6 +86,29 @@ def test_rows_of_a_ticker_that_has_no_price_are_left_out(tmp_path: Path) -> None
     assert "left out, because they have no prices: BAD" in data.remarks
 
 
+@pytest.mark.parametrize("padding", [0, 10_000])
+def test_an_unclosed_quote_does_not_cut_off_a_file_with_quoted_line_breaks(tmp_path: Path, padding: int) -> None:
+    def file_with(note: str) -> Path:
+        notes = {3: '"two\nlines"', 350: note}
+        rows = [f"{day(row)},10,10,10,10,{notes.get(row, 'x' * padding)}\n" for row in range(400)]
+        path = tmp_path / "notes.csv"
+        path.write_text("date,open,high,low,close,note\n" + "".join(rows), encoding="utf-8")
+        return path
+
+    whole = read(file_with('"closed"'))
+    assert len(whole.ts_ns) == 400
+    with pytest.raises(MarketDataError, match="line 353 has a quotation mark that is not closed"):
+        read(file_with('"open'))
+    stored = load_market(file_with('"open'), whole.spec.traded, "", load_settings(rules=3).wanted_units)
+    assert len(stored.ts_ns) == 351
+
+
+def test_choosing_only_a_ticker_that_has_no_price_is_refused(tmp_path: Path) -> None:
+    path = write(tmp_path, "date,ticker,close", lambda row: f"{day(row)},BAD,\n{day(row)},KO,10")
+    with pytest.raises(MarketDataError, match="there are no prices of BAD"):
+        read(path, "without=KO")
+
+
 @pytest.mark.parametrize(("line", "problem"), [(VALUES, "no column of dates"), ("", "failed download")])
 def test_yfinance_without_dates_or_rows_is_refused(tmp_path: Path, line: str, problem: str) -> None:
     with pytest.raises(MarketDataError, match=problem):
