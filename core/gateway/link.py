@@ -23,6 +23,7 @@ EARLY_RUNS_MAX: Final = 2
 """Reconciliations in a row that may come early to settle a difference. More would strain the venue's rate limit."""
 RECONNECT_WAIT_S: Final = 2.0
 """How long a requested reconnect waits for the responses to orders in flight, which it would put in doubt."""
+RECONNECT_POLL_S: Final = 0.02
 
 
 class VenueLink:
@@ -89,7 +90,7 @@ class VenueLink:
         self._wake.set()
 
     def reconnect_soon(self, reason: str) -> None:
-        """Replace the current connection, even one that is still being made, once no order awaits a response."""
+        """Replace the current connection, even one that is still being made. Queued orders expire."""
         self._reconnect_reason = reason
         self._wake.set()
 
@@ -140,10 +141,7 @@ class VenueLink:
             self._on_error(f"the link to the venue did not close: {error!r}")
 
     async def _reconcile_until_lost(self) -> None:
-        """Reconcile periodically and on request, while trading.
-
-        Raises ConnectorError if the venue does not respond, or if a reconnect was requested.
-        """
+        """Reconcile periodically and on request, while trading. Raises ConnectorError if the venue does not respond."""
         interval_s, early = self._settings.reconcile_interval_s, 0
         while not self._is_lost:
             retry_s = self._reconciler.retry_s
@@ -158,11 +156,23 @@ class VenueLink:
             if self._is_lost:
                 return
             if self._reconnect_reason is not None:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(RECONNECT_WAIT_S):
-                        await self._placement.settled()
-                raise ConnectorError(self._reconnect_reason)
+                await self._close_as_planned(self._reconnect_reason)
+                return
             await self._reconciler.run(self._placement.under_way)
+
+    async def _close_as_planned(self, reason: str) -> None:
+        """Stop sending, and close the connection. The venue is not marked as DOWN, or a standby would take over."""
+        self._set_state(VenueState.RECONCILING, reason)
+        self._placement.expire_queued(reason)
+        self._placement.commit()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RECONNECT_WAIT_S):
+                while self._placement.under_way() and not self._is_lost:
+                    await asyncio.sleep(RECONNECT_POLL_S)
+        await self._close()
+        self._placement.link_lost(reason)
+        # A FIX venue refuses a logon until it has noticed the end of the previous session.
+        await asyncio.sleep(self._settings.backoff_min_ms / 1e3)
 
     def _set_state(self, state: VenueState, reason: str) -> None:
         self.state, self.reason = state, reason

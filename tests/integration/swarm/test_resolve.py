@@ -88,8 +88,8 @@ def test_a_lost_order_blocks_its_instrument_until_an_operator_resolves_it(
     asyncio.run(work())
 
 
-@pytest.mark.parametrize(("after_s", "jump_s"), [(1, 1), (4, -3)])
-def test_a_jump_of_the_clock_puts_no_unsent_order_in_doubt(tmp_path, monkeypatch, after_s, jump_s):
+@pytest.mark.parametrize(("after_s", "jump_s", "gateways"), [(1, 1, 1), (4, -3, 1), (1, -1, 2)])
+def test_a_jump_of_the_clock_puts_no_unsent_order_in_doubt(tmp_path, monkeypatch, after_s, jump_s, gateways):
     """The rest of the cycle's orders are decided, and wait behind the lost one, when the clock is set."""
     machine = RUNNING_MACHINE.get()
 
@@ -99,11 +99,10 @@ def test_a_jump_of_the_clock_puts_no_unsent_order_in_doubt(tmp_path, monkeypatch
     async def work():
         async with (
             venue_that_loses_the_first_order(tmp_path, monkeypatch, set_the_clock) as (settings, orders),
-            running_swarm(tmp_path, **settings) as swarm,
+            running_swarm(tmp_path, **settings, gateways=gateways) as swarm,
         ):
             await swarm.told("this machine's clock jumped")
-            # After a jump ahead, the venue may disconnect first, because it shares the clock and misses a heartbeat.
-            await swarm.told("venue is down" if jump_s > 0 else "venue is down: the clocks must be compared again")
+            await until(lambda: sum("venue is connected" in each for each in swarm.events()) > 1, 60, "a reconnect")
             sent = len(orders)
             await until(lambda: len(orders) > sent + 20, 60, "other instruments trade")
             assert swarm.snapshot().orders_to_resolve == 1
