@@ -356,8 +356,9 @@ class OrderDesk:
             self._next_warning_s = now_s + WARNING_INTERVAL_S
             self._feed.event(
                 Severity.WARNING,
-                f"sending {limit} orders at once although parallel orders (p) are off: at {self._round_trip_ms:.0f} ms "
-                "per order, some would expire in the queue; switch p on, or raise order_lifetime_s",
+                f"sending {limit} orders at once although parallel orders (p) are off, or do not apply after an "
+                f"outage: at {self._round_trip_ms:.0f} ms per order, some would expire in the queue; switch p on if it "
+                "is off, or raise order_lifetime_s",
             )
 
     def reported(self, report: ExecutionReport) -> None:
