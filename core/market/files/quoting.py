@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain
 
@@ -21,15 +21,30 @@ def with_quoted_line_breaks(sheet: Sheet) -> Sheet:
 
 def check_quotes_are_closed(sheet: Sheet) -> None:
     """Raise MarketDataError if a quoted value never ends. The single-threaded scan silently drops all rows after it."""
-    with open_unpacked(sheet.file) as stream:
-        lines = io.TextIOWrapper(stream, "utf-8-sig", errors="replace", newline="")
-        line = _start_of_unfinished_row(lines, sheet.separator)
+    line = _start_of_unfinished_row(_lines(sheet), sheet.separator)
     if line is not None:
         problem = f"the row that starts in line {line:,} has a quotation mark that is not closed"
         raise MarketDataError(sheet.label, problem, "Correct that row, or export the file again if it was cut off")
 
 
+def line_breaks_notice(sheet: Sheet) -> str:
+    """Compare the numbers of lines and rows, because two stray quotes make one valid value of all rows between them."""
+    lines = sum(1 for _ in _lines(sheet))
+    rows = sheet.query("SELECT count(*) FROM {}").fetchall()[0][0]
+    return (
+        f"quoted values contain line breaks, so {lines:,} lines give {rows:,} rows; if rows are missing, look for a "
+        "stray quotation mark"
+    )
+
+
+def _lines(sheet: Sheet) -> Iterator[str]:
+    with open_unpacked(sheet.file) as stream:
+        yield from io.TextIOWrapper(stream, "utf-8-sig", errors="replace", newline="")
+
+
 def _start_of_unfinished_row(lines: Iterable[str], separator: str) -> int | None:
+    # Only lines with a quote matter. Emptying the others keeps long values within csv's size limit.
+    lines = (line if '"' in line else "\n" for line in lines)
     # The added blank line becomes an empty row, unless it is inside a quoted value.
     rows = csv.reader(chain(lines, ["\n"]), delimiter=separator, skipinitialspace=True)
     start = None

@@ -18,7 +18,7 @@ from core.market.errors import ROW_REMEDY, MarketDataError
 from core.market.files.levels import with_column_levels
 from core.market.files.limits import INSTRUMENTS_MAX, VALUE_BYTES_MAX, check_instruments, own_columns_max
 from core.market.files.own_columns import has_only_counts, may_be_volume, unadjusted_prices
-from core.market.files.quoting import check_quotes_are_closed, with_quoted_line_breaks
+from core.market.files.quoting import check_quotes_are_closed, line_breaks_notice, with_quoted_line_breaks
 from core.market.files.recognise import (
     ADJUSTED,
     DUPLICATE_COLUMNS,
@@ -109,10 +109,12 @@ def read_prices(sheet: Sheet, choices: Choices, rows_most: int = sys.maxsize, *,
     except duckdb.OutOfMemoryException:
         raise
     except (duckdb.Error, UnicodeDecodeError) as error:
+        if not is_stored and ("quoted new lines" in str(error) or "unterminated quote" in str(error)):
+            check_quotes_are_closed(sheet)
         if "quoted new lines" in str(error) and sheet.beyond is not None and "parallel" not in sheet.scan:
-            if not is_stored:
-                check_quotes_are_closed(sheet)
-            return read_prices(with_quoted_line_breaks(sheet), choices, rows_most)
+            sheet = with_quoted_line_breaks(sheet)
+            prices = read_prices(sheet, choices, rows_most)
+            return replace(prices, said=(*prices.said, line_breaks_notice(sheet)))
         raise unreadable(sheet.label, error) from error
 
 

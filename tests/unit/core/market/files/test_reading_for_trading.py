@@ -103,6 +103,15 @@ def test_an_unclosed_quote_does_not_cut_off_a_file_with_quoted_line_breaks(tmp_p
     assert len(stored.ts_ns) == 351
 
 
+def test_one_stray_quote_is_refused_and_two_are_reported(tmp_path: Path) -> None:
+    def file_with_quotes(*rows: int) -> Path:
+        return write(tmp_path, f"date,{BARS},note", lambda row: f"{day(row)},9,12,8,10,5," + '"' * (row in rows))
+
+    with pytest.raises(MarketDataError, match="line 12 has a quotation mark that is not closed"):
+        read(file_with_quotes(10))
+    assert any("201 lines give 197 rows" in each for each in read(file_with_quotes(10, 13)).remarks)
+
+
 def test_choosing_only_a_ticker_that_has_no_price_is_refused(tmp_path: Path) -> None:
     path = write(tmp_path, "date,ticker,close", lambda row: f"{day(row)},BAD,\n{day(row)},KO,10")
     with pytest.raises(MarketDataError, match="there are no prices of BAD"):
