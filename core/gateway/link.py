@@ -153,12 +153,11 @@ class VenueLink:
             if self._wake.is_set():
                 early = 0  # this run may come too soon to confirm anything
             self._wake.clear()
-            if self._is_lost:
-                return
-            if self._reconnect_reason is not None:
+            if self._reconnect_reason is not None and not self._is_lost:
                 await self._close_as_planned(self._reconnect_reason)
                 return
-            await self._reconciler.run(self._placement.under_way)
+            if not self._is_lost:
+                await self._reconciler.run(self._placement.under_way)
 
     async def _close_as_planned(self, reason: str) -> None:
         """Stop sending, and close the connection. The venue is not marked as DOWN, or a standby would take over."""
