@@ -37,7 +37,7 @@ def random_walk(days):
 
 if __name__ == "__main__":
     cerebro = bt.Cerebro(runonce="--bar-by-bar" not in sys.argv)
-    cerebro.adddata(bt.feeds.PandasData(dataname=random_walk(1_000)))
+    cerebro.adddata(bt.feeds.PandasData(dataname=random_walk(3_000)))
     cerebro.addstrategy(Trend)
     cerebro.run()
     print(f"final value: {cerebro.broker.getvalue():.2f}")

@@ -98,7 +98,7 @@ def test_backtrader_shows_its_slow_indicator_and_a_faster_equal_one(backtrader, 
     assert output_of(*PROFILE, "--") == alone
     result = result_in(tmp_path)
     spans = result["spans"]
-    assert result["cycles"] == (1_000 if mode else 1_001)
+    assert result["cycles"] == (3_000 if mode else 3_001)
     assert {f"backtrader.strategy:Strategy.{cycle}", "backtest:Trend.next"} <= spans.keys()
     assert max(spans, key=lambda name: spans[name]["exclusive_ms"]) == "backtest:trend"
 
