@@ -8,6 +8,7 @@ from functools import lru_cache
 from types import CodeType, FunctionType, MethodType, ModuleType
 
 from .hooks import COROUTINE, GENERATORS
+from .system.descriptors import has_name_ending
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -141,7 +142,7 @@ def _script_names(file: str) -> list[str]:
 @lru_cache(maxsize=256)
 def _has_distributions(folder: str) -> bool:
     try:
-        return any(name.endswith(".dist-info") for name in os.listdir(folder))
+        return has_name_ending(folder, ".dist-info")
     except OSError:
         return folder.endswith((".egg", ".whl", ".zip"))
 

@@ -19,6 +19,7 @@ from time import sleep
 from types import CodeType
 
 from .hooking.monitoring import DEBUGGER_CALLS
+from .system.descriptors import read_file
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -50,8 +51,11 @@ def _read_version(path: str, version: tuple[int, int]) -> tuple[list[str], str]:
     """
     if not os.path.isfile(path):  # Reading a pipe, such as /dev/stdin, would take the program's input.
         raise FileNotFoundError(path)
-    with open(path, encoding="utf-8", errors="replace") as file:
-        text = file.read().lstrip("\ufeff")
+    _, size = version
+    data = read_file(path, size, 0)  # `open` could close a descriptor that the program has reused meanwhile.
+    if size and not data:
+        raise OSError(f"the program closed {path} while it was being read")
+    text = re.sub("\r\n?", "\n", data.decode("utf-8", "replace")).lstrip("\ufeff")
     imports = re.sub("#.*", "", "\n,".join(re.findall(_IMPORTS, re.sub(_DEFINITIONS, "", text))))
     names = [part.split()[-1].partition(".")[0] for part in re.split("[(),]", imports) if part.strip()]
     return text.split("\n"), "".join(f"\nimport {name}" for name in names if name.isidentifier())

@@ -253,6 +253,20 @@ def test_a_program_that_closes_all_descriptors_gets_no_bytes_in_its_files(tmp_pa
     assert run(tmp_path, source).stdout == "[]\n"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this protection")
+def test_installed_packages_are_recognised_without_a_descriptor_that_the_program_could_reuse(tmp_path: Path) -> None:
+    (tmp_path / "libraries [1]*" / "a-1.dist-info").mkdir(parents=True)
+    source = """
+        import os, sys
+        def step(): pass
+        listed = []
+        sys.addaudithook(lambda event, args: event == "os.listdir" and listed.append(args[0]))
+        folders = ("libraries [1]*", ".")
+        print(*map(sys.modules["_tradetui_probe.lookup"]._has_distributions, folders), set(folders) & set(listed))
+    """
+    assert run(tmp_path, source).stdout == "True False set()\n"
+
+
 def test_a_socket_with_the_number_of_the_probes_connection_is_neither_written_nor_closed(tmp_path: Path) -> None:
     source = """
         import gc, os, select, socket, time

@@ -26,6 +26,8 @@ _MARK = os.O_RDONLY | os.O_DSYNC | os.O_NONBLOCK
 _MARK_BITS = _MARK | os.O_ACCMODE
 _F_GETFL = 3
 _F_DUPFD_CLOEXEC = 1030
+_GLOB_RESULT_BYTES = 256
+"""More than the size of a `glob_t`."""
 
 
 def _load_functions() -> tuple[Any, Any]:
@@ -44,6 +46,8 @@ def _load_functions() -> tuple[Any, Any]:
 
 
 _fcntl, _close = _load_functions()
+_glob: Any = None if _fcntl is None else c_function("glob")
+_free_glob: Any = None if _fcntl is None else c_function("globfree")
 
 
 def _closer(opened: list[int]) -> Iterator[Any]:
@@ -70,6 +74,19 @@ def read_file(path: str, size: int, offset: int) -> bytes:
     finally:
         closed = [*closer]
     return data if closed else b""
+
+
+def has_name_ending(folder: str, suffix: str) -> bool:
+    """Return whether a name in `folder` ends with `suffix`. Raises OSError if there is no such folder."""
+    if _glob is None or not os.path.isdir(folder):
+        return any(name.endswith(suffix) for name in os.listdir(folder))
+    # `glob` opens and closes the folder in one call, during which the program cannot run.
+    escaped = "".join("\\" + letter if letter in "\\*?[" else letter for letter in folder)
+    result = bytes(_GLOB_RESULT_BYTES)
+    is_found: bool = _glob(os.fsencode(f"{escaped}/*{suffix}"), 0, None, result) == 0
+    if is_found:
+        _free_glob(result)
+    return is_found
 
 
 def move_to_high_number(descriptor: int) -> int:
