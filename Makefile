@@ -51,7 +51,7 @@ check-lint:
 check-waiting: kernels
 	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not ($(VIRTUAL) or prove or pythons)"
 	$(BIN)/pytest -q --durations=10 -n logical --dist worksteal -m "$(VIRTUAL) and not prove"
-	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "slow and not (swarm or prove)" \
+	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "slow and not (swarm or $(VIRTUAL) or prove)" \
 		$(addprefix --ignore=,$(COMPUTING))
 
 # Their output is printed at the end, so that it does not mix with that of the other tests.
