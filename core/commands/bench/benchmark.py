@@ -11,6 +11,7 @@ from typing import Any
 
 from rich.console import Console
 
+from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.output_file import add_json_flag
 
 Computed = Callable[[argparse.Namespace], object]
@@ -27,12 +28,14 @@ class Benchmark:
 
     def bind(self, arguments: argparse.Namespace) -> tuple[Callable[..., Any], dict[str, object]]:
         """Return the benchmark function, and its keyword arguments: all parameters except the first, the `Run`."""
-        function = pkgutil.resolve_name(f"core.bench.{self.function}")
+        with ended_by_interrupt():
+            function = pkgutil.resolve_name(f"core.bench.{self.function}")
         values = vars(arguments) | {name: compute(arguments) for name, compute in self.computed.items()}
         return function, {name: values[name] for name in list(inspect.signature(function).parameters)[1:]}
 
     def __call__(self, arguments: argparse.Namespace, console: Console) -> int:
-        from core.bench.harness import Run
+        with ended_by_interrupt():
+            from core.bench.harness import Run
 
         run = Run(console)
         function, values = self.bind(arguments)

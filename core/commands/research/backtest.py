@@ -12,6 +12,7 @@ from core.commands.arguments import Commands
 from core.commands.settings_flags import TRADING_FLAGS, add_settings_flags, settings_of
 from core.launch.loading.phase import finish_loading
 from core.runtime.consoles import remarks
+from core.runtime.interrupts import ended_by_interrupt
 from core.runtime.output_file import add_json_flag, output_file
 
 if TYPE_CHECKING:
@@ -93,8 +94,9 @@ def add_backtest_command(commands: Commands) -> None:
 
 
 def _backtest(arguments: argparse.Namespace, console: Console) -> int:
-    from core.backtest.presentation import Outputs
-    from core.backtest.request import Request, carry_out
+    with ended_by_interrupt():
+        from core.backtest.presentation import Outputs
+        from core.backtest.request import Request, carry_out
 
     finish_loading()
     request = Request(

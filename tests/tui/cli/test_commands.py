@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -398,3 +399,26 @@ def test_a_strategy_is_blamed_only_for_its_own_failure(
             writer.stdout.close()
         assert (b"Error" in writer.stderr.read()) is (code == 2)
         assert writer.wait() == code
+
+
+INTERRUPTED_AT_DUCKDB = """
+import signal, sys
+from tui.entry import main
+
+def interrupt(event, arguments):
+    if event == "import" and arguments[0] == "duckdb":
+        signal.raise_signal(signal.SIGINT)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+sys.addaudithook(interrupt)
+main()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", [("backtest",), ("bench", "against", "missing")])
+def test_an_interrupt_never_reaches_the_import_of_duckdb(tmp_path: Path, words: tuple[str, ...]) -> None:
+    """DuckDB's extension module aborts the process if KeyboardInterrupt is raised while it initialises."""
+    command = [sys.executable, "-c", INTERRUPTED_AT_DUCKDB, *words]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (-signal.SIGINT, b"")
