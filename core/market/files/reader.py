@@ -315,6 +315,8 @@ class _Reader:
 
     def _check_some(self, rows: int) -> None:
         if not rows:
+            if self._sheet.beyond is not None:  # In a CSV file, an unclosed quote in the header hides all rows.
+                check_quotes_are_closed(self._sheet)
             has_span = self._choices.start or self._choices.stop
             remedy = "Choose another span" if has_span else "Give a market data file that has rows"
             raise MarketDataError(self._sheet.label, "; ".join(["there are no rows", *self._said]), remedy)

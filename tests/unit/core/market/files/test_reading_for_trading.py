@@ -112,6 +112,12 @@ def test_one_stray_quote_is_refused_and_two_are_reported(tmp_path: Path) -> None
     assert any("201 lines give 197 rows" in each for each in read(file_with_quotes(10, 13)).remarks)
 
 
+def test_an_unclosed_quote_in_the_header_is_named(tmp_path: Path) -> None:
+    path = write(tmp_path, 'date,ticker,close,"note', lambda row: f"{day(row)},KO,10,ok")
+    with pytest.raises(MarketDataError, match="line 1 has a quotation mark that is not closed"):
+        read(path)
+
+
 def test_choosing_only_a_ticker_that_has_no_price_is_refused(tmp_path: Path) -> None:
     path = write(tmp_path, "date,ticker,close", lambda row: f"{day(row)},BAD,\n{day(row)},KO,10")
     with pytest.raises(MarketDataError, match="there are no prices of BAD"):
