@@ -21,7 +21,8 @@ from core.market.files.capture import capture_part, load_capture
 from core.market.files.levels import with_column_levels
 from core.market.files.limits import UnpackBudget
 from core.market.files.panel import load_panel, panel_of
-from core.market.files.reader import SPAN_REMEDY, Prices, is_exact_panel, read_prices
+from core.market.files.prices import Prices
+from core.market.files.reader import SPAN_REMEDY, is_exact_panel, read_prices
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recording import Recording
 from core.market.files.sheet import is_recording, open_sheet, stem, without_notes

@@ -19,7 +19,7 @@ from core.market.files.calendars import closes_at, day, named, rows_of_steps, st
 from core.market.files.limits import own_columns_max
 from core.market.files.listings import missing_bars, units_by_listing
 from core.market.files.own_columns import unadjusted_prices
-from core.market.files.reader import Prices, chosen_symbols
+from core.market.files.prices import Prices, chosen_symbols
 from core.market.files.recognise import SPLITS, plain_name
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish

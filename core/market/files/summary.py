@@ -11,7 +11,7 @@ from core.market.events import MarketData, PanelEvents
 from core.market.files.calendars import named, splits
 from core.market.files.own_columns import unbooked_dividends
 from core.market.files.panel import step_of
-from core.market.files.reader import Prices
+from core.market.files.prices import Prices
 from core.market.files.recognise import Kind
 
 _SHARE_MOST: Final = 0.02

@@ -17,7 +17,7 @@ from core.market.choices import Choices
 from core.market.events import MarketData, TickEvents, Trades
 from core.market.files.limits import check_cells
 from core.market.files.listings import missing_bars
-from core.market.files.reader import Prices, chosen_symbols
+from core.market.files.prices import Prices, chosen_symbols
 from core.market.files.recognise import Kind as Form
 from core.market.files.recording import Recording, finish
 from core.market.files.table import Kind, Table, read_table
