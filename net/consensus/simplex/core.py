@@ -191,6 +191,9 @@ class BftCore:
         self._out.add(LeaderChanged(state.leader, state.view))
         if state.led_before_restart == state.view:
             self._views.nullify(now)
+        if not state.sealed:
+            # The fast path stores the peers' NULLIFY votes (F6). Resent copies are ignored, so count them now.
+            self._views.check_nullified(now)
         self._voting.go_on(now)
         return self._take(now)
 

@@ -178,13 +178,13 @@ class BftViews:
         if state.nullified or state.sealed or not state.voting:
             return
         self._cast_nullify(state.view, *self._report())
-        self._check_nullified(now)
+        self.check_nullified(now)
 
     def nullify_in_advance(self, view: int, now: float) -> None:
         """Give up all of `view`, which this node has not reached, and stay in the current view (R9)."""
         assert view > self._state.view
         self._cast_nullify(view, 0, NO_DIGEST)
-        self._check_nullified(now)
+        self.check_nullified(now)
 
     def _report(self) -> tuple[int, bytes]:
         return self._state.finalize_top + 1, NO_DIGEST
@@ -218,7 +218,7 @@ class BftViews:
                 self._on_second_nullify(sender, vote, now)
                 return
             self._keep_nullify(vote)
-            self._check_nullified(now)
+            self.check_nullified(now)
             self._go_on(now)
         if vote.view < state.view and sender == vote.voter:
             self.answer_laggard(sender, vote.view, now)
@@ -229,7 +229,7 @@ class BftViews:
     def _on_second_nullify(self, sender: int, vote: Vote, now: float) -> None:
         """Ignore a voter's second NULLIFY in one view. The fast path overrides this."""
 
-    def _check_nullified(self, now: float) -> None:
+    def check_nullified(self, now: float) -> None:
         """Enter the next view if a quorum has voted to NULLIFY this one.
 
         Then give up the view that this node is in, if its leader or f + 1 nodes have done so.

@@ -418,3 +418,13 @@ def test_a_restarted_node_is_in_the_view_that_it_fetched_a_decision_of() -> None
     again.tick(100.0)
     deadline = again.next_deadline()
     assert deadline is None or deadline > 100.0
+
+
+def test_a_restarted_node_leaves_a_view_that_its_stored_votes_gave_up() -> None:
+    """Found as `fast, n = 4, one liar`, seed 70063: all nodes restarted, and none could be sent a vote that was new."""
+    node = core(2)
+    records = []
+    for voter in (0, 1, 3):
+        records += records_in(node.step(voter, vote(voter, Phase.NULLIFY, 0), 0.0))
+    assert node.view == FIRST_VIEW + 1
+    assert core(2, records=records).view == FIRST_VIEW + 1
