@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Collection
 from importlib import import_module, metadata
@@ -112,6 +113,7 @@ def main() -> None:
     """Run the command that `sys.argv` names, and exit with its code."""
     show_every_character()
     console = ResultsConsole()
+    has_failed = False
     try:
         arguments = _parser_of(_needed(sys.argv[1:])).parse_args()
         try:
@@ -123,15 +125,26 @@ def main() -> None:
         except KeyboardInterrupt:
             code = 130
         except Exception as error:
+            has_failed = True
             if is_broken_output(error):
                 console.on_broken_pipe()
             code = report_failure(error, console)
         sys.exit(code)
     finally:
-        try:
-            console.file.flush()
-        except BrokenPipeError:
-            console.on_broken_pipe()
+        _flush_results(console, has_failed=has_failed)
+
+
+def _flush_results(console: ResultsConsole, *, has_failed: bool) -> None:
+    """Write the buffered results. If that is impossible, fail the command, unless it `has_failed` already."""
+    try:
+        console.file.flush()
+    except BrokenPipeError:
+        console.on_broken_pipe()
+    except OSError as error:
+        # Python flushes once more when it exits, and would then print the error again and change the exit code.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), console.file.fileno())
+        if not has_failed:
+            sys.exit(report_failure(error, console))
 
 
 if __name__ == "__main__":

@@ -401,6 +401,20 @@ def test_a_strategy_is_blamed_only_for_its_own_failure(
         assert writer.wait() == code
 
 
+@pytest.mark.slow
+@pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
+@pytest.mark.parametrize("fails_at_exit", [False, True])
+def test_results_on_a_full_disk_fail_with_one_message(tmp_path: Path, fails_at_exit: bool) -> None:
+    command = [*COMMAND, "--version"] if fails_at_exit else backtest_command(tmp_path, "pass")
+    environment = os.environ | {"TRADETUI_HOME": str(tmp_path), "PYTHONUNBUFFERED": ""}
+    with Path("/dev/full").open("wb") as full:
+        done = subprocess.run(command, env=environment, stdout=full, stderr=subprocess.PIPE, check=False)
+    assert done.returncode == 2
+    message = b"tradetui: No space left on device; free some disk space, or choose another path\n"
+    assert done.stderr.endswith(message)
+    assert done.stderr.count(b"No space left") == 1
+
+
 INTERRUPTED_AT_DUCKDB = """
 import signal, sys
 from tui.entry import main
