@@ -21,7 +21,7 @@ from core.gateway.live_quotes import LiveQuotes
 from core.gateway.monitors import MonitorFeed
 from core.gateway.order_trace import OrderTrace
 from core.gateway.permit import doubt_denials, refuse_other_generation, veto_denials
-from core.gateway.release import Authority, GatewayError
+from core.gateway.release import Authority, GatewayError, TradingHalted
 from core.gateway.rules.paper import PaperRules
 from core.gateway.sending.end_times import EndTimes
 from core.model.orders import ExecutionReport, OrderRequest
@@ -119,6 +119,8 @@ class OrderDesk:
             self._gateway.prepare(requests, sender)
             if requests:
                 self._trace.add(Stage.PREPARE, start_ns, requests[0].step)
+        except TradingHalted:
+            pass  # The halt is already shown, and it refuses these orders too if they are committed.
         except Exception as error:
             self._feed.event(
                 Severity.WARNING, f"order preparation failed, nothing prepared for node {sender}: {_said(error)}"

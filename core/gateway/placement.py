@@ -31,7 +31,7 @@ from core.gateway.reconcile import Difference, Reconciler
 from core.gateway.release import Outcome, UnknownOrder
 from core.gateway.sending.funds import Funds
 from core.gateway.sending.outbox import Outbox as Outbox
-from core.model.orders import FINAL, ExecutionReport, Order, OrderRequest, RefusedTransition, move
+from core.model.orders import FINAL, PREFIX, ExecutionReport, Order, OrderRequest, RefusedTransition, move
 from core.model.orders.ends import LACKS_CASH, NEVER_REACHED
 from core.model.records import OrderState
 
@@ -411,6 +411,8 @@ class Placement:
             missing = self._ledger.absorb(update)
         except KeyError:
             what = "left alone until the next reconciliation"
+            if update.client_order_id.startswith(PREFIX):  # A frozen gateway hears of its successor's orders.
+                what = f"its id suggests that another gateway sent it; {what}"
             self._on_difference(Difference("foreign order", update.client_order_id, "absent", update.state, what))
         except RefusedTransition as error:
             name = update.client_order_id

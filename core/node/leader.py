@@ -168,7 +168,9 @@ class LeaderLoop:
         self._exits.start_over()
         if self._condition is not None:
             self._condition.forget()
-        if state is not VenueState.CONNECTED:
+        if state is VenueState.UNKNOWN:
+            self._orders.gateway_lost("the gateway is unreachable")
+        elif state is not VenueState.CONNECTED:
             self._orders.gateway_lost(f"venue is {state.value}")
 
     @property

@@ -142,3 +142,16 @@ def test_responses_wait_briefly_to_share_a_sync_with_the_last_queued_order(
             assert [each.client_order_id for each in trader.reports] == ["a", "b"]
 
     run(tmp_path, work)
+
+
+@pytest.mark.parametrize(("name", "is_of_a_gateway"), [("tt-a", True), ("by-hand", False)])
+def test_an_unknown_order_with_our_prefix_is_attributed_to_another_gateway(
+    tmp_path: Path, name: str, is_of_a_gateway: bool
+) -> None:
+    async def work(trader: FakeTrader) -> None:
+        await trader.gateway.start()
+        trader.gateway._placement.updated(VenueUpdate(name, 7, 0, S.ACCEPTED, 0, (), "", 1))
+        (difference,) = trader.differences
+        assert ("another gateway" in difference.resolution) is is_of_a_gateway
+
+    run(tmp_path, work)

@@ -420,6 +420,18 @@ def test_what_cannot_be_prepared_is_shown_and_stops_nobody(tmp_path: Path, value
     run(tmp_path, work)
 
 
+def test_a_halt_is_not_shown_as_a_failed_preparation(tmp_path: Path) -> None:
+    async def work(desk: Desk) -> None:
+        desk.gateway.halt("kill switch")
+        desk.desk.prepare(LEADER, {"epoch": 1, "index": 1, "payload": PAYLOAD})
+        assert desk.feed.events == []
+        desk.desk.execute(LEADER, desk.message(PAYLOAD), STEP)
+        assert desk.answer()[0] == OrderKind.REFUSED
+        assert not desk.connector.placed
+
+    run(tmp_path, work)
+
+
 def test_a_later_step_of_another_node_denies_nothing_that_was_prepared(tmp_path: Path) -> None:
     async def work(desk: Desk) -> None:
         values = desk.message(PAYLOAD)

@@ -70,3 +70,14 @@ def test_a_resting_leader_sleeps_until_it_is_woken(venue: VenueState) -> None:
         await asyncio.wait_for(resting, 0.01)
 
     run_virtually(main())
+
+
+@pytest.mark.parametrize(
+    ("venue", "reason"), [(VenueState.UNKNOWN, "the gateway is unreachable"), (VenueState.DOWN, "venue is down")]
+)
+def test_waiting_orders_learn_whether_the_gateway_or_the_venue_is_away(venue: VenueState, reason: str) -> None:
+    orders = Mock()
+    leader = Leader(Settings(), Log().state, Mock(), orders, Mock(), Mock(), Mock(), Mock())
+    leader.venue_changed(VenueState.CONNECTED)
+    leader.venue_changed(venue)
+    orders.gateway_lost.assert_called_once_with(reason)
