@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from kernels.compiled import njit
+from kernels.compiled import BORROWING, njit
 from kernels.indicators import (
     atr,
     bollinger_bands,
@@ -135,16 +135,24 @@ def _table_of_series(closes: NDArray[np.float64]) -> NDArray[np.float64]:
 def _advance(table: Any, smoothed: Any, recent: Any, closes: Any) -> None:
     """Feed `closes` [instruments, steps] into the running state, then fill the table."""
     for i in range(closes.shape[0]):
-        for step in range(closes.shape[1]):
-            _smooth(smoothed[i], recent[i], closes[i, step])
+        _smooth(smoothed[i], recent[i, _KEPT - 1], closes[i])
+        _keep_recent(recent[i], closes[i])
         if smoothed[i, _STEPS] > 0.0:
             table[i, :] = np.nan
             _read_smoothed(smoothed[i], table[i])
             _read_recent(int(smoothed[i, _STEPS]), recent[i], table[i])
 
 
-@njit(cache=True)
-def _smooth(state: Any, recent: Any, close: float) -> None:
+@njit(cache=True, **BORROWING)
+def _smooth(state: Any, previous: float, closes: Any) -> None:
+    """Update the smoothed values with each of `closes`, which follow the close `previous`."""
+    for close in closes:
+        _smooth_step(state, previous, close)
+        previous = close
+
+
+@njit(cache=True, **BORROWING)
+def _smooth_step(state: Any, previous: float, close: float) -> None:
     """Update both EMAs, MACD's signal, and Wilder's averages of gains, losses and true range with one close."""
     step = state[_STEPS]
     if step < EMA_FAST_SPAN:
@@ -165,7 +173,7 @@ def _smooth(state: Any, recent: Any, close: float) -> None:
         else:
             state[_SIGNAL] += 2.0 / (MACD_SIGNAL_SPAN + 1.0) * (line - state[_SIGNAL])
     if step > 0:
-        change = close - recent[_KEPT - 1]
+        change = close - previous
         up = max(change, 0.0)
         down = max(-change, 0.0)
         if step <= RSI_PERIOD:
@@ -178,10 +186,15 @@ def _smooth(state: Any, recent: Any, close: float) -> None:
             state[_TRUE_RANGE] += abs(change) / ATR_PERIOD
         else:
             state[_TRUE_RANGE] += (abs(change) - state[_TRUE_RANGE]) / ATR_PERIOD
-    for k in range(_KEPT - 1):
-        recent[k] = recent[k + 1]
-    recent[_KEPT - 1] = close
     state[_STEPS] = step + 1
+
+
+@njit(cache=True, **BORROWING)
+def _keep_recent(recent: Any, closes: Any) -> None:
+    """Append `closes` to `recent`, and drop as many of its oldest values."""
+    for k in range(_KEPT):
+        source = k + len(closes)
+        recent[k] = recent[source] if source < _KEPT else closes[source - _KEPT]
 
 
 @njit(cache=True)

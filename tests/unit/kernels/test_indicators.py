@@ -278,7 +278,7 @@ for _name in ("lt", "le", "gt", "ge", "eq"):
 
 
 def test_a_step_takes_the_same_work_whatever_came_before(monkeypatch: pytest.MonkeyPatch) -> None:
-    for part in ("_smooth", "_read_smoothed", "_read_recent"):
+    for part in ("_smooth", "_smooth_step", "_keep_recent", "_read_smoothed", "_read_recent"):
         monkeypatch.setattr(compiled, part, getattr(compiled, part).py_func)
     work = []
     for steps in (60, 600, 2_400):
