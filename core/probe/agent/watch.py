@@ -20,6 +20,7 @@ from time import process_time_ns, sleep, thread_time_ns
 
 from .spans import now_ns
 from .stacks import Frame, stack_of, thread_ids
+from .system.descriptors import read_keeping_lock
 from .waits import Places, Wait, awaits_worker, callers, read_task_file, shows_system_calls, thread_wait
 
 TYPE_CHECKING = False
@@ -42,6 +43,7 @@ WARY_READINGS = 16
 ALONE_NS = 50_000_000
 """How long the other threads are taken to stay idle, if they have been idle and this thread keeps running."""
 DISK_BYTES_MIN = 100_000
+SCHEDSTAT_BYTES = 96
 ROWS_KEPT = 6_000
 THREADS_MAX = 1_000
 _USER_CLOCK, _WHOLE_CLOCK = 5, 6
@@ -73,7 +75,6 @@ class ThreadLog:
         """Whether the system reports the time that the thread waits for a processor."""
         self.tolerance_ns = OFF_CORE_MIN_NS
         """The time off its core that the thread may gather before the scheduler's counters are read again."""
-        self.is_reading_file = False
         self._rows = rows
         self._wary_readings = WARY_READINGS
         self._own = (0, 0)
@@ -85,7 +86,8 @@ class ThreadLog:
         self._counters = self._sampled_ns = self._disk_bytes = (0, 0)
         self._read_file: Callable[[], bytes] = partial(read_task_file, self.native_id, "schedstat")
         if keeps_file and self._read_file():
-            self._read_file = partial(os.pread, os.open("/proc/thread-self/schedstat", os.O_RDONLY), 96, 0)
+            descriptor = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+            self._read_file = partial(os.pread, descriptor, SCHEDSTAT_BYTES, 0)
 
     def read(self) -> int:
         """Take a reading in the thread itself. Return how long the thread has waited for a processor so far, in ns."""
@@ -126,9 +128,10 @@ class ThreadLog:
 
     def _update_counters(self) -> None:
         queue_before_ns = self._counters[0]
-        self.is_reading_file = True
-        self._counters = self.scheduler_counters()
-        self.is_reading_file = False
+        # If a cycle released the interpreter lock here, the probe's thread would get it at once or only after a whole
+        # switch interval. Its samples would then miss the first milliseconds of the next cycle.
+        text = read_keeping_lock(f"/proc/self/task/{self.native_id}/schedstat", SCHEDSTAT_BYTES)
+        self._counters = self.scheduler_counters() if text is None else self._parse_counters(text)
         has_queued = self._counters[0] - queue_before_ns > 2 * NOTABLE_NS
         self._wary_readings = WARY_READINGS if has_queued else max(self._wary_readings - 1, 0)
 
@@ -150,7 +153,10 @@ class ThreadLog:
 
     def scheduler_counters(self) -> tuple[int, int]:
         """Return the thread's total wait for a processor in ns, and how often it got one; zeros if unknown."""
-        fields = self._read_file().split()
+        return self._parse_counters(self._read_file())
+
+    def _parse_counters(self, schedstat: bytes) -> tuple[int, int]:
+        fields = schedstat.split()
         self.has_queue = len(fields) == 3 and fields[2] != b"0"
         return (int(fields[1]), int(fields[2])) if self.has_queue else (0, 0)
 

@@ -222,10 +222,11 @@ TIMEOUTS = """
     def stage(): pass
     def step(): stage()
     def read(): probe.waits.read_task_file(_thread.get_native_id(), "stat")
+    def read_at_once(): probe.watch.read_keeping_lock("/proc/self/stat", 96)
 
     stage(); step()
     descriptors = len(os.listdir("/dev/fd"))
-    for function, rest in [(step, 0), (stage, 0), (step, 1)] + [(read, 0)] * 20:
+    for function, rest in [(step, 0), (stage, 0), (step, 1)] + [(read, 0), (read_at_once, 0)] * 20:
         for left in itertools.count(1):
             recorder.rest = rest
             try:

@@ -68,7 +68,10 @@ class Wakes:
             left_s = max(end_ns - now, 0) / 1e9
             is_put_off = self.is_costly and now < may_put_off_until_ns
             latest_ns = min(self._sample_due_ns, may_put_off_until_ns)
-            if is_put_off and latest_ns > now + DELAY_NS and self._alarm.arm(latest_ns):
+            # This thread gets the lock a switch interval after it asks. A tick that ended in the interval before the
+            # sample is due would take the sample early, and the times of ticks depend on the cycles.
+            ticks_end_ns = self._sample_due_ns - int(1e9 * sys.getswitchinterval())
+            if is_put_off and min(latest_ns, ticks_end_ns) > now + DELAY_NS and self._alarm.arm(latest_ns):
                 is_late = recorder.watch.tick(DELAY_NS / 1e9, self._overdue.sample, self._alarm.wait)
                 self._count_wake(self._alarm.due_ns)
             else:
@@ -76,6 +79,8 @@ class Wakes:
                     tick_s += TICK_S * (recorder.points.jitter() - 1)  # Samples must not lock onto the loop.
                 elif left_s < 1.4 * tick_s:
                     tick_s = left_s
+                if self.is_forced and now + 1e9 * tick_s > ticks_end_ns:
+                    tick_s = max(self._sample_due_ns - now, 0) / 1e9
                 is_late = recorder.watch.tick(tick_s, self._overdue.sample)
                 self._count_wake(now + int(tick_s * 1e9))
             now = now_ns()
@@ -89,9 +94,7 @@ class Wakes:
     def _count_wake(self, due_ns: int) -> None:
         if (now_ns() - due_ns) / 1e9 >= sys.getswitchinterval():
             self._forced += 1
-            return
-        log = self._recorder.watch.threads.get(self._recorder.watched.last_thread)
-        if log is None or not log.is_reading_file:  # That frees the lock, although the program does not wait.
+        else:
             self._forced = 0
 
     def close(self) -> None:

@@ -46,6 +46,8 @@ def _load_functions() -> tuple[Any, Any]:
 
 
 _fcntl, _close = _load_functions()
+_open: Any = None if _fcntl is None else c_function("open")
+_pread: Any = None if _fcntl is None else c_function("pread")
 _glob: Any = None if _fcntl is None else c_function("glob")
 _free_glob: Any = None if _fcntl is None else c_function("globfree")
 
@@ -74,6 +76,24 @@ def read_file(path: str, size: int, offset: int) -> bytes:
     finally:
         closed = [*closer]
     return data if closed else b""
+
+
+def read_keeping_lock(path: str, size: int) -> bytes | None:
+    """Return the start of a file like `read_file`, but without releasing the interpreter lock.
+
+    Returns no bytes if the file cannot be read, and None if the C library cannot be called.
+    """
+    if _fcntl is None:
+        return None
+    data = bytes(size)
+    opened: list[int] = []
+    closer = _closer(opened)
+    try:
+        opened += (CALL[partial(_open, path.encode(), _MARK | os.O_CLOEXEC)],)
+        length = _pread(opened[0], data, size, None)  # None is an offset of 0 that has the width of an `off_t`.
+    finally:
+        closed = [*closer]
+    return data[: max(length, 0)] if closed else b""
 
 
 def has_name_ending(folder: str, suffix: str) -> bool:

@@ -1,5 +1,8 @@
 """A cycle's readings leave out the costly counters only where those can hardly have changed."""
 
+import sys
+import threading
+import time
 from collections import deque
 
 import pytest
@@ -19,7 +22,7 @@ class Machine:
         monkeypatch.setattr(watch, "now_ns", lambda: self.now_ns)
         monkeypatch.setattr(watch, "thread_time_ns", lambda: self.cpu_ns)
         monkeypatch.setattr(watch, "process_time_ns", self._process_ns)
-        monkeypatch.setattr(watch, "read_task_file", self._schedstat)
+        monkeypatch.setattr(watch, "read_keeping_lock", self._schedstat)
         self.log = watch.ThreadLog(deque(), keeps_file=False)
         self.log.tolerance_ns = MS
 
@@ -27,7 +30,7 @@ class Machine:
         self.process_reads += 1
         return self.cpu_ns + self.others_ns
 
-    def _schedstat(self, native_id, name):
+    def _schedstat(self, path, size):
         self.file_reads += 1
         return f"{self.cpu_ns} {self.queue_ns} 1".encode()
 
@@ -101,3 +104,32 @@ def test_a_sample_of_a_program_that_mostly_ran_reads_no_files(monkeypatch, off_c
     machine.cpu_ns += (25 - off_core_ms) * MS
     watcher.sample(machine.log, [])
     assert bool(watcher._unfinished) is needs_files
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the scheduler's counters")
+def test_a_cycles_readings_let_no_other_thread_run():
+    log = watch.ThreadLog(deque(maxlen=1), keeps_file=False)
+    log.tolerance_ns = 0
+    turns = 0
+    is_over = False
+
+    def take_turns():
+        nonlocal turns
+        while not is_over:
+            turns += 1
+            time.sleep(0)
+
+    interval_s = sys.getswitchinterval()
+    sys.setswitchinterval(600)
+    rival = threading.Thread(target=take_turns)
+    rival.start()
+    try:
+        turns_before = turns
+        for _ in range(2_000):
+            log.read_for_cycle()
+        assert turns == turns_before
+    finally:
+        is_over = True
+        rival.join()
+        sys.setswitchinterval(interval_s)
+    assert log.has_queue == watch.available_evidence()["has_schedstat"]
