@@ -20,7 +20,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from core.model.messages import OrderKind
-from core.model.records import OrderState
+from core.model.records import OrderState, VenueState
 from core.model.toggles import Toggles
 from core.model.trade_changes import VETOED
 from core.node.optimistic.single_round import SingleRound
@@ -57,6 +57,11 @@ class GatewayAwayError(ConnectionError):
 
 class GatewayTroubleError(GatewayAwayError):
     """The gateway is reachable but temporarily cannot accept orders, for example because its disk is full."""
+
+
+def outage_cause(venue: VenueState) -> str:
+    """Describe a state other than CONNECTED. A node knows nothing of the venue while it cannot reach the gateway."""
+    return "the gateway is unreachable" if venue is VenueState.UNKNOWN else f"venue is {venue.value}"
 
 
 class _Waiting:
@@ -226,7 +231,7 @@ class OrderFlow:
                 span.count = len(names)
                 for message in messages:
                     if not self._wire.send(self._gateway, message):
-                        raise GatewayAwayError("the gateway cannot be reached")
+                        raise GatewayAwayError("the gateway is unreachable")
                 if since is None:
                     await waiting.reached[_JOURNALED if toggles.async_confirmation else _PLACED]
                 else:

@@ -21,7 +21,7 @@ from core.model.toggles import Consensus
 from core.node.agreement import Agreement, LeadershipLostError, RefusedError
 from core.node.checkpoint import NodeCheckpoint
 from core.node.cycle import Cycle, CycleRunner
-from core.node.execution import GatewayAwayError, OrderFlow
+from core.node.execution import GatewayAwayError, OrderFlow, outage_cause
 from core.node.leadership import unattended
 from core.node.leadership.exits import ExitSender
 from core.node.leadership.filler import filler_payload, is_checkpoint_near
@@ -168,10 +168,8 @@ class LeaderLoop:
         self._exits.start_over()
         if self._condition is not None:
             self._condition.forget()
-        if state is VenueState.UNKNOWN:
-            self._orders.gateway_lost("the gateway is unreachable")
-        elif state is not VenueState.CONNECTED:
-            self._orders.gateway_lost(f"venue is {state.value}")
+        if state is not VenueState.CONNECTED:
+            self._orders.gateway_lost(outage_cause(state))
 
     @property
     def leads(self) -> bool:
@@ -474,10 +472,8 @@ class LeaderLoop:
             return Rest(done(self.cycles_max))
         if self._state.trading is TradingState.HALTED:
             return Rest(f"halted: {self._state.trading_reason}")
-        if self.venue is VenueState.UNKNOWN:
-            return Rest(f"{PAUSED}: the gateway is unreachable", is_outage=True)
         if self.venue is not VenueState.CONNECTED:
-            return Rest(f"{PAUSED}: venue is {self.venue.value}", is_outage=True)
+            return Rest(f"{PAUSED}: {outage_cause(self.venue)}", is_outage=True)
         if trouble := self._resender.trouble:
             return Rest(f"{PAUSED}: the gateway is not accepting orders: {trouble}", is_outage=True)
         if self._condition is not None and not self._condition.is_confirmed:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from core.market.live.quiet_period import QUIET
 from core.model.records import Severity, VenueState
 from core.node.agreement import LeadershipLostError, RefusedError
-from core.node.execution import GatewayAwayError
+from core.node.execution import GatewayAwayError, outage_cause
 from core.node.leadership.trading_parts import TradingParts
 from core.state.entries import (
     ReportBatch,
@@ -42,7 +42,7 @@ class ReportCommitter:
     async def commit_next(self) -> None:
         """Commit the gateway's next batch of reports, if it has any. Raises GatewayAwayError if the venue is lost."""
         if self._venue() is not VenueState.CONNECTED:
-            raise GatewayAwayError(f"venue is {self._venue().value}")
+            raise GatewayAwayError(outage_cause(self._venue()))
         await self._fetch_and_commit(once=True)
 
     async def poll(self) -> None:
@@ -61,7 +61,7 @@ class ReportCommitter:
             batch = self._orders.take_reports(self._state.last_report)
             if batch is None:
                 if not self._orders.request_reports(self._state.last_report):
-                    raise LeadershipLostError("the gateway cannot be reached")
+                    raise LeadershipLostError("the gateway is unreachable")
                 try:
                     async with asyncio.timeout(REPORTS_TIMEOUT_S):
                         await self._orders.reports_arrived.wait()

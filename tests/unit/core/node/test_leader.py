@@ -11,7 +11,9 @@ import pytest
 from core.model.orders import TRANSFER
 from core.model.records import VenueState
 from core.node.agreement import LeadershipLostError
+from core.node.execution import GatewayAwayError
 from core.node.leader import Leader
+from core.node.leadership.reports import ReportCommitter
 from core.runtime.settings import Settings
 from core.state.entries import REPORT_DTYPE, ReportBatch, decode
 from core.state.signed_changes import TradingState
@@ -81,3 +83,5 @@ def test_waiting_orders_learn_whether_the_gateway_or_the_venue_is_away(venue: Ve
     leader.venue_changed(VenueState.CONNECTED)
     leader.venue_changed(venue)
     orders.gateway_lost.assert_called_once_with(reason)
+    with pytest.raises(GatewayAwayError, match=reason):
+        run_virtually(ReportCommitter(Mock(), lambda: venue, Mock()).commit_next())
