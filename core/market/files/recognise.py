@@ -216,10 +216,15 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         return Form(Kind.TICKS, time, clock, instrument, (prices[0],), _needed(quantity, "quantity", names))
     if instrument is not None and plain_name(names[instrument]) == "instrument":
         raise _missing("close", names)
-    if time is not None and others and all(columns.is_ticker(place) for place in others):
-        return Form(Kind.WIDE, time, clock, prices=tuple(others))
+    used = [place for place in others if not columns.is_blank(place)]
+    if time is not None and used and all(columns.is_ticker(place) for place in used):
+        notice = "" if used == others else "columns without a name, whose first rows are empty, are left out"
+        return Form(Kind.WIDE, time, clock, prices=tuple(used), notice=notice)
     listed = ", ".join(names[:20])
     remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
+    if time is not None and any(map(columns.is_ticker, used)):
+        extra = [names[place] or f"column {place + 1}" for place in used if not columns.is_ticker(place)]
+        remedy += f". If each instrument has its own column of prices, remove {', '.join(extra[:20])}"
     raise Unrecognised(f"the columns {listed} match neither a table of prices nor a list of trades", remedy)
 
 
@@ -335,6 +340,10 @@ class _Columns:
     def is_ticker(self, place: int) -> bool:
         """Return whether a column holds mostly numbers and is not named like a field of a bar or quote."""
         return self._plain[place] not in _NO_INSTRUMENT and self._has_numbers(place)
+
+    def is_blank(self, place: int) -> bool:
+        """Return whether a column has no name and no sampled value, as after a separator at the end of each line."""
+        return not self._names[place].strip() and not any(self.texts(place))
 
     def _has_numbers(self, place: int) -> bool:
         texts = self.texts(place)

@@ -54,6 +54,19 @@ def test_what_has_no_meaning_or_two_is_refused(header: str, column: str | None, 
     assert problem in caught.value.problem
 
 
+def test_a_separator_at_the_end_of_a_wide_tables_lines_adds_no_instrument() -> None:
+    form = recognise(["Date", "AAA", "BBB", ""], [["2024-01-02", "1", "2", None]])
+    assert (form.kind, form.prices) == (Kind.WIDE, (1, 2))
+    assert "left out" in form.notice
+
+
+@pytest.mark.parametrize(("name", "value", "shown"), [("Remarks", "checked", "Remarks"), ("", "3", "column 4")])
+def test_the_column_that_spoils_a_wide_table_is_named(name: str, value: str, shown: str) -> None:
+    with pytest.raises(Unrecognised) as caught:
+        recognise(["Date", "AAA", "BBB", name], [["2024-01-02", "1", "2", value]])
+    assert caught.value.remedy.endswith(f"remove {shown}")
+
+
 def test_a_name_is_known_in_any_spelling() -> None:
     assert [plain_name(name) for name in ("<CLOSE>", "Adj Close", " Gmt time", "Close/Last", "")] == [
         *("close", "adj_close", "gmt_time", "close_last", "")
