@@ -6,6 +6,7 @@ character reaches a terminal or a log.
 
 from __future__ import annotations
 
+import contextlib
 import io
 import os
 import re
@@ -123,4 +124,5 @@ def show_every_character() -> None:
     encoding = None if os.environ.get("PYTHONIOENCODING") else "utf-8"
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            stream.reconfigure(encoding=encoding, errors="replace")
+            with contextlib.suppress(OSError):  # This flushes the stream. A later flush reports the same failure.
+                stream.reconfigure(encoding=encoding, errors="replace")

@@ -115,8 +115,8 @@ def main() -> None:
     console = ResultsConsole()
     has_failed = False
     try:
-        arguments = _parser_of(_needed(sys.argv[1:])).parse_args()
         try:
+            arguments = _parser_of(_needed(sys.argv[1:])).parse_args()
             if arguments.command in (None, "monitor", "tour", "attach") or (
                 arguments.command == "replay" and arguments.csv is None
             ):

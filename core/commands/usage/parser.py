@@ -53,6 +53,13 @@ class CommandParser(argparse.ArgumentParser):
         message = shorten(mask_text(without_controls(message)), 1_000)  # It may quote the user's arguments.
         self.exit(2, f"{self.prog}: {message}; {hint}\n")
 
+    def _print_message(self, message: str, file: Any = None) -> None:
+        """Print like argparse, but do not ignore a failure to write the help or the version."""
+        if file is sys.stdout:
+            file.write(message)
+        else:
+            super()._print_message(message, file)
+
     def format_help(self) -> str:
         """Format the help. Settings flags are explained briefly, because `tradetui help settings` has the details."""
         if self.is_top_level:

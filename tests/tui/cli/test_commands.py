@@ -403,10 +403,12 @@ def test_a_strategy_is_blamed_only_for_its_own_failure(
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
-@pytest.mark.parametrize("fails_at_exit", [False, True])
-def test_results_on_a_full_disk_fail_with_one_message(tmp_path: Path, fails_at_exit: bool) -> None:
-    command = [*COMMAND, "--version"] if fails_at_exit else backtest_command(tmp_path, "pass")
-    environment = os.environ | {"TRADETUI_HOME": str(tmp_path), "PYTHONUNBUFFERED": ""}
+@pytest.mark.parametrize(
+    ("word", "unbuffered"), [("backtest", ""), ("--version", ""), ("--version", "1"), ("--help", ""), ("--help", "1")]
+)
+def test_results_on_a_full_disk_fail_with_one_message(tmp_path: Path, word: str, unbuffered: str) -> None:
+    command = backtest_command(tmp_path, "pass") if word == "backtest" else [sys.executable, "-m", "tui.entry", word]
+    environment = os.environ | {"TRADETUI_HOME": str(tmp_path), "PYTHONUNBUFFERED": unbuffered}
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run(command, env=environment, stdout=full, stderr=subprocess.PIPE, check=False)
     assert done.returncode == 2
