@@ -10,7 +10,6 @@ from time import thread_time_ns
 from .hooking.atomic import CALL, as_subscript, atomic
 from .hooking.monitoring import MONITOR
 from .hooks import Hook
-from .pacing.alarm import DELAY_NS
 from .points import Chain, Points
 from .spans import OUTSIDE, ROOT, Call, Cycle, Node, Role, Span, State, get_call, now_ns, set_call
 from .waits import Places
@@ -314,8 +313,7 @@ class Recorder:
             log, watched, now = self.watch.thread(), self.watched, now_ns()
             queue_ns = log.queue_ns if now - log.read_ns < READING_AGE_NS else log.read_for_cycle(is_start=True)
             cycle.run_queue_ns, watched.last_thread = queue_ns if log.has_queue else -1, cycle.thread
-            # In a longer cycle, the alarm would always fire at the same place, and so bias the stack samples.
-            if is_alone and 0 < watched.computed_ns < DELAY_NS and self.watch.alarm:
+            if is_alone and self.watch.alarm and 0 < watched.computed_ns < self.watch.alarm.cycle_max_ns:
                 self.watch.alarm.postpone(now, log.last[5])
             if now > watched.detail_due_ns:
                 cycle.is_detailed = True

@@ -29,6 +29,9 @@ _POLLIN = 1
 class Alarm:
     """The probe's thread calls `arm` and then `wait`, and the program's threads call `postpone`."""
 
+    cycle_max_ns = DELAY_NS
+    """Longer cycles must not postpone the alarm. It would always fire at the same place, which biases the samples."""
+
     def __init__(self) -> None:
         self._is_supported = sys.platform == "linux" and calcsize("l") == 8
         self._descriptor = -1
