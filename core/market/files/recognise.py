@@ -218,12 +218,13 @@ def recognise(names: Sequence[str], sample: Sequence[Sequence[str | None]], pric
         raise _missing("close", names)
     used = [place for place in others if not columns.is_blank(place)]
     if time is not None and used and all(columns.is_ticker(place) for place in used):
-        notice = "" if used == others else "columns without a name, whose first rows are empty, are left out"
+        notice = "" if used == others else "columns without a name are left out, because their first rows are empty"
         return Form(Kind.WIDE, time, clock, prices=tuple(used), notice=notice)
-    listed = ", ".join(names[:20])
+    labels = [name or f"column {place + 1}" for place, name in enumerate(names)]
+    listed = ", ".join(labels[:20])
     remedy = "A table of prices has date (or ts_ns), instrument, close; a list of trades has ts_ns, price, quantity"
-    if time is not None and any(map(columns.is_ticker, used)):
-        extra = [names[place] or f"column {place + 1}" for place in used if not columns.is_ticker(place)]
+    if time is not None and instrument is None and any(map(columns.is_ticker, used)):
+        extra = [labels[place] for place in used if not columns.is_ticker(place)]
         remedy += f". If each instrument has its own column of prices, remove {', '.join(extra[:20])}"
     raise Unrecognised(f"the columns {listed} match neither a table of prices nor a list of trades", remedy)
 

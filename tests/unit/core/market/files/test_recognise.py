@@ -67,6 +67,12 @@ def test_the_column_that_spoils_a_wide_table_is_named(name: str, value: str, sho
     assert caught.value.remedy.endswith(f"remove {shown}")
 
 
+def test_a_long_table_without_a_close_is_not_taken_for_a_wide_one() -> None:
+    with pytest.raises(Unrecognised) as caught:
+        recognise(["Date", "Ticker", "Adj", "Remark"], [["2024-01-02", "AAA", "2", "checked"]])
+    assert "remove" not in caught.value.remedy
+
+
 def test_a_name_is_known_in_any_spelling() -> None:
     assert [plain_name(name) for name in ("<CLOSE>", "Adj Close", " Gmt time", "Close/Last", "")] == [
         *("close", "adj_close", "gmt_time", "close_last", "")
