@@ -43,6 +43,8 @@ WARY_READINGS = 16
 ALONE_NS = 50_000_000
 """How long the other threads are taken to stay idle, if they have been idle and this thread keeps running."""
 DISK_BYTES_MIN = 100_000
+SWITCH_INTERVAL_MAX_S = 0.02
+"""With a longer switch interval, a cycle's readings release the interpreter lock, so that the probe's thread runs."""
 SCHEDSTAT_BYTES = 96
 ROWS_KEPT = 6_000
 THREADS_MAX = 1_000
@@ -130,7 +132,9 @@ class ThreadLog:
         queue_before_ns = self._counters[0]
         # If a cycle released the interpreter lock here, the probe's thread would get it at once or only after a whole
         # switch interval. Its samples would then miss the first milliseconds of the next cycle.
-        text = read_keeping_lock(f"/proc/self/task/{self.native_id}/schedstat", SCHEDSTAT_BYTES)
+        text = None
+        if sys.getswitchinterval() <= SWITCH_INTERVAL_MAX_S:
+            text = read_keeping_lock(f"/proc/self/task/{self.native_id}/schedstat", SCHEDSTAT_BYTES)
         self._counters = self.scheduler_counters() if text is None else self._parse_counters(text)
         has_queued = self._counters[0] - queue_before_ns > 2 * NOTABLE_NS
         self._wary_readings = WARY_READINGS if has_queued else max(self._wary_readings - 1, 0)

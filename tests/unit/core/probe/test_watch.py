@@ -107,7 +107,8 @@ def test_a_sample_of_a_program_that_mostly_ran_reads_no_files(monkeypatch, off_c
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the scheduler's counters")
-def test_a_cycles_readings_let_no_other_thread_run():
+def test_a_cycles_readings_let_no_other_thread_run(monkeypatch):
+    monkeypatch.setattr(watch, "SWITCH_INTERVAL_MAX_S", 600)
     log = watch.ThreadLog(deque(maxlen=1), keeps_file=False)
     log.tolerance_ns = 0
     turns = 0
@@ -133,3 +134,13 @@ def test_a_cycles_readings_let_no_other_thread_run():
         rival.join()
         sys.setswitchinterval(interval_s)
     assert log.has_queue == watch.available_evidence()["has_schedstat"]
+
+
+@pytest.mark.parametrize(("interval_s", "releases_lock"), [(0.005, False), (1.0, True)])
+def test_readings_release_the_lock_if_nothing_else_would_for_long(monkeypatch, interval_s, releases_lock):
+    reads = []
+    monkeypatch.setattr(watch, "read_task_file", lambda native_id, name: reads.append(name) or b"1 2 3")
+    monkeypatch.setattr(watch, "read_keeping_lock", lambda path, size: b"1 2 3")
+    monkeypatch.setattr(sys, "getswitchinterval", lambda: interval_s)
+    assert watch.ThreadLog(deque(), keeps_file=False).read_for_cycle() == 2
+    assert bool(reads) is releases_lock
