@@ -267,6 +267,29 @@ def test_installed_packages_are_recognised_without_a_descriptor_that_the_program
     assert run(tmp_path, source).stdout == "True False set()\n"
 
 
+def test_a_program_that_forbids_ctypes_later_runs_on_and_leaks_no_descriptor(tmp_path: Path) -> None:
+    # Only Python 3.14 audits each call, so on earlier versions the program breaks the probe's functions itself.
+    source = """
+        import os, sys, time
+        def refuse(*arguments): raise RuntimeError("ctypes is forbidden")
+        def step():
+            sum(range(50_000))
+            time.sleep(0.002)
+        sys.addaudithook(lambda event, arguments: event.startswith("ctypes.") and refuse())
+        if sys.version_info < (3, 14):
+            for name, module in list(sys.modules.items()):
+                if name.startswith("_tradetui_probe.system."):
+                    functions = [key for key, value in vars(module).items() if hasattr(value, "argtypes")]
+                    vars(module).update(dict.fromkeys(functions, refuse))
+        before = len(os.listdir("/dev/fd"))
+        for _ in range(100): step()
+        print(len(os.listdir("/dev/fd")) - before < 5)
+    """
+    probed = run(tmp_path, source)
+    assert probed.stdout == "True\n"
+    assert probed.cycles
+
+
 def test_a_socket_with_the_number_of_the_probes_connection_is_neither_written_nor_closed(tmp_path: Path) -> None:
     source = """
         import gc, os, select, socket, time

@@ -12,7 +12,7 @@ import time
 from _struct import calcsize, pack
 
 from ..spans import now_ns
-from ..system.libc import c_function
+from ..system.libc import c_function, can_call_libc
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Alarm:
 
     def _set(self, now: int) -> None:
         self._set_ns = now
-        if self._set_time(self._descriptor, 0, _SETTING, None):
+        if not can_call_libc() or self._set_time(self._descriptor, 0, _SETTING, None):
             self._descriptor = -1
             self._is_supported = False
 
@@ -89,5 +89,5 @@ class Alarm:
         """Close the descriptor without changing the timer, which a forked child shares with its parent."""
         descriptor = self._descriptor
         self._descriptor = -1
-        if descriptor >= 0 and not self._get_time(descriptor, bytes(len(_SETTING))):
+        if descriptor >= 0 and can_call_libc() and not self._get_time(descriptor, bytes(len(_SETTING))):
             os.close(descriptor)

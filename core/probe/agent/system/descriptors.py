@@ -12,7 +12,7 @@ from functools import partial
 from itertools import compress
 
 from ..hooking.atomic import CALL
-from .libc import c_function
+from .libc import c_function, can_call_libc
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ _free_glob: Any = None if _fcntl is None else c_function("globfree")
 
 def _closer(opened: list[int]) -> Iterator[Any]:
     """Return an iterator that closes the one file in `opened` if it has the mark. It runs only C code."""
-    if _fcntl is None:
+    if _fcntl is None or not can_call_libc():
         return map(os.close, opened)
     flags = map(_fcntl, opened, (_F_GETFL,))
     has_mark = map(_MARK.__eq__, map(_MARK_BITS.__and__, flags))
@@ -83,7 +83,7 @@ def read_keeping_lock(path: str, size: int) -> bytes | None:
 
     Returns no bytes if the file cannot be read, and None if the C library cannot be called.
     """
-    if _fcntl is None:
+    if _fcntl is None or not can_call_libc():
         return None
     data = bytes(size)
     opened: list[int] = []
@@ -98,7 +98,7 @@ def read_keeping_lock(path: str, size: int) -> bytes | None:
 
 def has_name_ending(folder: str, suffix: str) -> bool:
     """Return whether a name in `folder` ends with `suffix`. Raises OSError if there is no such folder."""
-    if _glob is None or not os.path.isdir(folder):
+    if _glob is None or not can_call_libc() or not os.path.isdir(folder):
         return any(name.endswith(suffix) for name in os.listdir(folder))
     # `glob` opens and closes the folder in one call, during which the program cannot run.
     escaped = "".join("\\" + letter if letter in "\\*?[" else letter for letter in folder)
@@ -111,7 +111,9 @@ def has_name_ending(folder: str, suffix: str) -> bool:
 
 def move_to_high_number(descriptor: int) -> int:
     """Return the new number of a lasting descriptor. New files get the lowest free number, so it is reused late."""
-    moved: int = -1 if _fcntl is None else _fcntl(descriptor, _F_DUPFD_CLOEXEC, HIGH_NUMBER)
+    if _fcntl is None or not can_call_libc():
+        return descriptor
+    moved: int = _fcntl(descriptor, _F_DUPFD_CLOEXEC, HIGH_NUMBER)
     if moved < 0:
         return descriptor
     _close(descriptor)
