@@ -231,11 +231,17 @@ class Faults:
         await asyncio.sleep(RESTART_S + DAMAGE_NOTICED_S)
 
     async def _lie(self, host: Host, lie: Lie, length_s: float) -> None:
-        node, process = int(self._swarm.names[host].removeprefix("node-")), host.process
+        name, process = self._swarm.names[host], host.process
+        node = int(name.removeprefix("node-"))
+
+        def is_gone() -> bool:
+            # A successor on the same host runs for some seconds before its admission changes the host's name.
+            return host.process is not process or self._swarm.names[host] != name
+
         with contextlib.suppress(SessionError):
             self._note(await self._monitor.set_fault(node, lie))
         await asyncio.sleep(length_s)
-        await _insist(lambda: self._monitor.set_fault(node, Lie.NONE), lambda: host.process is not process)
+        await _insist(lambda: self._monitor.set_fault(node, Lie.NONE), is_gone)
 
     async def _switch_mode(self, length_s: float) -> None:
         """Run under the other consensus mode for a while. No node lies meanwhile."""
