@@ -199,11 +199,13 @@ class Acceptor(quickfix.Application):
         if order[38] == "666":
             self._report(order, "8", "8", "0", more={103: "99", 58: "too many"})
             return
-        self._report(order, "0", "0", "0")
-        if float(order[44]) >= 100:
-            self._fill(order)
-        else:
+        crosses = float(order[44]) >= 100
+        if not crosses:
+            # This runs in QuickFIX's thread, and a test may call `fill` as soon as the acknowledgement arrives.
             self._resting[order[11]] = order
+        self._report(order, "0", "0", "0")
+        if crosses:
+            self._fill(order)
 
     def _fill(self, order: Fields) -> None:
         trade = str(next(self._numbers))
