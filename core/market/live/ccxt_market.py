@@ -248,7 +248,9 @@ class CcxtMarket:
             last_ms = time_ms_of(rows[-1][0])
             is_over = last_ms + length <= settled_ms
             final = rows if is_over else rows[:-1]
-            return Page([self._opened(instrument, row) for row in final], last_ms + is_over * length, searched_ms)
+            # One more row than `count` is requested, to show that the one before it is closed.
+            until_ms = time_ms_of(final[count][0]) if len(final) > count else last_ms + is_over * length
+            return Page([self._opened(instrument, row) for row in final[:count]], until_ms, searched_ms)
 
     def _opened(self, instrument: int, row: Sequence[Any]) -> OpenedBar:
         assert self._scale is not None

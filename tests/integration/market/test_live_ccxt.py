@@ -231,6 +231,21 @@ def test_answers_fill_gaps_and_an_interval_without_a_trade_has_no_bar(monkeypatc
 
 
 @pytest.mark.slow
+def test_a_page_has_no_more_bars_than_were_requested(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def sitting(kraken: Kraken, source: Callable[..., CcxtMarket]) -> None:
+        first_ms = (time.time_ns() // 1_000_000 // MINUTE_MS - 10) * MINUTE_MS
+        kraken.rows["XXBTZUSD"] = minutes(first_ms, 100.0, 101.0, None, 103.0, 104.0)
+        market = source()
+        page = await market.bars(0, first_ms, 2)
+        assert [bar.opening_ms for bar in page.bars] == [first_ms, first_ms + MINUTE_MS]
+        assert page.until_ms == first_ms + 3 * MINUTE_MS, "the bar that was left out must not count as empty"
+        page = await market.bars(0, page.until_ms, 2)
+        assert [bar.opening_ms for bar in page.bars] == [first_ms + 3 * MINUTE_MS, first_ms + 4 * MINUTE_MS]
+
+    with_kraken(monkeypatch, sitting)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("refusal", "wait_s"),
     [
