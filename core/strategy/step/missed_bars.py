@@ -70,8 +70,13 @@ class MissedBars:
             page = await self._source.bars(at, market.opening_ms(first), count)
             found = {market.step_at(each.opening_ms): each.bar[3] for each in page.bars if each.has_prices}
             closes |= found
-            # An exchange may return fewer bars than were requested.
-            first = max(found) + 1 if found and max(found) >= first else first + count
+            # An exchange may return fewer bars, or search fewer steps, than were requested.
+            if found and max(found) >= first:
+                first = max(found) + 1
+            elif page.searched_ms:
+                first = max(first + 1, market.step_at(page.searched_ms))
+            else:
+                first += count
 
     def closes(self, step: int, traded: Callable[[int], bool]) -> dict[int, list[int]]:
         """Return the missed closes in ticks, oldest first, of each held instrument that is `traded` at `step`."""

@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from core.market.live.source import Page
 from core.model.proposals import Reason, Side, bar_rows
 from core.state.machine import SwarmState
 from core.strategy.step.missed_bars import MissedBars
@@ -68,5 +69,30 @@ def test_a_gap_beyond_the_feed_is_fetched_and_missing_bars_are_reported() -> Non
         await missed.fetch(2_500)
         assert missed.closes(2_500, lambda _: True) == {0: [true_bar(step, 0)[3] for step in range(1, 2_500)]}
         assert not events
+
+    run_virtually(main())
+
+
+class WindowedExchange(BadDayExchange):
+    """Searches only 100 steps per request, however few bars they hold."""
+
+    async def bars(self, instrument: int, from_ms: int, count: int) -> Page:
+        page = await super().bars(instrument, from_ms, count)
+        if count <= 100:
+            return page
+        searched_ms = from_ms + 100 * self.market.step_ms
+        found = [bar for bar in page.bars if bar.opening_ms < searched_ms]
+        return Page(found, found[-1].opening_ms + self.market.step_ms if found else searched_ms, searched_ms)
+
+
+def test_a_quiet_period_longer_than_a_page_hides_no_later_close() -> None:
+    async def main() -> None:
+        exchange = WindowedExchange("1s", steps_ago=3_000)
+        exchange.has_bar = lambda step, instrument: not 100 <= step < 350
+        feed, bars = exchange.feed()
+        missed = MissedBars(exchange.market, feed.source, bars, holding_the_first(), lambda severity, text: None)
+        await missed.fetch(2_500)
+        expected = [true_bar(step, 0)[3] for step in range(1, 2_500) if exchange.has_bar(step, 0)]
+        assert missed.closes(2_500, lambda _: True) == {0: expected}
 
     run_virtually(main())
