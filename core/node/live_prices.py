@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 from core.market.feed import BOOK_LEVELS
 from core.market.live.bar_feed import BarFeed
 from core.market.live.books import NO_BOOK, LiveBooks
+from core.market.live.late_bars import LATE_BARS_WARNING, LateBars
 from core.market.live.live_bars import Bar, LiveBars
 from core.market.live.live_market import LiveMarket
 from core.market.live.opening import source_for
@@ -129,6 +130,7 @@ class LivePrices(Prices):
         """Resolves when a quorum has responded to a step's first request. No batch is proposed before that."""
         self.bar_check = BarCheck(state, lambda step: self._rows(step, step))
         self._missed = MissedBars(market, feed.source, bars, state, event)
+        self._late = LateBars(market, bars)
         self._missed_closes: dict[int, list[int]] = {}
         """By held instrument, the closes that passed undecided before the step in `_leading`."""
         feed.pass_on = self._pass_on
@@ -260,6 +262,9 @@ class LivePrices(Prices):
                     self._missed_closes = self._missed.closes(step, lambda at: not self._leading[1][at])
                     self._trader.missed = step, self._missed_closes
                 return step
+            # A lost connection has its own warning.
+            if not self._feed.problem and self._late.record_skipped(step):
+                self._event(Severity.WARNING, LATE_BARS_WARNING)
 
     async def _without_own_bars(self, step: int) -> bool:
         """Request the bars of `step` from the peers, and adopt those on which f + 1 agree.

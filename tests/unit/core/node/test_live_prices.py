@@ -225,6 +225,34 @@ def test_a_symbol_that_trades_at_every_other_step_is_not_waited_for() -> None:
     play(script)
 
 
+def late_bar_warnings(swarm: Swarm) -> list[str]:
+    return [text for text in swarm.leader.events if "use a longer --step" in text]
+
+
+@pytest.mark.parametrize("delay_ms", [1_007, 2_500, 8_000])
+def test_bars_that_all_arrive_too_late_to_trade_raise_one_warning(delay_ms: int) -> None:
+    async def script(swarm: Swarm) -> None:
+        swarm.exchange.delays_ms = [delay_ms, delay_ms]
+        assert not any(each.ordered for each in (await swarm.trade(40))[1:])
+        assert len(late_bar_warnings(swarm)) == 1
+
+    play(script)
+
+
+def test_steps_without_any_bar_are_not_blamed_on_late_bars() -> None:
+    async def script(swarm: Swarm) -> None:
+        since = swarm.exchange.step
+        swarm.exchange.has_bar = lambda step, at: not since < step < since + 20
+        assert (await swarm.trade(30))[-1].ordered == [0, 1]
+        swarm.exchange.is_streaming, swarm.exchange.failing = False, {0, 1}
+        await swarm.trade(20)
+        swarm.exchange.is_streaming, swarm.exchange.failing = True, set()
+        assert (await swarm.trade(10))[-1].ordered == [0, 1]
+        assert not late_bar_warnings(swarm)
+
+    play(script)
+
+
 def test_an_outage_of_all_symbols_is_decided_once_and_its_steps_are_missed() -> None:
     async def script(swarm: Swarm) -> None:
         swarm.exchange.is_streaming, swarm.exchange.failing = False, {0, 1}
