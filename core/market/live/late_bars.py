@@ -32,7 +32,8 @@ class LateBars:
     def record_skipped(self, step: int) -> bool:
         """Record a skipped step, and return whether the user should now be warned."""
         if step != self._awaited.stop:
-            self._awaited, self._late_arrivals = range(step, step), 0
+            self._awaited = range(step, step)
+            self._late_arrivals = 0
         self._awaited = range(self._awaited.start, step + 1)[-STEPS_EXAMINED:]
         arrived = [awaited for awaited in self._awaited if self._has_trades(awaited)]
         if not arrived:
