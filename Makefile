@@ -16,48 +16,83 @@ SCRATCH := .compare
 # A swarm uses CPU time even while it waits, so a third one saves no time on two cores and causes timeouts.
 # Tests with the same `xdist_group` share a fixture, so they share a worker.
 SIDE_BY_SIDE := -n 2 --dist loadgroup
-# These tests wait for nothing in real time, so they can use the processor time that the other tests leave idle.
-COMPUTING := tests/unit/core/analysis tests/property tests/simulation tests/unit/core/state tests/unit/kernels \
-	tests/fuzz tests/unit/core/backtest tests/unit/core/strategy/test_trader_replay.py tests/unit/net/consensus/simplex
-VIRTUAL := (virtual and not real)
 PROVE_TARGETS := prove-swarms prove-hosts prove-installation prove-peers prove-soak
 
-.PHONY: run test check check-pythons check-slow check-lint check-waiting check-computing lint kernels compare baseline \
-	bench docs screenshots prove $(PROVE_TARGETS) lock clean
+# Each stage's share of CI, in minutes of CPU time. On two cores, 25 minutes allow about 46 of them.
+BUDGET_installation := 2
+BUDGET_lint := 2
+BUDGET_quick := 4
+BUDGET_swarms := 6
+BUDGET_pythons := 3
+BUDGET_waiting := 12
+BUDGET_virtual := 12
+BUDGET_computing := 5
+
+# `check-full` sets FULL, and TESTS may name folders or files. tests/support/tiers/ assigns the tests to the stages.
+FULL :=
+TESTS :=
+SEED = $(shell $(BIN)/python -c 'import random; print(random.randrange(1, 1_000_000))')
+stage = $(PYTHON) .ci/stage $(if $(FULL),,--budget $(BUDGET_$(1))) $(1)
+stage_tests = $(call stage,$(1)) $(BIN)/pytest -q --stage $(1) $(FULL) $(TESTS)
+ON_EVERY_CORE := -n logical --dist worksteal
+
+.PHONY: run installation test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
+	check-virtual check-computing foreground background lint kernels compare baseline bench docs screenshots prove \
+	$(PROVE_TARGETS) lock clean
 
 run: $(READY)
 	$(BIN)/tradetui
 
-# What is quick and needs no swarm, on every core.
-test: $(TESTS_READY)
-	$(BIN)/pytest -q -n logical -m "not (slow or swarm or virtual or prove)"
+installation:
+	$(call stage,installation) $(MAKE) $(TESTS_READY) kernels
 
-# All that CI runs on one Python.
+# What is quick and needs no swarm. The kernels come first, or else each worker would compile them.
+test: $(TESTS_READY) kernels
+	$(call stage_tests,quick) -n logical
+
+# The short tier, which CI runs.
 check: test
 	$(MAKE) check-slow
 
-# The wheel's monitors in a terminal, on every supported Python. A Python that is not in PATH is a failure.
-check-pythons: $(TESTS_READY)
-	$(BIN)/pytest -q --durations=5 $(SIDE_BY_SIDE) --fail-on-skip tests/integration/install/test_every_python.py
+# The full tier. SEED repeats an earlier run.
+check-full: $(TESTS_READY)
+	@seed=$(SEED); echo "The seed is $$seed."; \
+		$(MAKE) check FULL="--full --seed $$seed"; status=$$?; \
+		echo "To repeat this run: make check-full SEED=$$seed$(if $(TESTS), TESTS='$(TESTS)')"; exit $$status
 
-# Lint, and the tests that `test` and `check-pythons` leave out.
-check-slow: $(TESTS_READY)
-	$(MAKE) --jobs=3 check-lint check-waiting check-computing
+# Every stage after `test`. Those that do not mind load use the processor time that the others leave idle.
+check-slow: $(TESTS_READY) kernels
+	$(MAKE) --jobs=2 --keep-going foreground background
 
-# mypy uses one core for minutes, so no test waits for it.
+foreground:
+	$(MAKE) --jobs=1 check-swarms check-pythons check-waiting
+
+# The output is printed at the end, so that it does not mix with that of the foreground.
+background:
+	@output=$$($(BIN)/python .ci/when-idle $(MAKE) --jobs=1 check-virtual check-lint check-computing 2>&1); \
+		status=$$?; printf '%s\n' "$$output"; exit $$status
+
+check-lint check-swarms check-pythons check-waiting check-virtual check-computing: $(TESTS_READY)
+
 check-lint:
-	MAKEFLAGS= $(BIN)/python .ci/when-idle $(MAKE) lint
+	$(call stage,lint) $(MAKE) lint
 
-check-waiting: kernels
-	$(BIN)/pytest -q --durations=25 $(SIDE_BY_SIDE) -m "swarm and not ($(VIRTUAL) or prove or pythons)"
-	$(BIN)/pytest -q --durations=10 -n logical --dist worksteal -m "$(VIRTUAL) and not prove"
-	$(BIN)/pytest -q --durations=25 -n logical --dist worksteal -m "slow and not (swarm or $(VIRTUAL) or prove)" \
-		$(addprefix --ignore=,$(COMPUTING))
+# Two real swarms disturb each other, so CI runs one at a time.
+check-swarms:
+	$(call stage_tests,swarms) --durations=15 $(if $(FULL),$(SIDE_BY_SIDE))
 
-# Their output is printed at the end, so that it does not mix with that of the other tests.
-check-computing: kernels
-	output=$$($(BIN)/python .ci/when-idle $(BIN)/pytest -q --durations=10 -n logical -m "slow and not (swarm or prove)" \
-		--timeout=2400 $(COMPUTING) 2>&1); status=$$?; echo "$$output"; exit $$status
+# The wheel's monitors in a terminal, on every supported Python. A Python that is not in PATH is a failure.
+check-pythons:
+	$(call stage_tests,pythons) --durations=5 --fail-on-skip $(if $(FULL),$(SIDE_BY_SIDE))
+
+check-waiting:
+	$(call stage_tests,waiting) --durations=15 $(ON_EVERY_CORE)
+
+check-virtual:
+	$(call stage_tests,virtual) $(ON_EVERY_CORE)
+
+check-computing:
+	$(call stage_tests,computing) --timeout=2400 $(ON_EVERY_CORE)
 
 kernels: $(READY)
 	$(BIN)/tradetui doctor --warm
@@ -103,7 +138,7 @@ INSTALLATION := tests/integration/install tests/integration/net/test_aioquic_ver
 # This module has no test for these targets, and its skip would fail them from Python 3.13 on. `check-pythons` runs it.
 QUICKFIX := tests/integration/venue/test_fix_quickfix.py
 THE_REST := $(addprefix --ignore=,$(HOSTS) $(INSTALLATION) $(QUICKFIX))
-PROVE = $(BIN)/pytest -q --durations=10 --timeout=3600 --fail-on-skip --continue-on-collection-errors
+PROVE = $(BIN)/pytest -q --full --durations=10 --timeout=3600 --fail-on-skip --continue-on-collection-errors
 # The libraries that `peers` tests import. They are kept out of the path of all other tests.
 PEERS := .venv/peers
 

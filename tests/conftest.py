@@ -19,7 +19,7 @@ pytest.register_assert_rewrite("tests.support")
 
 from tests.support.event_loop import SteadyPolicy  # noqa: E402
 
-pytest_plugins = ["tests.support.virtual.plugin"]
+pytest_plugins = ["tests.support.tiers.plugin", "tests.support.virtual.plugin"]
 
 asyncio.set_event_loop_policy(SteadyPolicy())
 
