@@ -11,11 +11,16 @@ from tests.released.interface import read
 from tests.released.outputs import RECORDERS, shape, shape_breaks
 
 SNAPSHOTS = sorted(Path(__file__).parent.glob("*-outputs.json.xz"))
-MARKS = {"program": pytest.mark.slow, "without a swarm": pytest.mark.slow}
+MARKS = {
+    "program": pytest.mark.slow,
+    "without a swarm": pytest.mark.slow,
+    "experiment": [pytest.mark.swarm, pytest.mark.virtual, pytest.mark.real],
+}
 
 
 @pytest.mark.parametrize("part", [pytest.param(part, marks=MARKS.get(part, pytest.mark.swarm)) for part in RECORDERS])
-def test_results_and_http_responses_keep_their_fields(part: str, tmp_path: Path) -> None:
+def test_results_and_http_responses_keep_their_fields(part: str, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)  # A virtual process has no working directory of its own.
     outputs = RECORDERS[part](tmp_path)
     snapshots = {path.name: read(path) for path in SNAPSHOTS}
     assert outputs.keys() <= set().union(*snapshots.values()), "no release recorded an output of this name"

@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import sys
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -95,7 +96,10 @@ def test_the_simulation_fails_without_a_safeguard(name: str, monkeypatch: pytest
     mutation = MUTATIONS[name]
     mutation.prepare(monkeypatch)
     runs = range(mutation.known_run, mutation.known_run + RUNS_MAX)
-    assert any(fails_only_with(mutation, run) for run in runs), f"none of {RUNS_MAX} runs shows the bug"
+    found = next((run for run in runs if fails_only_with(mutation, run)), None)
+    assert found is not None, f"none of {RUNS_MAX} runs shows the bug"
+    if found != mutation.known_run:
+        warnings.warn(f"set known_run of {name!r} to {found}, so that the search ends at once", stacklevel=1)
 
 
 def test_a_violation_prints_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -46,7 +46,7 @@ def monitor(cycles: int = 120) -> tuple[MonitorApp, FakeClient]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("size", EACH_SIZE)
+@pytest.mark.parametrize("size", SIZES)
 def test_every_screen_is_as_it_was_looked_at(size):
     async def session():
         app, client = monitor()

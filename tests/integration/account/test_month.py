@@ -16,6 +16,7 @@ import pytest
 from core.client.flatten import flatten, what_remains
 from core.runtime.session.market import live_market
 from core.state.signed_changes import TradingState
+from tests.support.tiers import sized
 from tests.support.virtual.account import VirtualAccount, virtual_account, write_prices
 from tests.support.virtual.position_judge import PositionJudge, Stops, whole_lots
 from tests.support.virtual.swarm import VirtualSwarm
@@ -214,7 +215,9 @@ async def trade_with_incidents(owner: Owner, bars: int, chance: random.Random) -
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.prove) for seed in range(1, 20))])
 @pytest.mark.parametrize(("step", "bar_s", "bars"), [("1h", 3_600, 720), ("1d", 86_400, 365)], ids=["month", "year"])
+@pytest.mark.ci_cases("year-0")
 def test_the_account_stays_right(tmp_path, monkeypatch, step, bar_s, bars, seed):
+    bars = sized(40, full=bars)
     monkeypatch.setenv("TRADETUI_HOME", str(tmp_path / "home"))
     chance = random.Random(f"{step} {seed}")
     closes = {asset: random_closes(chance, bars + 100) for asset in KEPT}

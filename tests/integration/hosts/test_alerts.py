@@ -1,4 +1,4 @@
-"""Real recorders tell somebody: through a failing webhook, with damaged files, and from two hosts."""
+"""Recorders tell somebody: through a failing webhook, with damaged files, and from two hosts."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ import asyncio
 import os
 import subprocess
 import time
-import urllib.error
-import urllib.request
 
+import aiohttp
 import pytest
 
 from core.client.client import attached
@@ -80,15 +79,19 @@ def free_tcp_address() -> str:
     return f"127.0.0.1:{free_port()}"
 
 
-def status_of(address: str, route: str) -> int:
+async def status_of(address: str, route: str) -> int:
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/{route}", timeout=9):
-            return 200
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code
-    except OSError:
+        async with asyncio.timeout(9), aiohttp.request("GET", f"http://{address}/{route}") as response:
+            return response.status
+    except (OSError, aiohttp.ClientError):
         return 0
+
+
+async def until_readiness(address: str, status: int, what: str) -> None:
+    deadline_s = time.monotonic() + PATIENCE_S
+    while await status_of(address, "readyz") != status:
+        assert time.monotonic() < deadline_s, what
+        await asyncio.sleep(0.1)
 
 
 async def losses_with_two_recorders(folder, hook):
@@ -103,7 +106,7 @@ async def losses_with_two_recorders(folder, hook):
             for name in names:
                 processes.start(name, hosts[name], name.partition("-")[0], "--health", health[name])
             for name in names:
-                await until(lambda name=name: status_of(health[name], "readyz") == 200, PATIENCE_S, f"{name} is ready")
+                await until_readiness(health[name], 200, f"{name} is ready")
         await until(lambda: sum(each.path == "/beat" for each in hook.requests) >= 2, PATIENCE_S, "the heartbeats")
         await asyncio.sleep(5)  # The recorders get to know each other.
         await revoke(operator, "operator-1")
@@ -115,8 +118,8 @@ async def losses_with_two_recorders(folder, hook):
         await told(hook, "recorder-0 is unreachable")
         await told(hook, "gateway is unreachable")
         processes.kill("node-2", "node-1")
-        await until(lambda: status_of(health["node-0"], "readyz") == 503, PATIENCE_S, "a node without a quorum")
-        assert status_of(health["node-0"], "healthz") == 200
+        await until_readiness(health["node-0"], 503, "a node without a quorum")
+        assert await status_of(health["node-0"], "healthz") == 200
     finally:
         processes.kill(*processes.running)
         print(*hook.texts(), sep="\n")
@@ -130,11 +133,15 @@ def test_a_halt_outlasts_two_minutes_of_429_and_503_and_a_killed_recorder(tmp_pa
         asyncio.run(outage_of_the_webhook(tmp_path, hook))
 
 
+@pytest.mark.virtual
+@pytest.mark.real
 def test_a_damaged_log_and_recording_stop_neither_trading_nor_alerts(tmp_path):
     with webhook() as hook:
         asyncio.run(damaged_files(tmp_path, hook))
 
 
+@pytest.mark.virtual
+@pytest.mark.real
 def test_two_recorders_report_each_loss_once(tmp_path):
     with webhook() as hook:
         asyncio.run(losses_with_two_recorders(tmp_path, hook))

@@ -33,6 +33,8 @@ def test_a_missing_key_is_reported_and_not_made_up(tmp_path: Path, name: str, st
 
 
 @pytest.mark.swarm
+@pytest.mark.virtual
+@pytest.mark.real
 def test_a_rebuilt_host_is_turned_away(tmp_path: Path) -> None:
     async def work() -> None:
         operator = init_swarm(load_settings(durability="none", pattern_count=10), tmp_path / "operator")

@@ -1,4 +1,4 @@
-"""Swarms of releases 0.2 (spread by hand), 0.3 and 0.4 (joined hosts) are upgraded under load, one process at a time.
+"""Swarms of release 0.2 (spread by hand) and later ones (joined hosts) are upgraded under load, one process at a time.
 
 An old release comes from this repository's history, or from the checkout that its variable names. To see the pauses:
 `pytest -s tests/integration/hosts/test_upgrade.py`
@@ -85,6 +85,11 @@ def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def release_0_4(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return checkout("4abec614", "RELEASE_0_4", tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return checkout("36c91ca0", "RELEASE_0_5", tmp_path_factory)
 
 
 def python_of(release: Path, code: str) -> tuple[str, ...]:
@@ -243,6 +248,11 @@ async def upgrade_joined_hosts(
 @pytest.mark.timeout(900)
 def test_joined_hosts_of_release_0_3_are_upgraded_under_load(tmp_path: Path, release_0_3: Path) -> None:
     asyncio.run(upgrade_joined_hosts(tmp_path, release_0_3, "optimised", rules=3))
+
+
+@pytest.mark.timeout(900)
+def test_joined_hosts_of_the_last_release_are_upgraded_under_load(tmp_path: Path, last_release: Path) -> None:
+    asyncio.run(upgrade_joined_hosts(tmp_path, last_release, "optimised", rules=5))
 
 
 @pytest.mark.timeout(900)

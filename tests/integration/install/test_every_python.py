@@ -12,7 +12,8 @@ import pytest
 
 from tests.support.installing import build_wheel, environment_on_our_dependencies, run, uv
 from tests.support.paths import REPOSITORY
-from tests.support.tui.installed import use_every_monitor
+from tests.support.tiers import sized
+from tests.support.tui.installed import use_every_monitor, use_main_monitors
 
 pytestmark = [pytest.mark.pythons, pytest.mark.swarm, pytest.mark.timeout(900)]
 
@@ -45,7 +46,10 @@ def install(version: str, wheel: Path, folder: Path) -> Path:
 @pytest.mark.parametrize("version", VERSIONS)
 def test_every_monitor_works_in_a_terminal(version, wheel, tmp_path, tmp_path_factory):
     python = install(version, wheel, tmp_path_factory.mktemp("environment"))
-    use_every_monitor(python.with_name("tradetui"), tmp_path)
+    if version in sized(["3.13"], full=VERSIONS):
+        use_every_monitor(python.with_name("tradetui"), tmp_path)
+    else:
+        use_main_monitors(python.with_name("tradetui"), tmp_path)
 
 
 def test_the_quickfix_tests_pass_on_the_oldest_python(wheel, tmp_path):
@@ -56,6 +60,7 @@ def test_the_quickfix_tests_pass_on_the_oldest_python(wheel, tmp_path):
     run(tests, cwd=REPOSITORY, env=os.environ | {"PYTHONPATH": ""})
 
 
+@pytest.mark.full  # A new release of ccxt can make it fail without any commit.
 def test_every_exchange_conforms_with_the_newest_ccxt(tmp_path):
     """The main suite runs the same tests with the locked ccxt, which is the lowest that we allow."""
     lowest = metadata.version("ccxt")

@@ -21,6 +21,7 @@ from core.venue.journal import read_events
 from core.venue.process import journal_path
 from tests.support.processes.books import check_books
 from tests.support.processes.swarm import RunningSwarm, running_swarm
+from tests.support.tiers import sized
 from tests.support.virtual.plugin import ALSO_REAL
 from tests.support.waiting import until
 
@@ -83,7 +84,8 @@ async def kill_often(swarm: RunningSwarm, presses: int) -> list[int]:
 def test_no_order_leaves_after_fifty_presses(tmp_path: Path, toggles: str) -> None:
     async def work() -> Session:
         async with running_swarm(tmp_path, toggles=toggles) as swarm:
-            assert await kill_often(swarm, 50) == [0] * 50
+            presses = sized(5, full=50)
+            assert await kill_often(swarm, presses) == [0] * presses
             await press(swarm, TradingState.HALTED)
             await until(lambda: none_in_flight(swarm.session), 60, "every order is answered")
             return swarm.session

@@ -19,11 +19,14 @@ from core.report.slow_causes import read_slow_causes
 from core.runtime.hosts.records import Part
 from core.runtime.session import Session
 from tests.support.processes.swarm import running_swarm
+from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.swarm
 
 
+@pytest.mark.virtual
+@pytest.mark.real
 def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:
     async def sitting() -> tuple[int, Path]:
         async with running_swarm(tmp_path, toggles="optimised", pace="10/s") as swarm:
@@ -45,7 +48,8 @@ def test_replay_shows_the_figures_that_live_showed(tmp_path: Path) -> None:
     assert [record.cycle for record in end.cycles] == list(range(1, len(end.cycles) + 1)), "no cycle is missing"
     assert len(end.nodes) == 4
     assert end.orders
-    assert end.traced
+    if RUNNING_MACHINE.get() is None:  # Virtual processes have no flight recorder.
+        assert end.traced
     assert any("is the leader" in event.text for event in end.events)
 
 

@@ -191,6 +191,7 @@ def test_vetoes_that_follow_the_commit_leave_the_trades_of_a_vectorised_backtest
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.full  # The first test of this file trades all kinds together, with both settings.
 def test_two_swarms_with_all_toggles_off_and_two_with_all_on_trade_like_the_backtest(tmp_path: Path, kind: str) -> None:
     settings, steps = written(tmp_path, (kind,)), 119
     expected = backtest_orders(settings, steps, has_stops=kind == "trailing")

@@ -17,7 +17,7 @@ from tests.support.tui.installed import BOT
 from tests.support.tui.terminal import Terminal
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 TIMEOUT_S = 120
 TRADETUI = [sys.executable, "-m", "tui.cli.commands"]
 WITHOUT_SIGHUP = """
@@ -69,6 +69,7 @@ def crash(method, *words):
         return terminal.text()
 
 
+@pytest.mark.swarm
 def test_a_demonstration_is_slow_without_its_window_unless_it_was_left_on_purpose(session):
     with Terminal([*TRADETUI, "--session", "./session"]) as terminal:
         expect(terminal, "cycles so far")
@@ -94,6 +95,7 @@ def test_a_demonstration_is_slow_without_its_window_unless_it_was_left_on_purpos
         wait_for_status(session, is_slowed=is_slowed)
 
 
+@pytest.mark.swarm
 def test_a_crashed_monitor_says_how_to_stop_its_swarm(session):
     for method in ("tick", "__init__"):  # Textual catches only the first of these errors.
         text = crash(method, "--session", "./session")
@@ -114,6 +116,7 @@ def test_a_crashed_monitor_says_how_to_stop_its_program(session):
     assert session.running() is not None
 
 
+@pytest.mark.swarm
 def test_the_monitor_of_a_web_page_exits_when_its_server_is_gone(session):
     command = [*TRADETUI, "--session", "./session", "--pace", "1/s"]
     environment = os.environ | {"TEXTUAL_DRIVER": "textual.drivers.web_driver:WebDriver"}

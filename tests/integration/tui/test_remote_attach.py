@@ -20,9 +20,10 @@ from net.identity import Identity, Roster, RosterEntry
 from tests.support.paths import REPOSITORY
 from tests.support.processes.swarm import RunningSwarm, running_swarm
 from tests.support.tui.terminal import Terminal
+from tests.support.virtual.stand_ins import RUNNING_MACHINE
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 HERE = {"PYTHONPATH": str(REPOSITORY)}
 
 
@@ -40,12 +41,16 @@ async def refused(ask: Callable[[], Awaitable[object]]) -> str:
     return str(caught.value)
 
 
+@pytest.mark.swarm
+@pytest.mark.virtual
+@pytest.mark.real
 def test_observers_and_operators_from_elsewhere(tmp_path: Path) -> None:
     async def sitting() -> None:
         async with running_swarm(tmp_path, toggles="baseline", pace="10/s") as swarm:
             await an_observer_changes_nothing(swarm)
             await operators_hand_control_over(swarm)
-            await the_command_shows_it(swarm)
+            if RUNNING_MACHINE.get() is None:  # The virtual machine has no terminal.
+                await the_command_shows_it(swarm)
 
     asyncio.run(sitting())
 

@@ -6,11 +6,15 @@ import contextlib
 import json
 import threading
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from unittest import mock
+
+from tests.support.virtual.stand_ins import RUNNING_MACHINE
 
 
 @dataclass(frozen=True)
@@ -47,8 +51,28 @@ class Webhook:
         return [each["text"] for each in self.accepted()]
 
 
+def webhook() -> contextlib.AbstractContextManager[Webhook]:
+    return _served_webhook() if RUNNING_MACHINE.get() is None else _virtual_webhook()
+
+
 @contextlib.contextmanager
-def webhook() -> Iterator[Webhook]:
+def _virtual_webhook() -> Iterator[Webhook]:
+    """Take the recorders' requests before they reach a socket, because the virtual machine has no blocking TCP."""
+    hook = Webhook()
+    hook.url = "http://127.0.0.1:9"
+
+    def accept(request: urllib.request.Request, timeout_s: float) -> contextlib.AbstractContextManager[None]:
+        body = request.data or b""
+        assert hook.respond(body) == Response(), "a webhook that refuses needs real processes"
+        hook.requests.append(Request(request.get_method(), request.selector, Message(), body, 200, time.monotonic()))
+        return contextlib.nullcontext()
+
+    with mock.patch("core.recorder.notify.webhooks.open_request", accept):
+        yield hook
+
+
+@contextlib.contextmanager
+def _served_webhook() -> Iterator[Webhook]:
     hook = Webhook()
 
     class Handler(BaseHTTPRequestHandler):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 from typing import TypeVar
 
-import pytest
-
 Size = TypeVar("Size")
 
 FULL_VARIABLE = "FULL_TESTS"
@@ -21,8 +19,3 @@ def is_full() -> bool:
 def sized(short: Size, *, full: Size) -> Size:
     """Choose between a test's size in CI and its size in the full tier."""
     return full if is_full() else short
-
-
-def full_case(*values: object, id: str | None = None):
-    """Return a case for `parametrize` that only the full tier runs."""
-    return pytest.param(*values, id=id, marks=pytest.mark.full)

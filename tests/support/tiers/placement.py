@@ -44,11 +44,15 @@ def name_of(test: pytest.Item) -> str:
     return f"{test.parent.nodeid}::{test.name}"
 
 
+def _is_listed(test: pytest.Item) -> bool:
+    return name_of(test) in REAL_SWARMS or test.parent.nodeid in REAL_SWARMS
+
+
 def is_virtual(test: pytest.Item) -> bool:
     """Return whether the test runs in virtual time."""
     if _has(test, "swarm") and test.config.getoption("--real-processes"):
         return False
-    if _has(test, "real") and (is_full() or name_of(test) in REAL_SWARMS):
+    if _has(test, "real") and (is_full() or _is_listed(test)):
         return False
     return _has(test, "virtual")
 
@@ -74,11 +78,32 @@ def may_hold(file: str, stage: Stage) -> bool:
     if stage is Stage.COMPUTING:
         return file.startswith(COMPUTING)
     if stage is Stage.SWARMS and not is_full():
-        return any(name.startswith(f"{file}::") for name in REAL_SWARMS)
+        return any(name.partition("::")[0] == file for name in REAL_SWARMS)
     return True
 
 
 def is_in_short_tier(test: pytest.Item) -> bool:
     if stage_of(test) is Stage.SWARMS:
-        return name_of(test) in REAL_SWARMS
-    return not (_has(test, "full") or _has(test, "prove"))
+        return _is_listed(test)
+    if _has(test, "full") or _has(test, "prove"):
+        return False
+    cases = _ci_cases(test)
+    return not cases or name_of(test) in cases
+
+
+def _ci_cases(test: pytest.Item) -> list[str]:
+    """Return the node ids of the cases that the marker `ci_cases` names on the test's function."""
+    marker = test.get_closest_marker("ci_cases")
+    if marker is None:
+        return []
+    return [f"{test.parent.nodeid}::{test.originalname}[{case}]" for case in marker.args]
+
+
+def unknown_names(every_test: list[pytest.Item]) -> list[str]:
+    """Return the tests that CI should run by name, but that do not exist. A renamed test must not leave CI silently."""
+    wanted = set(REAL_SWARMS)
+    known = set()
+    for test in every_test:
+        known.update((name_of(test), test.parent.nodeid))
+        wanted.update(_ci_cases(test))
+    return sorted(wanted - known)

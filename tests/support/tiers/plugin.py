@@ -9,6 +9,9 @@ import pytest
 from tests.support.tiers import FULL_VARIABLE, is_full
 from tests.support.tiers.placement import Stage, is_in_short_tier, may_hold, stage_of
 
+COLLECTED = pytest.StashKey[list[pytest.Item]]()
+"""The tests that were collected, before those of other stages were left out."""
+
 
 def pytest_addoption(parser):
     parser.addoption("--full", action="store_true", help="run the full tier: every case at full size, over QUIC")
@@ -36,6 +39,7 @@ def pytest_collection_modifyitems(config, items):
     stage = config.getoption("--stage")
     if stage is None:
         return
+    config.stash[COLLECTED] = list(items)
     kept = []
     others = []
     for test in items:

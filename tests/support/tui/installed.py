@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import aiohttp
 
 from tests.released.ports import free_port
+from tests.support.tiers import sized
 from tests.support.tui.terminal import Terminal
 
 TIMEOUT_S = 180
@@ -18,6 +20,8 @@ TIMEOUT_S = 180
 SWARM_SCREENS = ("2 compare", "3 swarm", "4 orders", "5 profile", "6 cycle", "7 signals", "1 monitor")
 PROGRAM_SCREENS = ("2 compare", "5 profile", "6 cycle", "1 monitor")
 CYCLES_SHOWN = r"[1-9][\d,]* (cycles so far|timed cycles)"
+KITTY_CAPITAL_K = "\x1b[57441;2u\x1b[107;2;75u"
+"""Shift, and then k with it, as the kitty keyboard protocol reports them."""
 BOT = """import time
 
 def signals():
@@ -34,14 +38,27 @@ for _ in range(20_000):
 
 def use_every_monitor(tradetui: Path, folder: Path) -> None:
     """Run `tradetui`, `serve`, `attach`, `replay`, `tour` and `profile` in the empty `folder`."""
+    with _working_in(folder, tradetui):
+        _trade(tradetui, quit_key="k")
+        _serve(tradetui)
+        _attach(tradetui)
+        _replay(tradetui)
+        _tour(tradetui)
+        _profile(tradetui)
+
+
+def use_main_monitors(tradetui: Path, folder: Path) -> None:
+    """Run `tradetui` and `profile` in the empty `folder`."""
+    with _working_in(folder, tradetui):
+        _trade(tradetui, quit_key="s")
+        _profile(tradetui)
+
+
+@contextlib.contextmanager
+def _working_in(folder: Path, tradetui: Path) -> Iterator[None]:
     with contextlib.chdir(folder):
         try:
-            _trade(tradetui)
-            _serve(tradetui)
-            _attach(tradetui)
-            _replay(tradetui)
-            _tour(tradetui)
-            _profile(tradetui)
+            yield
         finally:
             for session in folder.glob("home/sessions/*"):
                 subprocess.run([tradetui, "stop", session], capture_output=True, timeout=TIMEOUT_S)
@@ -73,8 +90,8 @@ def _exit_with(terminal: Terminal, key: str) -> None:
     assert not re.search(rb"Traceback|\wWarning: ", terminal.recent_output), terminal.text()
 
 
-def _trade(tradetui: Path) -> None:
-    with _open(tradetui) as terminal:
+def _trade(tradetui: Path, quit_key: str) -> None:
+    with _open(tradetui, *sized(["--pace", "3/s"], full=[])) as terminal:
         _expect(terminal, CYCLES_SHOWN)
         _press(terminal, "b", "batching +━━● on")
         _press(terminal, "s", "serialization +○●○ Cap'n Proto")
@@ -84,8 +101,11 @@ def _trade(tradetui: Path) -> None:
         assert "pyinstrument" in profile.read_text(encoding="utf-8")
         _visit(terminal, SWARM_SCREENS)
         _press(terminal, "4", r"(buy|sell) .* filled")
+        _press(terminal, KITTY_CAPITAL_K * 2, "HALTED")
+        terminal.send(b"RR")
+        assert terminal.pump(TIMEOUT_S, lambda text: "HALTED" not in text) is not None, terminal.text()
         _press(terminal, "q", "keep trading")
-        _exit_with(terminal, "k")
+        _exit_with(terminal, quit_key)
 
 
 def _serve(tradetui: Path) -> None:

@@ -18,8 +18,12 @@ from tui.app import MonitorApp
 
 SNAPSHOTS = Path(__file__).parents[2] / "tui" / "snapshots"
 SIZES = ((80, 24), (120, 40), (200, 50))
-EACH_SIZE = [size if size == SIZES[1] else pytest.param(size, marks=pytest.mark.slow) for size in SIZES]
-"""make test draws the middle one, make check all."""
+EACH_SIZE = [
+    pytest.param(SIZES[0], marks=pytest.mark.slow),
+    SIZES[1],
+    pytest.param(SIZES[2], marks=[pytest.mark.slow, pytest.mark.full]),
+]
+"""`make test` draws the middle size, CI also the smallest, and the full tier all three."""
 
 
 def monitor(cycles: int = 120, owns_swarm: bool = True) -> tuple[MonitorApp, FakeClient]:

@@ -75,6 +75,7 @@ def test_a_stalled_swarm_ends_the_comparison(monkeypatch: pytest.MonkeyPatch) ->
         asyncio.run(simultaneous.measure_efficiency(SteppedSwarm(Mock(), client), range(10, 20)))
 
 
+@pytest.mark.filterwarnings("ignore:.*use of forkpty:DeprecationWarning")  # The other thread is pytest-xdist's.
 def test_a_monitor_that_exits_is_not_waited_for(tmp_path: Path) -> None:
     async def wait() -> None:
         screen = Screen(Session(tmp_path))
