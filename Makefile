@@ -36,7 +36,7 @@ stage = $(PYTHON) .ci/stage $(if $(FULL),,--budget $(BUDGET_$(1))) $(1)
 stage_tests = $(call stage,$(1)) $(BIN)/pytest -q --stage $(1) $(FULL) $(TESTS)
 ON_EVERY_CORE := -n logical --dist worksteal
 
-.PHONY: run installation test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
+.PHONY: run installation bytecode test check check-full check-slow check-lint check-swarms check-pythons check-waiting \
 	check-virtual check-computing foreground background lint kernels compare baseline bench docs screenshots prove \
 	$(PROVE_TARGETS) lock clean
 
@@ -44,7 +44,11 @@ run: $(READY)
 	$(BIN)/tradetui
 
 installation:
-	$(call stage,installation) $(MAKE) $(TESTS_READY) kernels
+	$(call stage,installation) $(MAKE) --jobs=2 kernels bytecode
+
+# Compile the tests once, instead of in each worker. `test` reports any file that cannot be collected.
+bytecode: $(TESTS_READY)
+	$(BIN)/pytest -qq --collect-only >/dev/null || true
 
 # What is quick and needs no swarm. The kernels come first, or else each worker would compile them.
 test: $(TESTS_READY) kernels

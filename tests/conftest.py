@@ -18,6 +18,8 @@ from core.cores import usable_cores
 pytest.register_assert_rewrite("tests.support")
 
 from tests.support.event_loop import SteadyPolicy  # noqa: E402
+from tests.support.market.bundled import share_bundled_markets  # noqa: E402
+from tests.support.tiers import is_full  # noqa: E402
 
 pytest_plugins = ["tests.support.tiers.plugin", "tests.support.virtual.plugin"]
 
@@ -104,6 +106,15 @@ def _real_task_factory():
     with pytest.MonkeyPatch.context() as patch:
         if hasattr(asyncio, "eager_task_factory"):
             patch.setattr(App, "_process_messages", process_with_eager_tasks)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _shared_markets(request):
+    """Load each bundled market only once in the short tier, except in the tests of loading itself."""
+    with pytest.MonkeyPatch.context() as patch:
+        if not (is_full() or request.node.nodeid.startswith("tests/unit/core/market/")):
+            share_bundled_markets(patch)
         yield
 
 

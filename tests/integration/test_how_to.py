@@ -36,7 +36,9 @@ def test_a_recipe_fits_on_one_page(recipe: str) -> None:
 @pytest.mark.parametrize("recipe", RECIPES)
 def test_what_the_recipe_says_can_be_done(recipe: str, tmp_path: Path) -> None:
     for name in ("core", "docs", "kernels", "net", "tests", "tui"):
-        shutil.copytree(REPOSITORY / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
+        # The product's bytecode is copied, because compiling it again takes seconds.
+        ignored = shutil.ignore_patterns("__pycache__") if name == "tests" else None
+        shutil.copytree(REPOSITORY / name, tmp_path / name, ignore=ignored)
     shutil.copy(REPOSITORY / "pyproject.toml", tmp_path)
     environment = os.environ | {"PYTHONPATH": str(tmp_path)}
     (check,) = blocks(recipe, "python")

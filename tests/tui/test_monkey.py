@@ -15,6 +15,7 @@ from textual.widgets import OptionList
 from core.model.loop import Span
 from core.model.program import OpenSpan, ProgramState
 from tests.support.program import DIFFERING_TRY, EQUAL_TRY, FakeProgram
+from tests.support.tiers import sized
 from tests.support.tui.fixtures import FakeClient, FakeSession
 from tests.support.tui.pilot import screen_text
 from tui.app import MonitorApp
@@ -174,12 +175,13 @@ def disturb(program: FakeProgram, monkey: random.Random) -> None:
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.slow
+@pytest.mark.ci_cases("1")
 def test_a_monkey_on_a_profiled_program(seed, tmp_path):
     async def session() -> None:
         monkey, program = random.Random(seed), FakeProgram()
         app = Unleavable(program, tmp_path, clock_ns=lambda: program.now_ns, tick_s=0.0)
         async with app.run_test(size=(120, 40)) as pilot:
-            for _ in range(60):
+            for _ in range(sized(15, full=60)):
                 for key in monkey.choices([*KEYS, *"tuy1256l", "down", "enter", "escape"], k=10):
                     name = _character_to_key(key) if len(key) == 1 else key
                     app.post_message(events.Key(name, key if len(key) == 1 else None))

@@ -38,6 +38,7 @@ class Terminal:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES[:2])
+@pytest.mark.ci_cases("size0")
 def test_rows_leave_what_textual_would_have_drawn(size, monkeypatch):
     terminal = Terminal(monkeypatch)
 

@@ -41,6 +41,7 @@ def test_an_overhead_without_timed_stages_is_no_result(monkeypatch: pytest.Monke
         asyncio.run(overhead.overhead_rows(6, 0.01, False))
 
 
+@pytest.mark.full  # It runs the whole benchmark; the tests above run its parts.
 def test_every_row_has_a_place_on_the_benchmark_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cost, "SEARCH_S", 0.0)
     monkeypatch.setattr(overhead, "WARM_UP_S", 0.0)

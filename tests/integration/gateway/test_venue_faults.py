@@ -14,6 +14,7 @@ import pytest
 from core.gateway.connector import EncodedOrder
 from core.model.orders import OrderRequest
 from core.model.records import OrderState as S
+from tests.support.tiers import sized
 from tests.support.venue.cuts import CuttingProxy, ask, entries_through_cuts
 from tests.support.venue.session import (
     SOON_OVER,
@@ -135,12 +136,12 @@ async def trade_from(trader: Trader, index: int) -> None:
 
 @pytest.mark.slow
 def test_a_gateway_killed_at_random_moments(tmp_path: Path) -> None:
-    kill_gateway_often(tmp_path, times=4, seed=1)
+    kill_gateway_often(tmp_path, times=sized(2, full=4), seed=1)
 
 
 @pytest.mark.slow
 def test_a_venue_killed_at_random_moments(tmp_path: Path) -> None:
-    kill_venue_often(tmp_path, times=4, seed=2)
+    kill_venue_often(tmp_path, times=sized(2, full=4), seed=2)
 
 
 @pytest.mark.prove

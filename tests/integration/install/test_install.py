@@ -61,6 +61,7 @@ def _environment(installer: str, address: str, folder: Path) -> dict[str, str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("installer", ["uv", "pip"])
+@pytest.mark.ci_cases("uv")
 def test_make_installs_what_the_locks_pin_whatever_was_released_since(installer, tmp_path):
     checkout, index = tmp_path / "checkout", tmp_path / "index"
     index.mkdir()

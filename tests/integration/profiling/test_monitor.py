@@ -125,6 +125,7 @@ def test_the_program_outlives_its_monitors_and_passes_on_its_exit_code(folder):
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+@pytest.mark.ci_cases("9")
 def test_the_program_outlives_its_collector(folder, number):
     bot = write_bot(folder, "run_until('end'); print('finished')")
     session = Session(folder / "session")

@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.market.in_turn import STRATEGY, flat_market
 from tests.support.processes.books import check_books
+from tests.support.tiers import is_full
 from tests.support.virtual.stand_ins import virtual_machine
 from tests.support.virtual.swarm import virtual_swarm
 
@@ -39,7 +40,7 @@ async def trade_through_faults(folder: Path) -> None:
 def digests(folder: Path, seed: int) -> list[str]:
     """Return a digest of each node's log and of the venue's journal."""
     folder.mkdir()
-    with virtual_machine(seed):
+    with virtual_machine(seed, has_quic=is_full()):
         asyncio.run(trade_through_faults(folder))
     names = [*(f"node-{node}/log" for node in range(4)), "venue/venue.journal"]
     return [hashlib.sha256((folder / "session" / name).read_bytes()).hexdigest() for name in names]

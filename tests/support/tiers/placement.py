@@ -6,6 +6,7 @@ from enum import StrEnum
 
 import pytest
 
+from tests.support.paths import REPOSITORY
 from tests.support.tiers import is_full
 from tests.support.tiers.real_swarms import REAL_SWARMS
 
@@ -72,11 +73,15 @@ def stage_of(test: pytest.Item) -> Stage:
 
 
 def may_hold(file: str, stage: Stage) -> bool:
-    """Return False if the file's path alone shows that the stage runs none of its tests."""
+    """Return False if it is clear without importing the file that the stage runs none of its tests."""
     if stage is Stage.PYTHONS:
         return file == EVERY_PYTHON
     if stage is Stage.COMPUTING:
         return file.startswith(COMPUTING)
+    if stage is Stage.WAITING:
+        return not file.startswith(COMPUTING)
+    if stage is Stage.VIRTUAL:
+        return b"virtual" in (REPOSITORY / file).read_bytes()
     if stage is Stage.SWARMS and not is_full():
         return any(name.partition("::")[0] == file for name in REAL_SWARMS)
     return True

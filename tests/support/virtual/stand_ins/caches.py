@@ -11,22 +11,19 @@ from core.market import load
 from core.market.choices import Choices, Wanted
 from core.market.events import MarketData
 from net import identity
+from tests.support.market.bundled import share_bundled_markets
 from tests.support.virtual.machine import VirtualMachine
-
-_bundled_markets: dict[str, MarketData] = {}
 
 
 def install(machine: VirtualMachine, patch: pytest.MonkeyPatch) -> None:
+    share_bundled_markets(patch)
     real_load = load._load
     markets_by_content: dict[bytes, dict[str, MarketData]] = {}
 
     def load_once(source: str | Path, wanted: Wanted, choices: Choices) -> MarketData:
-        if source in load.SHIPPED_MARKETS:
-            markets = _bundled_markets
-        elif Path(source).is_file():
-            markets = markets_by_content.setdefault(Path(source).read_bytes(), {})
-        else:
-            markets = {}
+        if not Path(source).is_file():
+            return real_load(source, wanted, choices)
+        markets = markets_by_content.setdefault(Path(source).read_bytes(), {})
         key = repr((source, wanted, choices))
         if key not in markets:
             markets[key] = real_load(source, wanted, choices)

@@ -13,6 +13,7 @@ from core.profiling.slowdowns.growth import Growth, computes_more, may_be_machin
 from core.profiling.slowdowns.history import BLOCKS_MAX, Sum
 from core.profiling.slowdowns.stages import SlowdownWatch
 from tests.support.profiling.simulated_run import SimulatedRun, ramp, step
+from tests.support.tiers import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::RuntimeWarning")]
 
@@ -75,13 +76,13 @@ STEADY = {
 @pytest.mark.parametrize("name", SLOWING)
 def test_only_the_stage_that_grew_is_named(name):
     stage, run = SLOWING[name]
-    for seed in range(3):
+    for seed in range(sized(1, full=3)):
         assert [each.stage for each in replace(run, seed=seed).slowdowns()] == [stage]
 
 
 @pytest.mark.parametrize("name", STEADY)
 def test_a_steady_run_has_no_slowdown(name):
-    for seed in range(3):
+    for seed in range(sized(1, full=3)):
         assert replace(STEADY[name], seed=seed).slowdowns() == ()
 
 
