@@ -1,4 +1,4 @@
-"""Applies each recipe of docs/extending.md to a copy of the tree, and runs its check there."""
+"""Applies each recipe of docs/internals/extending.md to a copy of the tree, and runs its check there."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.paths import REPOSITORY
 
-PAGE = (REPOSITORY / "docs" / "extending.md").read_text(encoding="utf-8")
+PAGE = (REPOSITORY / "docs" / "internals" / "extending.md").read_text(encoding="utf-8")
 RECIPES = {section.partition("\n")[0].split()[-1]: section for section in PAGE.split("\n## ")[1:]}
 """The text of each section, by the last word of its heading."""
 LINES_MAX, CHARACTERS_MAX = 75, 3_500
