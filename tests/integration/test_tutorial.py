@@ -1,9 +1,12 @@
-"""The tutorial's commands, as written: each one does what the page says, and what it prints is on the page."""
+"""Follows the tutorial and the guides on measuring and profiling: their keys and commands do what the pages say."""
 
 from __future__ import annotations
 
 import json
 import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -11,36 +14,92 @@ import pytest
 
 from core.model.spans import NAMES
 from core.model.toggles import OPTIMISED
-from tests.support.tutorial import BLOCK, PAGE, commands, run_all
+from tests.support.tui.installed import CYCLES_SHOWN
+from tests.support.tui.terminal import Terminal
+from tests.support.tutorial import check, environment_in, guide, run_all, shown
 
-pytestmark = [pytest.mark.swarm, pytest.mark.timeout(600)]
-SHOWN = {
-    "tradetui run": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
-    "tradetui verify": r"clean: every decision has its order or denial, and all cash is accounted for",
-    "tradetui pnl": r"largest drawdown",
-    "tradetui report": r"cycles of first",
-    "tradetui compare first crossing": r"profit of the second session minus the first: .*(cannot tell|earned more)",
+pytestmark = pytest.mark.timeout(600)
+TIMEOUT_S = 180
+MEASURING = {
+    "tradetui experiment": r"b batching off→on: faster.*time to the fill",
+    "--session first": r"100 cycles in \S+ s: \S+ cycles/s, 2000 decisions, \d+ of \d+ orders filled",
     "tradetui compare": r"mostly from .*quic_consensus \+.*slower by 5% or more: ",
-    "tradetui experiment": r"s serialization capnp→msgpack-columns: \w+",
-    "tradetui export": r"cycles\.parquet",
-    "tradetui new": r"wrote crossing\.py",
-    "tradetui backtest": r"crossing\.py \(steps=20\) on us-stocks, 2021-01-04 to .*final equity",
-    "tradetui exchange": r"paper orders .*10 cycles of .*, 20 decisions, [1-9]\d* of \d+ orders filled",
+    "tradetui sweep": r"batching.*nodes",
 }
-"""What each prints, here and on the page."""
+"""The output of the commands in measuring.md, both on the page and when they run."""
+PROFILE = {"--try": r"bot:largest_fall → quick:largest_fall no difference in \d+ calls faster: "}
+TUTORIAL_STEPS = (
+    ("| `b` |", r"Last key: b.*Cycles are \S+ faster"),
+    ("| `s` |", r"Last key: s.*Cap'n Proto"),
+    ("| `m` |", r"Consensus: Raft"),
+    ("Press `a`", r"what to compare\?"),
+    ("then `c`, then `enter`", r"Last experiment: async confirm off → on.*makes cycles \S+ faster"),
+    ("press `1`", r"async confirm +○── off"),
+    ("Press `i`", r"a slow exchange"),
+    ("and then `5`", r"last [1-9]\d cycles.*venue \+20 ms"),
+    ("press `p`", r"Last key: p.*Cycles are \S+ faster"),
+    ("press `i`", r"two continents"),
+    ("and `0`", r"\A(?!.*venue \+20 ms).*Runs with"),
+    ("Press `e`", r"\[5 profile\]"),
+    ("Press `q`", r"keep trading"),
+    ("and then `s`", r""),
+)
+"""The tutorial's instructions in order, each with what the screen shows once its keys have been pressed."""
 
 
+@contextmanager
+def monitor_of(command: str, page: str, folder: Path) -> Iterator[Terminal]:
+    """Run one of the page's commands in a terminal until it shows cycles, and stop its session afterwards."""
+    assert command in page.splitlines()
+    environment = environment_in(folder)
+    variables = {name: environment[name] for name in ("PATH", "TRADETUI_HOME")}
+    try:
+        with chdir(folder), Terminal(command.split(), env=variables) as terminal:
+            expect(terminal, CYCLES_SHOWN)
+            yield terminal
+    finally:
+        for session in folder.glob("home/sessions/*"):
+            subprocess.run(["tradetui", "stop", session], env=environment, capture_output=True, timeout=TIMEOUT_S)
+
+
+def expect(terminal: Terminal, pattern: str) -> None:
+    waited_s = terminal.pump(TIMEOUT_S, lambda text: bool(re.search(pattern, text, re.DOTALL)))
+    assert waited_s is not None, f"the screen never showed {pattern!r}:\n{terminal.text()}"
+
+
+def test_the_tutorial_gives_the_tested_keys_in_order() -> None:
+    remaining = " ".join(guide("tutorial").split())
+    for instruction, _ in TUTORIAL_STEPS:
+        _, found, remaining = remaining.partition(instruction)
+        assert found, instruction
+
+
+@pytest.mark.swarm
+def test_the_tutorial_leads_to_a_profile_that_pyinstrument_opens(tmp_path: Path) -> None:
+    page = guide("tutorial")
+    with monitor_of("tradetui", page, tmp_path) as terminal:
+        expect(terminal, r"last [2-9]\d cycles")
+        for instruction, pattern in TUTORIAL_STEPS:
+            for key in re.findall(r"`(\w+)`", instruction):
+                terminal.send(b"\r" if key == "enter" else key.encode())
+            expect(terminal, pattern)
+        assert terminal.wait(TIMEOUT_S) == 0, terminal.text()
+    check(run_all(page, tmp_path), {"pyinstrument --load": r"Samples: +\d+.*Runner\.run"})
+    assert list(tmp_path.glob("profiles/*/profile.html"))
+
+
+@pytest.mark.slow
+def test_the_guides_bot_is_profiled_and_its_faster_function_is_confirmed(tmp_path: Path) -> None:
+    page = guide("profile")
+    check(run_all(page, tmp_path), PROFILE)
+    with monitor_of("tradetui profile -- python bot.py", page, tmp_path) as terminal:
+        expect(terminal, "largest_fall")
+
+
+@pytest.mark.swarm
 def test_every_command_runs_as_written(tmp_path: Path) -> None:
-    page = PAGE.read_text(encoding="utf-8").replace("--replicates 12", "--replicates 6")  # as few as there can be
-    ran = run_all(page, tmp_path)
-    last = ran[-1]
-    assert not last.code, f"{last.command}\n{last.output}"
-    assert [each.command for each in ran] == commands(page)
-    for each in ran:
-        pattern = next((text for name, text in SHOWN.items() if each.command.startswith(name)), None)
-        assert pattern is None or re.search(pattern, " ".join(each.output.split())), f"{each.command}\n{each.output}"
-    written = (tmp_path / "crossing.py").read_bytes()
-    assert [(tmp_path / name / "strategy/crossing.py").read_bytes() for name in ("crossing", "paper")] == [written] * 2
+    page = guide("measuring").replace("cycles = 60", "cycles = 10")  # the shortest sweep
+    check(run_all(page, tmp_path), MEASURING)
     is_whole(json.loads((tmp_path / "first.json").read_text(encoding="utf-8")))
     assert (tmp_path / "first.html").read_text(encoding="utf-8").startswith("<!doctype html>")
     assert (tmp_path / "parquet" / "cycles.parquet").stat().st_size > 0
@@ -65,8 +124,5 @@ def is_whole(result: dict[str, Any]) -> None:
 
 
 def test_the_page_shows_what_each_command_prints() -> None:
-    for match in BLOCK.finditer(PAGE.read_text(encoding="utf-8")):
-        pattern = next((text for name, text in SHOWN.items() if match["command"].startswith(name)), None)
-        if pattern is not None:
-            assert match["output"], match["command"]
-            assert re.search(pattern, " ".join(match["output"].split())), match["command"]
+    check(shown(guide("measuring")), MEASURING)
+    check(shown(guide("profile")), PROFILE)
