@@ -1,7 +1,7 @@
 """A stand-in for each exchange that is supported through ccxt. It replaces ccxt's connections, so nothing is dialled.
 
 The stand-in holds one account, and responds in the exchange's own form (`ccxt_forms`). A test decides what trades.
-`python -m tests.support.gateway.ccxt_offline` writes the two tables of exchanges in `docs/venues.md`.
+`python -m tests.support.gateway.ccxt_offline` writes the two tables of exchanges in `ccxt_forms/README.md`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from tests.support.gateway.ccxt_forms.form import Fill, Form, Holding, Order, Ro
 from tests.support.paths import REPOSITORY
 
 SCALE = MarketScale.of(["BTCUSDT"], "0.01", "0.00001", "USDT")
-PAGE = REPOSITORY / "docs" / "venues.md"
+PAGE = REPOSITORY / "tests/support/gateway/ccxt_forms/README.md"
 KEYS = Credentials("key", "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0", "passphrase")
 ORDER_ID = "7001"
 _MARKETS: dict[str, tuple[list[Row], Row]] = {}
@@ -325,7 +325,7 @@ async def requests_of(name: str) -> dict[str, str]:
 
 
 async def table() -> str:
-    """The table of `docs/venues.md`."""
+    """The table of `ccxt_forms/README.md`."""
     rows = ["| exchange | client order id in an order | in a query | in a cancel |", "|---|---|---|---|"]
     for name in EXCHANGES:
         found = await requests_of(name)

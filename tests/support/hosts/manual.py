@@ -1,4 +1,4 @@
-"""The examples of docs/hosts.md, for the tests that run them."""
+"""The examples of docs/guides/hosts.md, for the tests that run them."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import textwrap
 
 from tests.support.paths import REPOSITORY
 
-PAGE = REPOSITORY / "docs" / "hosts.md"
+PAGE = REPOSITORY / "docs" / "guides" / "hosts.md"
 
 
 def documented(part: str) -> str:
-    """Return the one command of docs/hosts.md that contains `part`."""
+    """Return the one command of docs/guides/hosts.md that contains `part`."""
     page = PAGE.read_text(encoding="utf-8")
-    blocks = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
+    blocks = "".join(re.findall(r"```console\n(.*?)```", page, re.DOTALL))
     (line,) = (each.strip() for each in re.sub(r"\\\n\s*", "", blocks).splitlines() if part in each)
     return line
 

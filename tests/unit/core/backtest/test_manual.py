@@ -1,4 +1,4 @@
-"""The examples of "Coming from another backtester" in docs/strategy.md, run with the commands that it gives."""
+"""The examples of "Coming from another backtester" in docs/guides/backtest.md, run with the commands that it gives."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 def test_an_example_gives_the_result_that_the_page_states(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, number: int
 ) -> None:
-    page = (REPOSITORY / "docs/strategy.md").read_text(encoding="utf-8")
+    page = (REPOSITORY / "docs/guides/backtest.md").read_text(encoding="utf-8")
     section = page.partition("\n## Coming from another backtester\n")[2].partition("\n## ")[0]
     source = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[number]
     command, stated = re.findall(r"^tradetui (.*?) +# (.*)$", section, re.MULTILINE)[number]
