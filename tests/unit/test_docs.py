@@ -8,62 +8,89 @@ from pathlib import Path
 import pytest
 
 from core.launch.sweep_run import read_spec, runs_of
+from tests.support.pages import ALL_PAGES, DOCS, PAGES, SCREENSHOTS, links, resolves, used_screenshots
 from tests.support.paths import REPOSITORY
-from tui.cli.reference import reference
+from tui.cli.commands import build_parser
 
-PAGES = sorted((REPOSITORY / "docs").glob("*.md"))
 NAMED = re.compile(r"`((?:core|net|kernels|tui|tests|docs|screenshots)/[\w./-]+\.\w+)`")
 COMMAND = re.compile(r"`tradetui ([a-z]+)")
-LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
+PAGE_IN_SOURCE = re.compile(r"(docs/[\w/-]+\.(?:md|json))(?:#([\w-]+))?")
+LINK_IN_SOURCE = re.compile(r"\]\(([\w./-]+\.md)(?:#([\w-]+))?\)")
+"""A link in a text for a generated page. Some appear on the page only if their benchmark was measured."""
+RELEASE = re.compile(r"\b(?:releases? \d+\.\d|(?:earlier|older|previous) releases?)", re.IGNORECASE)
+PACKAGES = ("core", "kernels", "net", "tui")
 
 
-def prose(page: Path) -> str:
-    """Return the page without its code blocks."""
-    return re.sub(r"```.*?```", "", page.read_text(encoding="utf-8"), flags=re.DOTALL)
+def name_of(page: Path) -> str:
+    return str(page.relative_to(REPOSITORY))
 
 
-def anchors(page: Path) -> set[str]:
-    """Return the anchors that GitHub gives the page's headings."""
-    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+def sources(*folders: str) -> list[Path]:
+    return [file for folder in folders for file in (REPOSITORY / folder).rglob("*.py")]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_file_and_command_that_a_page_names_exists(page):
+def broken_references(files: list[Path], pattern: re.Pattern[str], base: Path) -> list[str]:
+    """Return the matches of `pattern` whose path, relative to `base`, or whose anchor does not exist."""
+    return [
+        f"{name_of(file)}: {match[0]}"
+        for file in files
+        for match in pattern.finditer(file.read_text(encoding="utf-8"))
+        if not resolves(base / match[1], match[2] or "")
+    ]
+
+
+@pytest.fixture(scope="module")
+def commands() -> set[str]:
+    return set(next(action.choices for action in build_parser()._actions if action.dest == "command"))
+
+
+@pytest.mark.parametrize("page", ALL_PAGES, ids=name_of)
+def test_every_file_and_command_that_a_page_names_exists(page, commands):
     text = page.read_text(encoding="utf-8")
-    missing = [name for name in NAMED.findall(text) if not (REPOSITORY / name).exists()]
-    assert not missing
-    known = set(re.findall(r"^## tradetui ([a-z]+)$", reference(), re.MULTILINE))
-    assert {name for name in COMMAND.findall(text) if name not in known} == set()
+    assert [name for name in NAMED.findall(text) if not (REPOSITORY / name).exists()] == []
+    assert set(COMMAND.findall(text)) - commands == set()
 
 
 def test_there_are_pages_and_the_readme_names_them():
-    assert len(PAGES) >= 4
-    readme = (REPOSITORY / "README.md").read_text(encoding="utf-8")
-    assert all(f"docs/{page.name}" in readme for page in PAGES)
+    contents = DOCS / "README.md"
+    assert {page.parent.name for page in PAGES if page != contents} == {"guides", "reference", "internals"}
+    assert contents.resolve() in {target for target, _ in links(REPOSITORY / "README.md")}
+    listed = {target for target, _ in links(contents)}
+    assert [name_of(page) for page in PAGES if page != contents and page.resolve() not in listed] == []
 
 
-@pytest.mark.parametrize(
-    "page", [*PAGES, REPOSITORY / "README.md", REPOSITORY / "CONTRIBUTING.md"], ids=lambda page: page.name
-)
+@pytest.mark.parametrize("page", ALL_PAGES, ids=name_of)
 def test_every_link_and_anchor_resolves(page):
-    broken = []
-    for path, anchor in LINK.findall(prose(page)):
-        target = page.parent / path if path else page
-        if not target.exists() or (anchor and anchor not in anchors(target)):
-            broken.append(f"{path}#{anchor}")
-    assert broken == []
+    assert [f"{target}#{anchor}" for target, anchor in links(page) if not resolves(target, anchor)] == []
+
+
+def test_a_missing_page_or_anchor_is_noticed(tmp_path):
+    page = tmp_path / "page.md"
+    text = "# A `key`\n# A key\n```\n# code\n```\n[a](#a-key) [b](page.md#a-key-1) [c](#code) [d](../gone.md)"
+    page.write_text(text, encoding="utf-8")
+    assert [resolves(*link) for link in links(page)] == [True, True, False, False]
 
 
 def test_every_page_that_the_source_names_exists():
-    sources = [file for package in ("core", "kernels", "net", "tui") for file in (REPOSITORY / package).rglob("*.py")]
-    named = {name for file in sources for name in re.findall(r"docs/[\w-]+\.md", file.read_text(encoding="utf-8"))}
-    assert {name for name in named if not (REPOSITORY / name).exists()} == set()
+    files = [*sources(*PACKAGES, "tests", "docs"), REPOSITORY / "Makefile", REPOSITORY / "pyproject.toml"]
+    assert broken_references(files, PAGE_IN_SOURCE, REPOSITORY) == []
+
+
+def test_every_link_that_the_source_may_generate_resolves():
+    assert broken_references(sources(*PACKAGES), LINK_IN_SOURCE, DOCS / "reference") == []
+
+
+def test_no_screenshot_is_unused():
+    assert {file.name for file in SCREENSHOTS.glob("[!.]*")} == used_screenshots()
+
+
+@pytest.mark.parametrize("name", ["api.md", "bench.md", "commands.md", "monitor.md"])
+def test_no_generated_page_names_an_earlier_release(name):
+    assert RELEASE.findall((DOCS / "reference" / name).read_text(encoding="utf-8")) == []
 
 
 def test_the_example_of_a_sweep_is_valid(tmp_path):
-    page = (REPOSITORY / "docs" / "measuring.md").read_text(encoding="utf-8")
+    page = (DOCS / "guides" / "measuring.md").read_text(encoding="utf-8")
     (example,) = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
     (tmp_path / "study.toml").write_text(example, encoding="utf-8")
     assert len(runs_of(read_spec(tmp_path / "study.toml"))) == 8

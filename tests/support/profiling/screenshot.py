@@ -1,4 +1,4 @@
-"""The README's picture of real freqtrade in the monitor: `python -m tests.support.profiling.screenshot [folder]`.
+"""The manual's picture of real freqtrade in the monitor: `python -m tests.support.profiling.screenshot [folder]`.
 
 freqtrade trades dry against `tradetui exchange` for about two minutes, in a network namespace that has only loopback.
 That needs root on Linux. `tests.support.profiling.known_programs` says how freqtrade is installed.
@@ -19,10 +19,9 @@ from core.profiling.session import create_program_session, log_file, log_tail
 from tests.support.hosts.sandbox import in_sandbox
 from tests.support.paths import REPOSITORY
 from tests.support.profiling.known_programs import FREQTRADE, FREQTRADE_TRY, environment_of, freqtrade_market
-from tests.support.tui.screenshots import font_files, to_png
+from tests.support.tui.screenshots import SIZE, file_name, font_files, to_png, warnings_on
 from tui.app import MonitorApp
 
-SIZE = (120, 40)
 CYCLES = 16
 """At five seconds each, they include a new candle."""
 
@@ -46,10 +45,12 @@ async def take(folder: Path, programs: Path) -> str:
                     await pilot.pause()
                     app.tick()
                 await pilot.pause()
+                warnings = warnings_on(app)
                 svg = app.export_screenshot(title="tradetui profile -- freqtrade trade", simplify=True)
             await source.stop_swarm()
             await source.close()
             await following
+    assert not warnings, f"the picture shows a warning: {warnings[0]}"
     return svg
 
 
@@ -59,10 +60,9 @@ def main(folder: Path) -> None:
     os.environ["TZ"] = "UTC"
     with tempfile.TemporaryDirectory() as name:
         svg = in_sandbox(take, Path(name) / "work", environment_of("freqtrade", Path(name)))
-    stem = folder / f"freqtrade-{SIZE[0]}x{SIZE[1]}"
-    stem.with_suffix(".svg").write_text(svg, encoding="utf-8")
-    stem.with_suffix(".png").write_bytes(bytes(to_png(svg, font_files())))
-    print(stem.with_suffix(".png"))
+    file = folder / file_name("freqtrade")
+    file.write_bytes(bytes(to_png(svg, font_files())))
+    print(file)
 
 
 if __name__ == "__main__":

@@ -1,11 +1,13 @@
-"""Pictures of real sessions: `python -m tests.support.tui.screenshots [folder]`, about five minutes on an idle machine.
+"""Takes the manual's pictures of real sessions: `python -m tests.support.tui.screenshots [NAME ...]`.
 
-Writes `tour.gif`, and `{screen}-{80x24,120x40,200x50}.svg` by Textual's export with the same as PNG by resvg in Fira
-Code. Without that font it says so and takes the machine's own monospace. `flame`, `span` and `live` have one size.
+It needs an idle machine. Without names, it takes every picture that a page uses, except freqtrade's, which
+`tests.support.profiling.screenshot` takes. A picture with an unintended warning is not written, and the command fails.
+Pictures are rendered by resvg in Fira Code or, without that font, in the machine's own monospace.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import io
 import os
@@ -16,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine
 from contextlib import asynccontextmanager, chdir
 from pathlib import Path
 
@@ -24,12 +26,15 @@ import resvg_py
 from PIL import Image
 from textual.pilot import Pilot
 
+from core.analysis.tour import STEPS
+from core.client.alerts import Topic
 from core.model.traced_cycles import slowest
 from core.runtime.session import Session
-from tests.support.paths import REPOSITORY
+from tests.support.pages import SCREENSHOTS, used_screenshots
 from tests.support.processes.swarm import process_ids, running_swarm
+from tests.support.tui.pilot import screen_text
 from tests.support.venue.exchange_session import running_exchange
-from tests.support.waiting import NO_TIMEOUT, until
+from tests.support.waiting import until
 from tui.app import FRAME_S as TICK_S
 from tui.app import MonitorApp
 from tui.dialogs.guide import StaircaseScreen
@@ -38,11 +43,63 @@ from tui.pages.details import open_details
 from tui.screens import KEY_OF_SCREEN
 
 SIZE = (120, 40)
-SIZES = ((80, 24), (200, 50), SIZE)
 FRAME_S, SPEED, CARD_S = 1.0, 2, 8
-REQUEST_S = 2.0
+REQUEST_S = 3.0
 """Time for a screen to receive the data that it requests when it opens."""
 GIF_BYTES_MAX = 3_000_000
+AFTER_KEYS = "b,s,consensus=raft"
+"""The toggles after the tutorial's keys b, s and m."""
+LOST_LEADER = (Topic.AWAY, "no leader")
+"""The kinds of alert that the tour causes on purpose."""
+RESULT_TIMEOUT_S = 300.0
+
+
+def file_name(name: str) -> str:
+    return "tour.gif" if name == "tour" else f"{name}-{SIZE[0]}x{SIZE[1]}.png"
+
+
+def warnings_on(app: MonitorApp, intended: tuple[str, ...] = ()) -> list[str]:
+    """Return the warnings that the monitor shows, except alerts whose kind starts with one of `intended`."""
+    found = [alert.text for alert in app.shown().alerts if not alert.kind.startswith(intended)]
+    if "overloaded" in screen_text(app):
+        found.append("the machine is overloaded")
+    return found
+
+
+class Album:
+    """Collects the wanted pictures. They are rendered later, because rendering would slow the swarm."""
+
+    def __init__(self, wanted: Collection[str]) -> None:
+        self.wanted = wanted
+        self.frames: dict[str, list[str]] = {}
+        """The SVG of each picture, by name. Only the tour has several frames."""
+        self.spoiled: dict[str, str] = {}
+        """The first unintended warning in each picture that has one."""
+
+    def take(self, name: str, app: MonitorApp, intended: tuple[str, ...] = ()) -> None:
+        if warnings := warnings_on(app, intended):
+            self.spoiled.setdefault(name, warnings[0])
+        self.frames.setdefault(name, []).append(app.export_screenshot(title="tradetui", simplify=True))
+
+    async def visit(self, screen: str, app: MonitorApp, pilot: Pilot[bool]) -> None:
+        """Open a screen and take its picture, if that is wanted."""
+        if screen in self.wanted:
+            await pilot.press(KEY_OF_SCREEN[screen])
+            await asyncio.sleep(REQUEST_S)
+            self.take(screen, app)
+
+    def write(self, folder: Path, fonts: list[str]) -> None:
+        """Write the pictures that show no unintended warning, and report on each picture."""
+        for name, frames in self.frames.items():
+            if name in self.spoiled:
+                print(f"{name} was not written, because it shows a warning: {self.spoiled[name]}", file=sys.stderr)
+                continue
+            file = folder / file_name(name)
+            if name == "tour":
+                write_gif(frames, fonts, file)
+            else:
+                file.write_bytes(bytes(to_png(frames[0], fonts)))
+            print(file, flush=True)
 
 
 @asynccontextmanager
@@ -54,22 +111,19 @@ async def monitored(name: str, **flags: object) -> AsyncIterator[tuple[MonitorAp
             yield app, pilot
 
 
-def picture(app: MonitorApp) -> str:
-    return app.export_screenshot(title="tradetui", simplify=True)
-
-
-async def take_tour() -> list[str]:
-    """Return one picture per `FRAME_S` of a whole tour; the last one shows its result."""
+async def take_tour(album: Album) -> None:
+    """Take one frame per `FRAME_S` of a whole tour; the last one shows its result."""
     async with monitored("tour") as (app, pilot):
         app.guide.is_new_session = True
         await pilot.press("T")
-        frames = []
         while app.guide.is_running:
             await asyncio.sleep(FRAME_S)
-            frames.append(picture(app))
+            line = app.guide.line
+            may_lack_leader = line is None or STEPS[line.number - 1].kills_leader
+            album.take("tour", app, LOST_LEADER if may_lack_leader else ())
         await asyncio.sleep(FRAME_S)
         assert isinstance(app.screen, StaircaseScreen), "the tour ended early"
-        return [*frames, picture(app)]
+        album.take("tour", app, LOST_LEADER)
 
 
 async def show_frozen_gateway(app: MonitorApp, folder: Path) -> None:
@@ -87,50 +141,59 @@ async def show_frozen_gateway(app: MonitorApp, folder: Path) -> None:
     await asyncio.sleep(NOTE_S)
 
 
-async def take_screens() -> dict[str, str]:
-    """Press b, s and m, run an experiment and take a profile, as the tutorial does; return the pictures by name."""
-    pictures = {}
+async def until_shown(is_done: Callable[[], object], what: str) -> None:
+    await until(is_done, RESULT_TIMEOUT_S, what, every_s=0.5)
+    await asyncio.sleep(NOTE_S + 1.0)  # the response to the key leaves the last line
 
-    async def take(mode: str) -> None:
-        await pilot.press(KEY_OF_SCREEN[mode])
-        await asyncio.sleep(REQUEST_S)
-        for columns, rows in SIZES:
-            await pilot.resize_terminal(columns, rows)
-            await asyncio.sleep(1.0)
-            pictures[f"{mode}-{columns}x{rows}"] = picture(app)
 
-    async def until_shown(is_done) -> None:
-        await until(is_done, NO_TIMEOUT, every_s=0.5)
-        await asyncio.sleep(6)  # the response to the key leaves the last line
-
-    async with monitored("screens") as (app, pilot):
-        for key in "bsm":
-            await asyncio.sleep(14)
+async def take_keys(album: Album) -> None:
+    """Press b, s and m as the tutorial does, and take the screens that show their effect."""
+    async with monitored("keys") as (app, pilot):
+        for key, pause_s in (("b", 8), ("s", 8), ("m", 20)):  # The verdict on m needs many cycles on both sides.
+            await asyncio.sleep(pause_s)
             await pilot.press(key)
-        await asyncio.sleep(8)
+        await asyncio.sleep(12)
+        await album.visit("monitor", app, pilot)
         # The swarm screen shows the last Byzantine vote above a Raft vote, because m was the last key.
-        for mode in ("monitor", "swarm", "orders", "signals"):
-            await take(mode)
-        await show_frozen_gateway(app, Path("screens").absolute())
-        await take("cycle")
-        open_details(app, "span", "quic_coordination")
-        await asyncio.sleep(1.0)
-        pictures["span-120x40"] = picture(app)
-        await pilot.press("escape")
-        await take("profile")
-        await pilot.press("e")  # on the cycle screen, e would not open the flame view
-        await until_shown(lambda: app.shown().profile is not None)
-        assert app.screen.has_class("-flame"), "the flame view did not open"
-        pictures["flame-120x40"] = picture(app)
-        app.action_experiment("c")
-        await pilot.press("enter")
-        await until_shown(lambda: app.shown().results)
-        await take("compare")
-    return pictures
+        await album.visit("swarm", app, pilot)
+        if "span" in album.wanted:
+            open_details(app, "span", "quic_coordination")
+            await asyncio.sleep(1.0)
+            album.take("span", app)
 
 
-async def take_live() -> str:
-    """Return the monitor after a minute of a live market, which a local exchange plays from recorded trades."""
+async def take_trading(album: Album) -> None:
+    async with monitored("trading", toggles=AFTER_KEYS) as (app, pilot):
+        await asyncio.sleep(12)
+        for screen in ("signals", "orders", "profile"):
+            await album.visit(screen, app, pilot)
+
+
+async def take_cycle(album: Album) -> None:
+    async with monitored("cycle", toggles=AFTER_KEYS) as (app, pilot):
+        await asyncio.sleep(8)
+        await show_frozen_gateway(app, Path("cycle").absolute())
+        await album.visit("cycle", app, pilot)
+
+
+async def take_measurements(album: Album) -> None:
+    """Take a profile, and run the tutorial's experiment on c."""
+    async with monitored("measurements", toggles=AFTER_KEYS) as (app, pilot):
+        await asyncio.sleep(5)
+        if "flame" in album.wanted:
+            await pilot.press(KEY_OF_SCREEN["profile"], "e")
+            await until_shown(lambda: app.shown().profile is not None, "the profile")
+            assert app.screen.has_class("-flame"), "the flame view did not open"
+            album.take("flame", app)
+        if "compare" in album.wanted:
+            app.action_experiment("c")
+            await pilot.press("enter")
+            await until_shown(lambda: app.shown().results, "the experiment's result")
+            await album.visit("compare", app, pilot)
+
+
+async def take_live(album: Album) -> None:
+    """Take the monitor after a minute of a live market, which a local exchange plays from recorded trades."""
     async with (
         running_exchange(Path("exchange").absolute(), "--data", "futures-ticks") as (_, address),
         monitored("live", market="binance:ES", market_address=f"http://{address}") as (app, pilot),
@@ -138,7 +201,25 @@ async def take_live() -> str:
         await asyncio.sleep(25)
         await pilot.press("9")
         await asyncio.sleep(35)
-        return picture(app)
+        album.take("live", app)
+
+
+SCENES: dict[tuple[str, ...], Callable[[Album], Coroutine[None, None, None]]] = {
+    ("monitor", "swarm", "span"): take_keys,
+    ("signals", "orders", "profile"): take_trading,
+    ("cycle",): take_cycle,
+    ("flame", "compare"): take_measurements,
+    ("live",): take_live,
+    ("tour",): take_tour,
+}
+"""The function that takes each group of pictures. Each has a short session of its own, so that a retake is quick, and
+the cycle time has little time to drift."""
+
+
+def used_names() -> list[str]:
+    """Return the names of the pictures that this script can take, and that a page uses."""
+    used = used_screenshots()
+    return [name for names in SCENES for name in names if file_name(name) in used]
 
 
 def font_files(family: str = "Fira Code") -> list[str]:
@@ -177,23 +258,39 @@ def write_gif(frames: list[str], fonts: list[str], file: Path) -> None:
     assert file.stat().st_size < GIF_BYTES_MAX, f"{file} has {file.stat().st_size:,} bytes"
 
 
-def main(folder: Path) -> None:
-    os.environ["TZ"] = "UTC"  # the same times of day wherever the pictures are made
-    time.tzset()
+def take_all(wanted: Collection[str], folder: Path) -> list[str]:
+    """Write the wanted pictures into the absolute path `folder`. Return the names of those that showed a warning."""
     fonts = font_files()
     if not fonts:
         print("Fira Code is not installed (Debian: fonts-firacode); PNGs use the machine's monospace", file=sys.stderr)
     folder.mkdir(parents=True, exist_ok=True)
+    spoiled: list[str] = []
+    for names, scene in SCENES.items():
+        if any(name in wanted for name in names):
+            album = Album(wanted)
+            asyncio.run(scene(album))
+            album.write(folder, fonts)
+            spoiled += album.spoiled
+    return spoiled
+
+
+def main() -> None:
+    used = used_names()
+    parser = argparse.ArgumentParser(description="Take the manual's pictures. This needs an idle machine.")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"pictures to take; default: {' '.join(used)}")
+    parser.add_argument("--folder", type=Path, default=SCREENSHOTS, help="where to write them")
+    arguments = parser.parse_args()
+    if unknown := [name for name in arguments.names if name not in used]:
+        parser.error(f"cannot take the picture {unknown[0]!r}; choose from {' '.join(used)}")
+    folder = arguments.folder.absolute()
+    os.environ["TZ"] = "UTC"  # the same times of day wherever the pictures are made
+    time.tzset()
     with tempfile.TemporaryDirectory() as name, chdir(name):
         os.environ["TRADETUI_HOME"] = str(Path("home").absolute())
-        frames = asyncio.run(take_tour())
-        pictures = asyncio.run(take_screens()) | {"live-120x40": asyncio.run(take_live())}
-    for stem, svg in pictures.items():
-        (folder / f"{stem}.svg").write_text(svg, encoding="utf-8")
-        (folder / f"{stem}.png").write_bytes(bytes(to_png(svg, fonts)))
-    write_gif(frames, fonts, folder / "tour.gif")
-    print(f"{len(pictures)} pictures and tour.gif in {folder}")
+        spoiled = take_all(arguments.names or used, folder)
+    if spoiled:
+        sys.exit(f'retake them on an idle machine: make screenshots PICTURES="{" ".join(spoiled)}"')
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]) if len(sys.argv) > 1 else REPOSITORY / "screenshots")
+    main()
