@@ -1,1 +1,1 @@
-"""`tradetui bench all`, `toggles` and `table`: the figures of docs/bench.md and of the README."""
+"""`tradetui bench all`, `toggles` and `table`: the figures of docs/reference/bench.md and of the README."""

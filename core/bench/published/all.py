@@ -1,4 +1,4 @@
-"""`tradetui bench all`: measures everything that docs/bench.md shows, in one run that can be interrupted and resumed.
+"""`tradetui bench all`: measures all of docs/reference/bench.md, in one run that can be interrupted and resumed.
 
 Each finished task is a line in a `.partial` file; a run with the same options on the same machine resumes from there.
 """
@@ -34,8 +34,6 @@ from net.storage.files import sync_file
 
 PATTERNS = (1_000, 10_000, 100_000, 1_000_000)
 """Library sizes at which the kernel is timed alone: from about 100,000, a cycle would exceed the heartbeat timeout."""
-MEASURED_ELSEWHERE = ("b", "c")
-"""Keys of the toggles that need no task of their own, because the task `toggles from all on` covers them."""
 SHORT_LIMIT_S = 18.5 * 60
 """Time limit of `bench all --short`."""
 SHORT_TASK_LIMIT_S = 360.0
@@ -110,14 +108,14 @@ def parts_of(short: bool, open_venue: OpenVenue) -> dict[str, Part]:
         )
 
     latency = partial(bench_latency, quiet, open_venue, ROUNDS_MIN, 4 if short else 20, None, "", None)
-    libraries, keys = PATTERNS[:-1] if short else PATTERNS, [key for key in KEYS if key not in MEASURED_ELSEWHERE]
+    libraries = PATTERNS[:-1] if short else PATTERNS
     return {
         **{task.name: Part(partial(run_task, task), task.settings) for task in tasks_of(short)},
         **{f"pattern libraries, {count:,}": Part(partial(library_rows, count)) for count in libraries},
         **{f"message delays, {mode}": Part(partial(mode_rows, mode, short)) for mode in ("raft", "auto", "bft")},
         "order latency": Part(latency),
         "consensus beside others": Part(consensus),
-        **{f"toggle {key} under its condition": Part(partial(bench_toggles, quiet, [key], short)) for key in keys},
+        **{f"toggle {key} under its condition": Part(partial(bench_toggles, quiet, [key], short)) for key in KEYS},
         "Python calls": Part(partial(bench_calls, quiet, [20], 60, 0, None)),
     }
 

@@ -115,16 +115,16 @@ SECTIONS = (
     Section(
         "Each optimisation under its own condition",
         "Each row compares one optimisation on and off under "
-        "[the condition that it is designed for](measuring.md#toggles-under-their-conditions). The table above "
-        "measures batching and asynchronous confirmation under their conditions.",
-        {r"([a-z]): (.*)": "`{}`: {}"},
+        "[the condition that it is designed for](measurements.md#toggles-under-their-conditions), with all others on. "
+        "The key `9` compares all on with all off. Cycle times in this table are means, as in the monitor.",
+        {r"([a-z9]): (.*)": "`{}`: {}"},
     ),
     Section(
         "Message delays and the time to the fill",
         "Each consensus mode runs with all other optimisations on, and is compared with optimistic execution (`o`) "
-        "off. [Message delays](measuring.md#counting-message-delays) are the slope of a time between 20 ms and 60 ms "
-        "of link delay. The time to the fill runs from the cycle's start to the trade at the venue. These swarms do "
-        "not alternate: each runs once, alone, and the intervals cover only the variation between blocks of cycles.",
+        "off. [Message delays](measurements.md#counting-message-delays) are the slope of a time between 20 ms and "
+        "60 ms of link delay. The time to the fill runs from the cycle's start to the trade at the venue. These swarms "
+        "do not alternate: each runs once, alone, and the intervals cover only the variation between blocks of cycles.",
         {
             rf"mode\.{mode}{link}\.{figure}": f"{name}: {title}{condition}"
             for mode, name in _MODES.items()
@@ -135,7 +135,8 @@ SECTIONS = (
     Section(
         "Against another installation",
         "`tradetui bench against PATH` runs both installations with the same Python, on the same market steps, and "
-        "with every vote synced to disk. [Measuring](measuring.md#against-another-installation) describes each case. "
+        "with every vote synced to disk. "
+        "[Benchmarking](../internals/benchmarking.md#against-another-installation) describes each case. "
         "Throughput counts all cycles and the time between them. A cold start has no compiled kernels in its cache.",
         {
             **{
@@ -154,7 +155,7 @@ SECTIONS = (
     Section(
         "From a closed bar to the order",
         "Each client is timed at a local exchange with 20 symbols, from the close of a "
-        "one-second bar to the first order. All clients run [the same strategy](measuring.md#order-latency), in "
+        "one-second bar to the first order. All clients run [the same strategy](measurements.md#order-latency), in "
         "alternating blocks. The p99 of 100 bars or fewer is the slowest bar.",
         {r"latency\.p(\d+)": "p{}", r"latency\.bars": "bars with an order"},
     ),
@@ -200,8 +201,8 @@ SECTIONS = (
         "Consensus",
         "Four nodes sync every vote to disk and decide one proposal at a time, without "
         "trading. The baseline is etcd or PySyncObj, where installed, with as many writes in flight as a proposal "
-        "has decisions; etcd is called through its JSON gateway. A Byzantine decision takes two rounds of signed "
-        "votes, each with a sync to disk; Raft and etcd take one round.",
+        "has decisions; etcd is called through its JSON gateway. A Byzantine decision takes two phases of signed "
+        "votes, each with a sync to disk; Raft and etcd take one phase.",
         {
             **{rf"{mode}\.durable\.1": f"{title}, 1 decision per proposal" for mode, title in _MODES.items()},
             **{rf"{mode}\.durable\.(\d+)": f"{title}, {{}} decisions per proposal" for mode, title in _MODES.items()},

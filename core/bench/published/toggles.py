@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from core.bench.harness import Rows, Run
 from core.bench.published.comparisons import run_task
-from core.bench.published.plan import FULL, QUICK, Comparison, Task
+from core.bench.published.plan import FULL, QUICK, VENUE_LATENCY_MS, Comparison, Task
 from core.bench.quic.measure import BAD_LINK, PACED_PER_S, multiplexing, reconnects
 from core.bench.rows import ROUNDS_MIN
 from core.model.toggles import BASELINE, FIELD_OF_KEY, OPTIMISED, DtwKernel, Toggles, differences, key_of
@@ -37,12 +37,26 @@ IN_A_SWARM: Final = {
 }
 """Conditions by toggle key. Multiplexing (`x`) and 0-RTT (`z`) are measured on bare links instead, because a steady
 cycle has few rounds in flight and no reconnects."""
-KEYS: Final = (*IN_A_SWARM, "x", "z")
+ALL_ON: Final = "9"
+"""The monitor's key for all optimisations, which are compared with all off."""
+KEYS: Final = (*IN_A_SWARM, "x", "z", ALL_ON)
 SLOW_LINK: Final = "delay=20ms"
 ROUNDS_FULL: Final = 11
 
 
 def task_of(key: str, short: bool) -> Task:
+    """Return the task for `ALL_ON` or a key of `IN_A_SWARM`. It compares mean cycle times, as the monitor does."""
+    plan = replace(QUICK if short else FULL, by_means=True)
+    seconds_max = 8.0 if short else 45.0
+    if key == ALL_ON:
+        title = f"{key}: cycle, venue latency {VENUE_LATENCY_MS:g} ms"
+        return Task(
+            name=title,
+            comparisons=(Comparison(title, BASELINE, OPTIMISED, "all off"),),
+            settings={"toggles": "optimised", "venue_latency_ms": VENUE_LATENCY_MS},
+            plan=plan,
+            seconds_max=seconds_max,
+        )
     condition, name = IN_A_SWARM[key], FIELD_OF_KEY[key]
     without = replace(condition.toggles, **{name: getattr(BASELINE, name)})
     title = f"{key}: cycle, {condition.text}"
@@ -52,8 +66,8 @@ def task_of(key: str, short: bool) -> Task:
         {"toggles": "optimised"} | condition.settings,
         condition.instruments,
         condition.patterns,
-        replace(QUICK if short else FULL, by_means=True),
-        8.0 if short else 45.0,
+        plan,
+        seconds_max,
     )
 
 

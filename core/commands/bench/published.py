@@ -16,7 +16,7 @@ from core.runtime.output_file import output_file
 
 def add_bench_all(subjects: Commands) -> None:
     every = subjects.add_parser(
-        "all", help="measure everything that docs/bench.md shows, in one interleaved run that can be resumed"
+        "all", help="measure everything that docs/reference/bench.md shows, in one interleaved run that can be resumed"
     )
     every.add_argument(
         "--json",
@@ -31,7 +31,8 @@ def add_bench_all(subjects: Commands) -> None:
     every.add_argument(
         "--short",
         action="store_true",
-        help="run a shorter benchmark: at most 20 minutes, with wider confidence intervals",
+        help="run a shorter benchmark, with wider confidence intervals; it stops within 20 minutes, and the same "
+        "command then measures what is left",
     )
     every.add_argument(
         "--only", metavar="TEXT", default="", help="run only the benchmark tasks with this text in their name"
@@ -67,7 +68,7 @@ def add_bench_all(subjects: Commands) -> None:
         "keys",
         nargs="*",
         metavar="KEY",
-        help="toggles to measure, by name or by their key in the monitor; default: all nine",
+        help="toggles to measure, by name or by their key in the monitor (9: all together); default: every key",
     )
     toggles.add_argument(
         "--short", action="store_true", help="run a shorter benchmark, with wider confidence intervals"

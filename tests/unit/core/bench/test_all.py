@@ -21,6 +21,7 @@ from core.bench.published.all import Part, bench_all, parts_of
 from core.bench.published.comparisons import library_rows, rows_of
 from core.bench.published.document import BEGIN, END, PublishError, read_document, to_markdown, to_readme, write_readme
 from core.bench.published.plan import Comparison, tasks_of
+from core.bench.published.toggles import ALL_ON, IN_A_SWARM, KEYS, task_of
 from core.bench.resampled import STEPS, write_library, write_market
 from core.bench.rows import Row
 from core.market.load import load_market
@@ -187,6 +188,10 @@ def test_the_document_holds_the_settings_of_every_swarm(tmp_path):
     assert [tasks[name]["settings"] for name in names] == [{"venue_latency_ms": 3.0}, {}, {}]
 
 
+def row_of_key(key: str) -> str:
+    return task_of(key, short=True).comparisons[0].row
+
+
 def document_of(tmp_path: Path) -> Path:
     path = tmp_path / "all.json"
     bench_all(True, path, "", QUIET, works([], set()))
@@ -195,16 +200,16 @@ def document_of(tmp_path: Path) -> Path:
 
 def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
     document = read_document(document_of(tmp_path))
-    measured = [("all.cycles_per_s.3ms", 13.52, 12.96), ("toggle.b", 2.94, 2.34), ("toggle.z", 1.06, 0.97)]
+    measured = [(row_of_key("9"), 13.52, 12.96), (row_of_key("b"), 2.94, 2.34), (row_of_key("o"), 1.06, 0.97)]
     document["rows"] = [asdict(Row(name, "ms", 1.0, "off", 2.0, ratio, low, 20.0)) for name, ratio, low in measured]
     readme = tmp_path / "README.md"
     readme.write_text(f"# before\n{BEGIN}\nold\n{END}\nafter\n", encoding="utf-8")
     write_readme(readme, document)
     text = readme.read_text(encoding="utf-8")
     assert text == f"# before\n{to_readme(document)}\nafter\n"
-    assert "**13.5 times (13.0–20.0)**" in text
-    assert "2.9 times (2.3–20.0) as fast with batching." in text
-    assert "Optimisations that make no clear difference when switched on alone: 0-RTT." in text
+    assert "| `9` all on, against all off | **13.5×** (13.0–20.0) |" in text
+    assert "| `b` batching | **2.9×** (2.3–20.0) | many proposals (20 instruments) |" in text
+    assert "| `o` optimistic execution | no clear difference: 1.06× (0.97–20.00) |" in text
     assert document["machine"]["processor"] in text
     assert document["settings"]["taken"][:10] in text
     write_readme(readme, document)
@@ -214,21 +219,41 @@ def test_readme_shows_the_headlines_of_the_file_and_keeps_the_rest(tmp_path):
         write_readme(readme, document)
 
 
-@pytest.mark.parametrize(("batching", "is_most"), [(6.5, True), (2.0, False)])
-def test_the_readme_credits_batching_only_if_the_results_do(tmp_path, batching, is_most):
+@pytest.mark.parametrize(("low", "is_credited"), [(1.5, True), (0.9, False)])
+def test_the_readme_credits_batching_only_if_the_results_do(tmp_path, low, is_credited):
     document = read_document(document_of(tmp_path))
-    measured = [("all.cycles_per_s.3ms", 10.6), ("toggle.b.others_on", batching)]
-    document["rows"] = [asdict(Row(name, "ms", 1.0, "off", 2.0, ratio, 1.5, 20.0)) for name, ratio in measured]
-    assert ("Most of that factor comes from batching" in to_readme(document)) is is_most
+    document["rows"] = [asdict(Row(row_of_key("b"), "ms", 1.0, "off", 2.0, 2.0, low, 3.0))]
+    assert ("batching | **2.0×**" in to_readme(document)) is is_credited
 
 
 def test_the_readme_says_whom_all_optimisations_trust_and_what_that_gains(tmp_path):
     document = read_document(document_of(tmp_path))
-    document["rows"] = [asdict(Row("all.cycles_per_s.3ms", "ms", 1.0, "off", 2.0, 10.6, 9.0, 12.0))]
-    assert "**trusts every node for ordinary orders**." in to_readme(document)
-    document["rows"].append(asdict(Row("toggle.m.others_on", "ms", 1.0, "off", 2.0, 1.7, 1.5, 1.9)))
-    gain = "ordinary orders**: with all other optimisations on, it makes the median cycle 1.7 times (1.5–1.9) as fast."
-    assert gain in to_readme(document)
+    document["rows"] = [asdict(Row(row_of_key(key), "ms", 1.0, "off", 2.0, 1.7, 1.5, 1.9)) for key in "m9"]
+    assert to_readme(document).count("| **1.70×** (1.50–1.90) | nodes that you trust") == 2
+
+
+def test_the_readme_labels_a_median_and_prefers_the_mean(tmp_path):
+    document = read_document(document_of(tmp_path))
+    document["rows"] = [asdict(Row("toggle.b.others_on", "ms", 1.0, "off", 7.0, 7.0, 6.0, 8.0))]
+    assert "| **7.0×** (6.0–8.0), median cycle |" in to_readme(document)
+    document["rows"].append(asdict(Row(row_of_key("b"), "ms", 1.0, "off", 5.0, 5.0, 4.0, 6.0)))
+    assert "| **5.0×** (4.0–6.0) |" in to_readme(document)
+    assert "median cycle" not in to_readme(document)
+
+
+@pytest.mark.parametrize("key", [*IN_A_SWARM, ALL_ON])
+def test_every_gain_of_a_cycle_is_measured_by_means_and_published(tmp_path, key):
+    assert task_of(key, short=True).plan.by_means
+    assert f"toggle {key} under its condition" in parts_of(True, Mock())
+    document = read_document(document_of(tmp_path))
+    document["rows"] = [asdict(Row(row_of_key(key), "ms", 1.0, "off", 2.0, 2.0, 1.5, 2.5))]
+    assert f"| `{key}` " in to_readme(document)
+    assert f"| `{key}`: cycle" in to_markdown(document)
+
+
+def test_the_stored_results_have_a_gain_for_every_key():
+    block = to_readme(read_document(REPOSITORY / "docs" / "reference" / "bench.json"))
+    assert [key for key in KEYS if f"| `{key}` " not in block] == []
 
 
 def test_the_readme_compares_the_order_latency_only_if_a_baseline_was_measured(tmp_path):
@@ -242,18 +267,15 @@ def test_the_readme_compares_the_order_latency_only_if_a_baseline_was_measured(t
 def test_a_loss_is_reported_as_a_loss(tmp_path):
     document = read_document(document_of(tmp_path))
     document["rows"] = [asdict(Row("toggle.x", "ms a cycle", 393.2, "off; 72 cycles", 349.7, 0.889, 0.854, 0.919))]
-    assert (
-        "- Optimisations that hurt when switched on alone: the median cycle is 0.89 times (0.85–0.92) as fast with "
-        "stream multiplexing."
-    ) in to_readme(document)
-    assert "No clear" not in to_readme(document)
+    document["rows"].append(document["rows"][0] | {"name": row_of_key("o")})
+    assert "| `o` optimistic execution | a loss: 0.89× (0.85–0.92) |" in to_readme(document)
     row = "| stream multiplexing on | ms per cycle | 393.2 | off | 349.7 | 0.89 | 0.85–0.92 | **loss** | 72 |"
     assert row in to_markdown(document)
 
 
 def test_the_benchmark_page_is_generated_from_the_stored_results_with_a_title_for_each_row():
-    document = read_document(REPOSITORY / "docs" / "bench.json")
-    page = (REPOSITORY / "docs" / "bench.md").read_text(encoding="utf-8")
+    document = read_document(REPOSITORY / "docs" / "reference" / "bench.json")
+    page = (REPOSITORY / "docs" / "reference" / "bench.md").read_text(encoding="utf-8")
     assert page == to_markdown(document)
     assert "## Other results" not in page
     assert page.count("\n| ") - 2 * page.count("\n| case |") == len(document["rows"])
@@ -283,12 +305,15 @@ def test_another_file_is_refused(tmp_path):
 
 def test_our_own_readme_shows_the_figures_that_are_kept():
     """README and the file of figures come from one run: `make bench`."""
-    kept, readme = REPOSITORY / "docs" / "bench.json", (REPOSITORY / "README.md").read_text(encoding="utf-8")
+    kept, readme = (
+        REPOSITORY / "docs" / "reference" / "bench.json",
+        (REPOSITORY / "README.md").read_text(encoding="utf-8"),
+    )
     shown = readme[readme.index(BEGIN) : readme.index(END) + len(END)]
     if kept.exists():
         assert shown == to_readme(read_document(kept))
     else:
-        assert "times" not in shown, "figures without the file that they came from"
+        assert "×" not in shown, "figures without the file that they came from"
 
 
 @pytest.mark.slow

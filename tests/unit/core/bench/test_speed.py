@@ -95,7 +95,7 @@ def test_an_installation_is_found_by_its_folder_or_a_program_in_it(
 
 def write_part(folder: Path, rows: list[dict[str, object]], **machine: object) -> tuple[Path, Path]:
     """Return results with two rows of one table, and a part with `rows` from the same machine, in the format of 0.3."""
-    document = read_document(REPOSITORY / "docs" / "bench.json")
+    document = read_document(REPOSITORY / "docs" / "reference" / "bench.json")
     document["settings"].pop("added", None)
     document["rows"] = rows_named("all.cycles_per_s.link4ms", "scale.link.1ms", ours=1.0)
     results, part = folder / "all.json", folder / "part.json"
